@@ -10,6 +10,7 @@ import os
 import subprocess
 import sys
 import time
+import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -35,11 +36,17 @@ def _shell_scripts() -> list[str]:
     return found
 
 
+def _typed_collection_files() -> list[str]:
+    exempt = tomllib.loads((ROOT / ".lint-exemptions.toml").read_text())["extend-exclude"]
+    files = [path for name in ("plugins", "tools") for path in (ROOT / COLLECTION / name).rglob("*.py")]
+    return sorted({str(path.relative_to(ROOT)) for path in files if not path.is_symlink()} - set(exempt))
+
+
 def commands() -> dict[str, list[str]]:
     return {
         # The slowest first: the others run beside it.
         "ansible-lint": ["ansible-lint", "--offline", "--profile=production", "--strict", "-q"],
-        "mypy": ["mypy"],
+        "mypy": ["mypy", "swarm_agent", *_typed_collection_files()],
         "ruff check": ["ruff", "check", "."],
         "ruff format": ["ruff", "format", "--check", "."],
         "import contracts": ["lint-imports", "--no-cache"],

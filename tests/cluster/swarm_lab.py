@@ -10,7 +10,7 @@ import signal
 import subprocess
 import sys
 import tarfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -30,6 +30,7 @@ class SwarmHost(Host):
     agent: subprocess.Popen[str] | None = None
     checked = False  # with Python's own checks (-X dev), which cost a fifth of the agent's time
     log_level = "debug"
+    cli = "docker"  # the client that ``swarm`` runs
 
     @property
     def socket(self) -> str:
@@ -75,7 +76,7 @@ class SwarmHost(Host):
 
     def swarm(self, *arguments: str, check: bool = True, **more: Any) -> str:
         """The docker CLI against our socket."""
-        return run("docker", "-H", f"unix://{self.socket}", *arguments, check=check, **more)
+        return run(self.cli, "-H", f"unix://{self.socket}", *arguments, check=check, **more)
 
     def ctl(self, *words: str, check: bool = True, **more: Any) -> str:
         """What ``swarmctl`` says."""
@@ -270,9 +271,17 @@ class Lab:
 
 @contextlib.contextmanager
 def swarm_lab(
-    folder: Path, numbers: tuple[int, ...] = (1, 2, 3), *, checked: bool = False, measured: bool = False
+    folder: Path,
+    numbers: tuple[int, ...] = (1, 2, 3),
+    *,
+    checked: bool = False,
+    measured: bool = False,
+    engines: Mapping[int, str] | None = None,
 ) -> Iterator[Lab]:
-    """Hosts with engine, netd and agent running, in no swarm yet. ``checked``: see ``SwarmHost``. ``measured``: log little, as in production."""
+    """Hosts with engine, netd and agent running, in no swarm yet. ``checked``: see ``SwarmHost``. ``measured``: log little, as in production.
+
+    ``engines``: the engine release by host number, from ``releases.ENGINES``.
+    """
     with contextlib.ExitStack() as stack:
         router, client = Space("router"), Space("client")
         stack.callback(router.close)
@@ -289,6 +298,7 @@ def swarm_lab(
         for number in numbers:
             host = lab.hosts[number] = SwarmHost(number, folder / f"host{number}")
             host.checked = checked
+            host.engine_release = (engines or {}).get(number, host.engine_release)
             host.log_level = "info" if measured else host.log_level
             # no resolver: looking a registry up must fail at once, not after a time-out
             options = (

@@ -8,17 +8,16 @@ of host is for seeing that the roles do install them.
 from __future__ import annotations
 
 import hashlib
-import os
 import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
 from tests.hosts.engine import Engine
+from tests.hosts.packages import CACHE, list_sources
 from tests.hosts.shell import Failure, run, say
 
 HERE = Path(__file__).parent
 ROOTFS = HERE / "rootfs"
-CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "swarm-agent"
 
 _BASE = (
     "systemd,systemd-sysv,dbus,libpam-runtime,openssh-server,python3,python3-apt,sudo,ca-certificates,iproute2,iptables,"
@@ -91,25 +90,6 @@ def _definition(suite: str, packages: str) -> str:
     return digest.hexdigest()[:16]
 
 
-def _sources(suite: str) -> list[str]:
-    """The machine's own Debian sources for this release."""
-    found: list[str] = []
-    listed = Path("/etc/apt/sources.list.d/debian.sources")
-    if listed.exists():
-        found = [line.split()[1] for line in listed.read_text().splitlines() if line.startswith("URIs:")]
-    else:
-        for path in [Path("/etc/apt/sources.list"), *sorted(Path("/etc/apt/sources.list.d").glob("*.list"))]:
-            if path.exists():
-                words = [line.split() for line in path.read_text().splitlines() if line.startswith("deb ")]
-                found += [next(w for w in w_ if "://" in w) for w_ in words if "main" in w_]
-    main = next((uri for uri in found if "security" not in uri), None)
-    if main is None:
-        raise Failure("this machine's apt names no Debian mirror: the host image is made from its packages")
-    security = next((uri for uri in found if "security" in uri), None)
-    lines = [f"deb {main} {suite} main", f"deb {main} {suite}-updates main"]
-    return lines + ([f"deb {security} {suite}-security main"] if security else [])
-
-
 def tarball(kind: Kind) -> Path:
     """The host's file tree, built if this definition was not built before."""
     path = CACHE / "hosts" / f"{kind.suite}-{_definition(kind.suite, kind.packages)}.tar"
@@ -121,7 +101,7 @@ def tarball(kind: Kind) -> Path:
         out = Path(scratch) / "host.tar"
         tree = f"--customize-hook=sync-in {ROOTFS} /"
         run(
-            ["mmdebstrap", *_options(kind.packages), tree, kind.suite, str(out), *_sources(kind.suite)],
+            ["mmdebstrap", *_options(kind.packages), tree, kind.suite, str(out), *list_sources(kind.suite)],
             timeout=1200,
         )
         out.rename(path)

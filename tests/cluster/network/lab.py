@@ -41,6 +41,7 @@ from swarm_agent.network.contract import (
 from swarm_agent.network.wireguard import public_key
 from swarm_agent.objects.underlay import WIREGUARD_PORT, Underlay
 from tests.cluster.network.daemon_side import engine_request
+from tests.hosts import releases
 from tests.lib.subnets import a_subnet
 
 HERE = Path(__file__).parent
@@ -222,6 +223,8 @@ class Host:
         self._logs: list[Any] = []
         self._rooted = False
         self.engine_options: dict[str, Any] = {}  # beside those that all engines of the lab have
+        self.engine_release = os.environ.get("SWARM_TEST_ENGINE", releases.SYSTEM_ENGINE)
+        self.engine_environment: dict[str, str] = {}
         self.daemon_path = os.environ["PATH"]
         self.engine: subprocess.Popen[str] | None = None
         self.netd: subprocess.Popen[str] | None = None
@@ -277,6 +280,7 @@ class Host:
             "--exec-root", "/run/docker", "--pidfile", "/run/docker.pid", "-H", f"unix://{self.engine_socket}",
             *(["--live-restore"] if live_restore else []), "--bip", "172.30.0.1/24", "--storage-driver", "overlay2",
             log="dockerd.log",
+            env={**os.environ, "PATH": releases.build_search_path(self.engine_release), **self.engine_environment},
         )  # fmt: skip
         until(lambda: self.api("GET", "/version")[0] == 200, f"engine of host {self.number}", 60)
 

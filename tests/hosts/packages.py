@@ -1,0 +1,100 @@
+"""Download and unpack Debian and conda-forge packages without installing them on this machine."""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import os
+import shutil
+import tempfile
+import urllib.request
+import zipfile
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from tests.hosts.shell import Failure, run, say
+
+CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "swarm-agent"
+CONDA_FORGE = os.environ.get("SWARM_TEST_CONDA_FORGE", "https://conda.anaconda.org/conda-forge")
+
+
+def build_once(name: str, build: Callable[[Path], object]) -> Path:
+    """Return the cache directory ``name``, which ``build`` fills on first use. Safe across processes."""
+    path = CACHE / name
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with path.with_name(f"{path.name}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not path.exists():
+            say(f"preparing {path}")
+            with tempfile.TemporaryDirectory(dir=path.parent) as scratch:
+                partial = Path(scratch) / "partial"
+                partial.mkdir()
+                build(partial)
+                partial.rename(path)
+    return path
+
+
+def list_sources(suite: str) -> list[str]:
+    """Return sources.list lines for a release on this machine's Debian mirrors, the main archive first."""
+    found: list[str] = []
+    listed = Path("/etc/apt/sources.list.d/debian.sources")
+    if listed.exists():
+        found = [line.split()[1] for line in listed.read_text().splitlines() if line.startswith("URIs:")]
+    else:
+        for path in [Path("/etc/apt/sources.list"), *sorted(Path("/etc/apt/sources.list.d").glob("*.list"))]:
+            if path.exists():
+                words = [line.split() for line in path.read_text().splitlines() if line.startswith("deb ")]
+                found += [next(w for w in w_ if "://" in w) for w_ in words if "main" in w_]
+    main = next((uri for uri in found if "security" not in uri), None)
+    if main is None:
+        raise Failure("this machine's apt names no Debian mirror: the host image is made from its packages")
+    security = next((uri for uri in found if "security" in uri), None)
+    lines = [f"deb {main} {suite} main", f"deb {main} {suite}-updates main"]
+    return lines + ([f"deb {security} {suite}-security main"] if security else [])
+
+
+def unpack_debian(suite: str, names: Sequence[str], root: Path) -> None:
+    """Unpack packages of a Debian release into ``root``, without their dependencies.
+
+    The machine's apt downloads and verifies them with its own settings and keys, but separate package lists.
+    """
+    with tempfile.TemporaryDirectory() as scratch:
+        work = Path(scratch)
+        (work / "lists" / "partial").mkdir(parents=True)
+        (work / "sources.list").write_text(list_sources(suite)[0] + "\n")
+        (work / "status").touch()
+        settings = {
+            "Dir::Etc::SourceList": work / "sources.list",
+            "Dir::Etc::SourceParts": "-",
+            "Dir::State::Lists": work / "lists",
+            "Dir::State::Status": work / "status",
+            "Dir::Cache": work,
+            "Acquire::Languages": "none",
+        }
+        shutil.chown(work, "_apt")  # apt downloads as this user
+        apt = ["env", f"--chdir={work}", "apt-get", *(f"-o{key}={value}" for key, value in settings.items())]
+        run([*apt, "update", "--error-on=any"], timeout=600)
+        run([*apt, "download", *names], timeout=600)
+        for package in sorted(work.glob("*.deb")):
+            run(["dpkg-deb", "--extract", str(package), str(root)])
+
+
+def unpack_conda(name: str, sha256: str, root: Path) -> None:
+    """Unpack the conda-forge package ``NAME-VERSION-BUILD`` into ``root``, without its dependencies."""
+    if os.uname().machine != "x86_64":
+        raise Failure(f"{name} is pinned for x86_64, but this machine is {os.uname().machine}")
+    url = f"{CONDA_FORGE}/linux-64/{name}.conda"
+    with tempfile.TemporaryDirectory() as scratch, tempfile.TemporaryFile() as download:
+        try:
+            with urllib.request.urlopen(url, timeout=120) as response:
+                shutil.copyfileobj(response, download)
+        except OSError as error:
+            raise Failure(f"cannot download {name} from conda-forge: {error}") from error
+        download.seek(0)
+        actual = hashlib.file_digest(download, "sha256").hexdigest()
+        if actual != sha256:
+            raise Failure(f"{name} has SHA-256 {actual}, expected {sha256}")
+        with zipfile.ZipFile(download) as package:
+            archive = package.extract(f"pkg-{name}.tar.zst", scratch)
+        root.mkdir(parents=True, exist_ok=True)
+        run(["tar", "--extract", "--zstd", "--no-same-owner", f"--file={archive}", f"--directory={root}"])

@@ -13,7 +13,6 @@ from pathlib import Path
 
 import pytest
 import yaml
-from ansible_collections.swarm.cluster.plugins.action import swarm_program
 
 ROOT = Path(__file__).resolve().parents[2]
 COLLECTION = ROOT / "collections/ansible_collections/swarm/cluster"
@@ -28,11 +27,6 @@ def test_package_and_collection_declare_the_same_licence() -> None:
     assert "license_file" not in galaxy
     assert project["license-files"] == ["LICENSE"]
     assert LICENCE.lstrip().startswith(b"Apache License\n")
-
-
-def test_sources_are_copied_for_the_build_with_the_licence(tmp_path: Path) -> None:
-    swarm_program._copy_source(ROOT, tmp_path / "copy")
-    assert (tmp_path / "copy" / "LICENSE").read_bytes() == LICENCE
 
 
 @pytest.mark.slow

@@ -6,6 +6,7 @@ usage: build.py DIRECTORY     (puts swarm-cluster-VERSION.tar.gz there)
 
 from __future__ import annotations
 
+import runpy
 import shutil
 import subprocess
 import sys
@@ -25,20 +26,15 @@ def main() -> int:
     out = Path(sys.argv[1]).resolve()
     out.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as scratch:
-        source, copy = Path(scratch) / "source", Path(scratch) / "collection"
-        source.mkdir()
-        for name in ("pyproject.toml", "README.md", "LICENSE"):
-            shutil.copy(PROJECT / name, source / name)
-        shutil.copytree(PROJECT / "swarm_agent", source / "swarm_agent", ignore=IGNORED)
+        copy = Path(scratch) / "collection"
         shutil.copytree(COLLECTION, copy, ignore=IGNORED)
         dist = copy / "roles" / "swarm_agent" / "files" / "dist"
         dist.mkdir(parents=True)
         shutil.copy(PROJECT / "requirements.lock", dist)
-        subprocess.run(
-            [sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "--no-build-isolation", "--wheel-dir", dist, source],
-            check=True,
-        )
-        subprocess.run(["ansible-galaxy", "collection", "build", "--force", "--output-path", out, copy], check=True)
+        # Loaded by path: the collection is not importable outside of Ansible.
+        runpy.run_path(str(COLLECTION / "plugins/plugin_utils/_wheel.py"))["build_wheel"](PROJECT, dist)
+        galaxy = shutil.which("ansible-galaxy", path=Path(sys.executable).parent) or "ansible-galaxy"
+        subprocess.run([galaxy, "collection", "build", "--force", "--output-path", out, copy], check=True)
     return 0
 
 

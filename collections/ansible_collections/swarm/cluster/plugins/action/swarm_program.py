@@ -9,6 +9,7 @@ import hashlib
 import importlib.util
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tarfile
@@ -17,6 +18,7 @@ from pathlib import Path
 
 from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
+from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import build_wheel, list_sources
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "swarm-agent" / "wheels"
 # How long a package index may be silent, and how long a pip command may take.
@@ -32,9 +34,9 @@ class Source:
     """Where the program comes from: a checkout, or a built wheel with the lock file beside it."""
 
     def __init__(self, path):
-        self.path = Path(path)
+        self.path = Path(path).expanduser()
         wheels = [self.path] if self.path.suffix == ".whl" else sorted(self.path.glob("swarm_agent-*.whl"))
-        if wheels:
+        if wheels and wheels[-1].is_file():
             self.wheel, self.lock = wheels[-1], wheels[-1].parent / "requirements.lock"
             match = _WHEEL.match(self.wheel.name)
             self.version = match.group(1) if match else "0"
@@ -42,13 +44,12 @@ class Source:
         else:
             self.wheel, self.lock = None, self.path / "requirements.lock"
             project = self.path / "pyproject.toml"
-            if not project.is_file():
+            if not project.is_file() or not (self.path / "swarm_agent").is_dir():
                 raise AnsibleActionFail(
                     "%s is neither a checkout of swarm-agent nor a directory with its wheel: set swarm_agent_source" % path
                 )
             self.version = _VERSION.search(project.read_text()).group(1)
-            package = self.path / "swarm_agent"
-            files = [project, *sorted(p for p in package.rglob("*") if p.is_file() and "__pycache__" not in p.parts)]
+            files = [project, *list_sources(self.path)]
         if not self.lock.is_file():
             raise AnsibleActionFail("%s is missing: it lists the packages that swarm-agent needs" % self.lock)
         digest = hashlib.sha256()
@@ -59,25 +60,43 @@ class Source:
 
 def platforms(machine, libc):
     """The wheel platforms that a host with this C library can use, newest first."""
+    if not libc.startswith("2."):
+        raise AnsibleActionFail("swarm-agent needs a Python that is linked with glibc; this host's is not")
     minor = int(libc.split(".")[1])
     found = ["manylinux_2_%d_%s" % (n, machine) for n in range(minor, 16, -1)]
     return found + ["manylinux2014_" + machine, "manylinux2010_" + machine, "manylinux1_" + machine, "linux_" + machine]
 
 
-def _pip(*words, given=None):
+def find_pip(scratch: Path) -> list[str]:
+    """The command that runs pip. An ansible-core from uv or a distribution has none in its environment."""
+    if importlib.util.find_spec("pip"):
+        return [sys.executable, "-m", "pip"]
+    if program := shutil.which("pip3") or shutil.which("pip"):
+        return [program]
+    created = subprocess.run([sys.executable, "-m", "venv", scratch], capture_output=True, check=False)
+    if created.returncode != 0:
+        raise AnsibleActionFail(
+            "the controller needs pip to collect swarm-agent's packages, and %s has neither pip nor a "
+            "working venv module. Install pip (Debian and Ubuntu: apt install python3-pip)" % sys.executable
+        )
+    return [str(scratch / "bin" / "python"), "-m", "pip"]
+
+
+def _pip(pip, *words, given, target):
     """Run pip, with a time limit on every wait for an index."""
-    command = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--timeout=%d" % SILENCE_S, "--retries=1", *words]
+    command = [*pip, "--disable-pip-version-check", "--timeout=%d" % SILENCE_S, "--retries=1", *words]
     try:
         done = subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=GATHER_TIMEOUT_S, check=False
         )
     except subprocess.TimeoutExpired:
-        raise AnsibleActionFail(pip_problem(words[0], "it did not end within %d s" % GATHER_TIMEOUT_S, given)) from None
+        error = "it did not end within %d s" % GATHER_TIMEOUT_S
+        raise AnsibleActionFail(pip_problem(words[0], error, given, target)) from None
     if done.returncode != 0:
-        raise AnsibleActionFail(pip_problem(words[0], done.stderr, given))
+        raise AnsibleActionFail(pip_problem(words[0], done.stderr, given, target))
 
 
-def pip_problem(word, said, given):
+def pip_problem(word, said, given, target):
     """What pip's failure means, and what to do about it. ``given``: the directory that is used instead of an index."""
     lines = [line.strip() for line in said.splitlines() if line.startswith("ERROR")] or [said.strip()[-500:]]
     words = " ".join(lines)[:600]
@@ -85,13 +104,19 @@ def pip_problem(word, said, given):
         return (
             "the directory %s, set in swarm_agent_wheels, lacks packages that swarm-agent needs for these hosts: %s. Fill it on a machine that "
             "can reach a package index: pip download --no-deps --require-hashes -r requirements.lock --dest DIRECTORY, with --python-version "
-            "and --platform of the hosts" % (given, words)
+            "and --platform of the hosts (%s)" % (given, words, target)
         )
     if any(sign in said for sign in _NO_INDEX):
         return (
             "the controller cannot reach a Python package index to download swarm-agent's packages: %s. Check the connection (pip config list "
             "shows which index is used), or download the packages on another machine and set swarm_agent_wheels to their directory: "
             "pip download --no-deps --require-hashes -r requirements.lock --dest DIRECTORY" % words
+        )
+    if missing := re.search(r"No matching distribution found for (\S+)", said):
+        return (
+            "the package index has no wheel of %s for this host (%s), and nothing is compiled on hosts. "
+            "Use an x86_64 or aarch64 host; if its Python is newer than the package, set "
+            "ansible_python_interpreter to an older one" % (missing[1], target)
         )
     return (
         "on the controller, pip %s failed: %s. If it cannot reach an index, download the packages elsewhere and set swarm_agent_wheels to "
@@ -114,16 +139,12 @@ def gather(source, python, machine, libc, given):
         choice += ["--platform=" + name for name in platforms(machine, libc)]
         index = ["--no-index", "--find-links=" + given] if given else []
         download = ["download", "--quiet", "--no-deps", "--require-hashes", "--dest", str(wheels), *choice, *index]
-        _pip(*download, "-r", str(source.lock), given=given)
+        target = "%s, %s, glibc %s" % (python, machine, libc)
+        _pip(find_pip(wheels / "pip"), *download, "-r", str(source.lock), given=given, target=target)
         if source.wheel:
             (wheels / source.wheel.name).write_bytes(source.wheel.read_bytes())
         else:
-            # With the controller's own setuptools, if there is one, the build downloads nothing.
-            isolation = ["--no-build-isolation"] if importlib.util.find_spec("setuptools") else []
-            with tempfile.TemporaryDirectory() as scratch:
-                copy = Path(scratch) / "source"
-                _copy_source(source.path, copy)
-                _pip("wheel", "--quiet", "--no-deps", *isolation, "--wheel-dir", str(wheels), str(copy), given=given)
+            build_wheel(source.path, wheels)
         partial = archive.with_suffix(".partial")
         with tarfile.open(partial, "w") as tar:
             for wheel in sorted(wheels.glob("*.whl")):
@@ -132,19 +153,6 @@ def gather(source, python, machine, libc, given):
         for old in sorted(CACHE.glob("*.tar"), key=lambda p: p.stat().st_mtime)[:-8]:
             old.unlink()
     return archive
-
-
-def _copy_source(path, copy):
-    """Copy the sources, because a build leaves files next to them, which do not belong in a checkout."""
-    for name in ("pyproject.toml", "README.md", "LICENSE"):
-        if (path / name).is_file():
-            copy.mkdir(parents=True, exist_ok=True)
-            (copy / name).write_bytes((path / name).read_bytes())
-    for file in sorted((path / "swarm_agent").rglob("*")):
-        if file.is_file() and "__pycache__" not in file.parts:
-            target = copy / file.relative_to(path)
-            target.parent.mkdir(parents=True, exist_ok=True)
-            target.write_bytes(file.read_bytes())
 
 
 class ActionModule(ActionBase):

@@ -1,0 +1,59 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Pack swarm-agent's sources as a wheel.
+
+The package is pure Python, so the standard library suffices. A controller may have no setuptools, an outdated
+one, or no index to install one from.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import tomllib
+import zipfile
+from pathlib import Path
+
+
+def list_sources(checkout: Path) -> list[Path]:
+    """The package's files, sorted."""
+    paths = (checkout / "swarm_agent").rglob("*")
+    return sorted(path for path in paths if path.is_file() and "__pycache__" not in path.parts)
+
+
+def build_wheel(checkout: Path, directory: Path) -> None:
+    """Write the wheel into ``directory``. Equal sources give equal bytes."""
+    project = tomllib.loads((checkout / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+    stem = f"swarm_agent-{project['version']}"
+    info = f"{stem}.dist-info"
+    files = {path.relative_to(checkout).as_posix(): path.read_bytes() for path in list_sources(checkout)}
+    if (checkout / "LICENSE").is_file():
+        files[f"{info}/licenses/LICENSE"] = (checkout / "LICENSE").read_bytes()
+    files[f"{info}/METADATA"] = _join_lines(
+        "Metadata-Version: 2.1",
+        f"Name: {project['name']}",
+        f"Version: {project['version']}",
+        f"Requires-Python: {project['requires-python']}",
+        *(f"Requires-Dist: {requirement}" for requirement in project["dependencies"]),
+    )
+    files[f"{info}/WHEEL"] = _join_lines(
+        "Wheel-Version: 1.0", "Generator: swarm.cluster", "Root-Is-Purelib: true", "Tag: py3-none-any"
+    )
+    files[f"{info}/entry_points.txt"] = _join_lines(
+        "[console_scripts]", *(f"{name} = {target}" for name, target in sorted(project["scripts"].items()))
+    )
+    files[f"{info}/RECORD"] = _join_lines(
+        *(f"{name},sha256={_hash(data)},{len(data)}" for name, data in files.items()), f"{info}/RECORD,,"
+    )
+    with zipfile.ZipFile(directory / f"{stem}-py3-none-any.whl", "w") as wheel:
+        for name, data in files.items():
+            entry = zipfile.ZipInfo(name)  # has a fixed timestamp
+            entry.external_attr = 0o100644 << 16
+            wheel.writestr(entry, data, zipfile.ZIP_DEFLATED)
+
+
+def _join_lines(*lines: str) -> bytes:
+    return "".join(f"{line}\n" for line in lines).encode()
+
+
+def _hash(data: bytes) -> str:
+    return base64.urlsafe_b64encode(hashlib.sha256(data).digest()).decode().rstrip("=")

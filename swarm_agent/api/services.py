@@ -60,9 +60,9 @@ async def parse_update(backend: Backend, request: Request, wanted: str) -> Updat
     version = version_of(request, "service")
     raw = parse_json(await request.body())
     rollback = request.query.get("rollback", "")
-    if rollback not in ("", "previous"):
+    if rollback not in ("", "none", "previous"):
         raise HttpError(500, f"unrecognized rollback option {rollback}")
-    if rollback:
+    if rollback == "previous":
         normalise(raw, ServiceSpec)  # like Docker, check the body but do not use it
         return RollBackService(wanted, version)
     source = request.query.get("registryAuthFrom", "")

@@ -216,7 +216,9 @@ def _iteration(number: int) -> Json:
 
 
 def service_spec(spec: ServiceSpec, *, insert_defaults: bool = False) -> Json:
-    shown: Json = builtins(defaults.with_defaults(spec) if insert_defaults else spec)
+    shown: Json = builtins(
+        defaults.with_defaults(spec) if insert_defaults else defaults.with_enum_defaults(spec)
+    )
     shown["TaskTemplate"].setdefault("Runtime", "container")
     if defaults.is_replicated(spec):
         shown["Mode"] = {"Replicated": {"Replicas": defaults.replicas(spec)}}

@@ -182,9 +182,35 @@ _UPDATE_SHOWN = UpdateConfig(
 )
 
 
+def with_enum_defaults(spec: ServiceSpec) -> ServiceSpec:
+    """Fill in the enumerations that Docker always shows in the sections that a spec has.
+
+    Clients send the result back, so nothing filled in here may change the revision id.
+    """
+    replace = msgspec.structs.replace
+    endpoint = spec.endpoint_spec
+    if endpoint is not None:
+        ports = endpoint.ports and tuple(
+            replace(port, protocol=protocol(port), publish_mode=publish_mode(port)) for port in endpoint.ports
+        )
+        endpoint = EndpointSpec(mode=endpoint_mode(endpoint), ports=ports)
+    return replace(
+        spec,
+        endpoint_spec=endpoint,
+        update_config=spec.update_config and _fill_update(spec.update_config),
+        rollback_config=spec.rollback_config and _fill_update(spec.rollback_config),
+    )
+
+
+def _fill_update(config: UpdateConfig) -> UpdateConfig:
+    settings = update(config)
+    return msgspec.structs.replace(config, failure_action=settings.failure_action, order=settings.order)
+
+
 def with_defaults(spec: ServiceSpec) -> ServiceSpec:
     """The spec as ``insertDefaults=true`` shows it."""
     replace = msgspec.structs.replace
+    spec = with_enum_defaults(spec)
     template = spec.task_template
     if template.container_spec is not None:
         shown = template.container_spec

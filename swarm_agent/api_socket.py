@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import grp
 import json
 import logging
 import os
 import socket
+import stat
 from pathlib import Path
 
 from swarm_agent import service_manager
@@ -20,6 +22,7 @@ from swarm_agent.stand_in import KEPT, MEETING_POINT, Offer, identity
 
 log = logging.getLogger(__name__)
 
+ACCESS_POLL_S = 2.0
 ANSWER_S = 2.0
 AGAIN_S = 1.0
 """How long to wait before ``swarm-agent-net`` is looked for again."""
@@ -37,11 +40,25 @@ def listening_at(path: str, group: str = "docker") -> socket.socket:
         listener.listen(BACKLOG)
     finally:
         os.umask(old)
-    with contextlib.suppress(KeyError, ImportError, PermissionError):
-        import grp  # noqa: PLC0415 - not on every platform a test may run on
-
-        os.chown(path, 0, grp.getgrnam(group).gr_gid)
+    with contextlib.suppress(PermissionError):
+        os.chown(path, 0, _group_id(group))
     return listener
+
+
+def _group_id(name: str) -> int:
+    try:
+        return grp.getgrnam(name).gr_gid
+    except KeyError:
+        return os.getegid()
+
+
+def read_access(path: str) -> tuple[int, int] | None:
+    """Return the group id and the mode of the engine's socket, or None while there is none."""
+    try:
+        found = Path(path).stat()
+    except OSError:
+        return None
+    return (found.st_gid, stat.S_IMODE(found.st_mode)) if stat.S_ISSOCK(found.st_mode) else None
 
 
 class ApiSocket:
@@ -52,6 +69,8 @@ class ApiSocket:
         self._meeting_point = folder / MEETING_POINT
         self._link: socket.socket | None = None  # open while this process serves
         self._staying: asyncio.Task[None] | None = None
+        self._following: asyncio.Task[None] | None = None
+        self._access: tuple[int, int] | None = None  # of the engine's socket, as last copied
 
     async def open(self) -> socket.socket:
         """The listening socket, which the caller owns; that of the process before this one if it is still there."""
@@ -63,14 +82,35 @@ class ApiSocket:
         if not known:
             service_manager.keep(identity(self._offer.path), listener)
         self._staying = asyncio.create_task(self._stay_known(listener), name="api socket")
+        self._copy_access()
+        self._following = asyncio.create_task(self._follow_access(), name="api socket access")
         return listener
 
     async def close(self) -> None:
         """From here on, ``swarm-agent-net`` answers."""
-        if self._staying is not None:
-            self._staying.cancel()
-            await asyncio.gather(self._staying, return_exceptions=True)
+        for task in (self._staying, self._following):
+            if task is not None:
+                task.cancel()
+                await asyncio.gather(task, return_exceptions=True)
         self._drop_link()
+
+    async def _follow_access(self) -> None:
+        while True:
+            await asyncio.sleep(ACCESS_POLL_S)
+            self._copy_access()
+
+    def _copy_access(self) -> None:
+        """Admit the users that the engine's socket admits: tasks get this socket in place of that one."""
+        access = read_access(self._offer.engine)
+        if access is None or access == self._access:
+            return
+        self._access = access
+        group, mode = access
+        try:
+            Path(self._offer.path).chmod(0o666 if mode & stat.S_IWOTH else 0o660)
+            os.chown(self._offer.path, -1, group if group and mode & stat.S_IWGRP else _group_id("docker"))
+        except OSError as err:
+            log.warning("cannot give %s the permissions of the engine's socket: %s", self._offer.path, err)
 
     def _from_systemd(self) -> socket.socket | None:
         kept = service_manager.kept()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import os
 import re
 import tomllib
 from pathlib import Path
@@ -39,6 +40,10 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
     engine_socket: str = "/var/run/docker.sock"
     """The local engine's socket. If the agent serves the engine's usual path, the path the engine was moved to."""
+
+    task_socket: Literal["swarm", "engine"] = "swarm"
+    """What a task gets that mounts /var/run/docker.sock. swarm: ``socket``, unless its service opts out.
+    engine: the file that it names. Without this key, ``SWARM_AGENT_TASK_SOCKET`` applies if it is set."""
 
     guest: bool = False
     """Whether the engine may be a member of a Docker Swarm at the same time. That swarm keeps its containers, networks and ports; without
@@ -234,6 +239,11 @@ def parse_config(path: Path, text: str) -> AgentConfig:
         raw = tomllib.loads(text)
     except tomllib.TOMLDecodeError as err:
         raise InvalidSpec(f"{path}: {err}") from err
+    # The role sets the variable, because a release that does not know the key would refuse the file.
+    if value := os.environ.get("SWARM_AGENT_TASK_SOCKET"):
+        if value not in ("swarm", "engine"):
+            raise InvalidSpec(f"SWARM_AGENT_TASK_SOCKET: {value!r} is neither swarm nor engine")
+        raw.setdefault("task_socket", value)
     try:
         return msgspec.convert(raw, AgentConfig)
     except (msgspec.ValidationError, ValueError) as err:

@@ -23,7 +23,9 @@ import time
 from collections.abc import Coroutine
 from pathlib import Path
 from typing import Final, NamedTuple
-from urllib.parse import unquote, urlsplit
+from urllib.parse import quote, unquote, urlsplit
+
+from swarm_agent import service_manager
 
 log = logging.getLogger(__name__)
 
@@ -37,6 +39,7 @@ _AWAY: Final = (
 )
 BACK_SOON_S = 20.0
 """For so long after it went, calls wait for the agent. One that goes again within this time was not really back."""
+RECONNECT_S = 2.0  # longer than a running agent takes to find this process after its restart
 MOST = 100  # clients at a time that have not got through to anybody; others wait
 MAX_HEAD = 1 << 20  # it may hold credentials and filters
 HEAD_S = 30.0
@@ -100,6 +103,7 @@ class StandIn:
         self._offer = Offer("", "")
         self._identity = ""
         self._listener: socket.socket | None = None
+        self._stored_as = ""  # the listener's name in systemd's descriptor store
         self._accepts = False
         self._back = asyncio.Event()
         self._came = self._went = float("-inf")  # monotonic
@@ -119,6 +123,31 @@ class StandIn:
             log.error(f"cannot stand in for the agent at {self._meeting_point}: {error}")
             return
         asyncio.get_running_loop().add_reader(meetings, self._meet)
+        self._restore()
+
+    def _restore(self) -> None:
+        """Take the listening socket that systemd kept during a restart of this process."""
+        for name, listener in service_manager.kept().items():
+            stored_identity, _, engine = name.partition(",")
+            path = listener.getsockname()
+            if stored_identity != identity(path):
+                listener.close()
+                service_manager.forget(name)
+                continue
+            listener.setblocking(False)
+            self._listener, self._identity, self._stored_as = listener, stored_identity, name
+            self._offer = Offer(path, unquote(engine))
+            self._went = time.monotonic()
+            # An agent that is running reconnects first, and keeps its clients.
+            asyncio.get_running_loop().call_later(RECONNECT_S, self._reconsider)
+
+    def _store(self, listener: socket.socket) -> None:
+        name = f"{self._identity},{quote(self._offer.engine)}"
+        if name != self._stored_as:
+            if self._stored_as:
+                service_manager.forget(self._stored_as)
+            service_manager.keep(name, listener)
+            self._stored_as = name
 
     async def close(self) -> None:
         loop = asyncio.get_running_loop()
@@ -164,6 +193,7 @@ class StandIn:
             self._listener = socket.socket(fileno=descriptors[0])
             self._listener.setblocking(False)
             self._offer, self._identity = offer, identity(offer.path)
+            self._store(self._listener)
         elif offer.path != self._offer.path or identity(offer.path) != self._identity:
             self._forget()  # somebody took it away, or put another one there
         self._offer = offer

@@ -20,6 +20,7 @@ from swarm_agent.agent.images import Images
 from swarm_agent.agent.lease import ENDED, Lease
 from swarm_agent.agent.pre_start import PreStartStep, StepFailed
 from swarm_agent.agent.task_networks import attach_request, left, local_addresses
+from swarm_agent.agent.task_socket import TaskSocket
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.network.contract import NODE_NETWORK_ID, ContainerNetwork, NodeNetwork
 from swarm_agent.network.engine_networks import name_of
@@ -30,6 +31,7 @@ from swarm_agent.objects.records import ContainerStatus, Revision, Task
 log = logging.getLogger(__name__)
 
 RESTARTED = "the container was restarted outside the swarm: the task is replaced"
+STALE_SOCKET = "the Docker socket that the container mounts was closed while swarm-agent was stopped"
 RESULT_S = 1.0  # the engine records what a health check said a moment after its last event
 REPEAT_S = 10.0  # how often a failing health check may change what it says
 CUT_OFF_S = 1.0  # a container without its network for longer is cut off, not just ending
@@ -65,6 +67,7 @@ class Shared(NamedTuple):
     ports: HostPorts
     cluster_id: str = ""
     connections: LookAt = connections_of
+    task_socket: TaskSocket = TaskSocket()
 
 
 class ContainerController:
@@ -81,6 +84,7 @@ class ContainerController:
         self._ports = shared.ports
         self._cluster_id = shared.cluster_id
         self._connections = shared.connections
+        self._socket = shared.task_socket
         self._ports.remember(task.id, task.status.ports)
         self.ports = task.status.ports  # host-mode ports chosen on this node
         self.task = task
@@ -165,6 +169,8 @@ class ContainerController:
             files = await self._contents.provide(self.task, revision)
             nano_cpus = self._contents.node.description.nano_cpus
             body = create_body(self.task, revision, wiring, files, self._cluster_id, nano_cpus)
+            host_config = body["HostConfig"]
+            host_config["Mounts"] = self._socket.redirect(host_config["Mounts"], self.task.service_labels)
             await self._create(name, shape(body))
             for network, endpoint in wiring.connect:
                 await self._engine.call(
@@ -295,8 +301,15 @@ class ContainerController:
                 if await self._stays_cut_off():
                     raise await self._kill_cut_off(lost)
                 continue
-            runs(self._network.trouble(self.networks()))
+            stale = self._socket.is_stale(found)
+            if stale and self._always_restarts():
+                raise await self._kill_cut_off(STALE_SOCKET)
+            runs(STALE_SOCKET if stale else self._network.trouble(self.networks()))
             await self._news.wait()
+
+    def _always_restarts(self) -> bool:
+        policy = self.revision.template.restart_policy
+        return policy is None or (policy.condition != "none" and not policy.max_attempts)
 
     async def drain(self, limit_s: Callable[[], float]) -> None:
         """Wait until the task's connections are finished; see ``draining``."""

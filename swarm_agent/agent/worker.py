@@ -25,6 +25,7 @@ from swarm_agent.agent.images import Images
 from swarm_agent.agent.lease import Lease
 from swarm_agent.agent.runner import RETRY_S, CannotWrite, Report, Runner
 from swarm_agent.agent.strays import Strays, strays
+from swarm_agent.agent.task_socket import TaskSocket
 from swarm_agent.agent.tmpfs_files import Files
 from swarm_agent.network.contract import NodeNetwork
 from swarm_agent.network.veth import port_name
@@ -62,6 +63,7 @@ class Worker:
         cluster_id: str = "",
         engine_networks_changed: Callable[[], None] = lambda: None,
         container_left: Callable[[], None] = lambda: None,
+        task_socket: TaskSocket | None = None,
     ) -> None:
         """``container_left``: called when any container of this host has left a network."""
         self._engine_networks_changed = engine_networks_changed
@@ -82,6 +84,7 @@ class Worker:
             HostPorts(port_is_free),
             cluster_id,
             connections,
+            task_socket or TaskSocket(),
         )
         self.lease = lease
         self.runners: dict[str, Runner] = {}

@@ -177,10 +177,10 @@ class Netd:
         )
         await self._refresh()
         await server.open(self._socket)
+        stand_in = StandIn(folder)
+        stand_in.start()  # before the agent starts, which would otherwise bind a new socket
         notify("READY=1")
         log.info(f"serving the engine at {self._socket} from {folder}")
-        stand_in = StandIn(folder)
-        stand_in.start()
         guard = guarding.Guard(self._leases)
         guard.start()
         sweeping = asyncio.create_task(self._sweep(worker))

@@ -23,6 +23,7 @@ from swarm_agent.agent.log_sender import LogSender
 from swarm_agent.agent.manager_clients import ManagerClients
 from swarm_agent.agent.network_applier import NetworkApplier
 from swarm_agent.agent.session import SessionAgent
+from swarm_agent.agent.task_socket import TaskSocket
 from swarm_agent.agent.worker import Worker
 from swarm_agent.ca import ca
 from swarm_agent.ca.identity_files import NodeIdentity
@@ -131,6 +132,7 @@ class LocalMember:
             node_files.membership.cluster_id,
             self.views.engine_changed,
             self.attachments.poke,
+            TaskSocket(config.socket, config.engine_socket, enabled=config.task_socket == "swarm"),
         )
         self.managing = ManagerRole(
             node_files,

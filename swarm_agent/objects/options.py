@@ -28,6 +28,9 @@ ENCRYPTED = f"{PREFIX}encrypted"
 """Whether all networks are encrypted between hosts."""
 SWARM_LABELS = (EXEC, ENCRYPTED)
 """Labels of the swarm, not of a service; "true" or "false"."""
+SOCKET_LABEL = "swarm-agent-socket"
+"""What a service's mount of the Docker socket leads to: "swarm" or "engine". Outside ``PREFIX``, because
+managers that do not know a label with that prefix cannot run its service."""
 
 SECOND = 1_000_000_000
 PROGRESS_DEADLINE = 600 * SECOND
@@ -124,6 +127,15 @@ def check_swarm_labels(labels: Mapping[str, str]) -> None:
                 f'label {label}={value}: a swarm has only these labels with this prefix: {", ".join(SWARM_LABELS)}. They are "true" or "false"',
                 f"Labels['{label}']",
             )
+
+
+def check_socket_label(labels: Mapping[str, str]) -> None:
+    """Raise InvalidSpec if a service's ``SOCKET_LABEL`` has an unknown value."""
+    value = labels.get(SOCKET_LABEL, "swarm")
+    if value not in ("swarm", "engine"):
+        raise InvalidSpec(
+            f"label {SOCKET_LABEL}: {value!r} is not one of swarm, engine", f"Labels['{SOCKET_LABEL}']"
+        )
 
 
 def swarm_label(labels: Mapping[str, str] | None, label: str) -> bool:
@@ -303,6 +315,8 @@ _KEYS: dict[str, tuple[str, Callable[[str], Any]]] = {
 
 
 def _unknown(key: str) -> str:
+    if "socket" in key:
+        return f"no such option; did you mean {SOCKET_LABEL}"
     close = difflib.get_close_matches(key, _KEYS, n=1)
     hint = (
         f"did you mean {PREFIX}{close[0]}"

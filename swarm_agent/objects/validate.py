@@ -34,7 +34,7 @@ from swarm_agent.objects.enums import (
 )
 from swarm_agent.objects.errors import InvalidSpec, Unimplemented, UserError
 from swarm_agent.objects.images import is_image_id, parse_image
-from swarm_agent.objects.options import PREFIX, check_swarm_labels, options
+from swarm_agent.objects.options import PREFIX, check_socket_label, check_swarm_labels, options
 from swarm_agent.objects.specs import (
     ClusterSpec,
     ContainerSpec,
@@ -156,6 +156,7 @@ def mode(spec: ServiceSpec) -> None:
 def asked(spec: ServiceSpec) -> None:
     """Check the options in the labels (``objects.options``) against the rest of the spec."""
     wanted = options(spec.labels)
+    check_socket_label(spec.labels)
     if wanted.schedule is not None:
         if not defaults.is_job(spec):
             raise _at_odds("schedule", "only jobs can have a schedule (--mode replicated-job or global-job)")

@@ -11,7 +11,9 @@ import socket
 import time
 import urllib.parse
 
-API = "/v1.41"
+# The modules' requests to the engine are written for this version, the newest of Docker 20.10.
+ENGINE_API = "1.41"
+ENGINE_PATHS = ("/containers", "/distribution", "/images", "/volumes")
 DRY_RUN = "/swarm-agent/dry-run"
 ARGUMENTS = {
     "socket": {"type": "path", "default": "/run/swarm-agent/docker.sock"},
@@ -59,6 +61,7 @@ class Client:
         self.timeout = timeout
         self.patience = patience
         self.check_mode = check_mode
+        self._engine_api = None
 
     @classmethod
     def of(cls, module):
@@ -96,8 +99,21 @@ class Client:
                     raise
                 time.sleep(0.5)
 
+    def _prefix(self, path):
+        """The API version for a request, as the start of its path.
+
+        Requests about the swarm have none, which selects the agent's newest. At the engine's version, the
+        agent would drop newer fields from a spec that is sent back.
+        """
+        if not path.startswith(ENGINE_PATHS):
+            return ""
+        if self._engine_api is None:
+            oldest = self.get("/version").get("MinAPIVersion") or ENGINE_API
+            self._engine_api = max(ENGINE_API, oldest, key=lambda text: [int(n) for n in text.split(".")])
+        return "/v" + self._engine_api
+
     def _once(self, method, path, query, body, headers):
-        url = API + path
+        url = self._prefix(path) + path
         if query:
             plain = {}
             for key, value in query.items():

@@ -92,6 +92,7 @@ options:
   force:
     description:
       - Remove a network whose settings differ, and create it again. This is refused while it is in use.
+      - The new network has only the stated settings. The diff shows those that are lost.
     type: bool
     default: false
 seealso:
@@ -133,6 +134,9 @@ from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiEr
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
 SUBNET = {"subnet": "Subnet", "iprange": "IPRange", "gateway": "Gateway", "aux_addresses": "AuxiliaryAddresses"}
+SETTINGS = (
+    "Driver", "Attachable", "Internal", "Ingress", "EnableIPv6", "Labels", "Options", "ConfigFrom", "IPAM"
+)
 
 
 def stated(wanted):
@@ -176,6 +180,14 @@ def assignments(params):
         configs = [{SUBNET[key]: value for key, value in config.items() if value is not None} for config in params["ipam_config"]]
         found.append(_compare.Assignment(("IPAM", "Config"), configs, subnets(configs)))
     return found
+
+
+def replacement_diff(before, after):
+    """All settings of both networks: the new one does not inherit those that the options omit."""
+    return {
+        side: {key: network[key] for key in SETTINGS if network.get(key)}
+        for side, network in (("before", before), ("after", after))
+    }
 
 
 class NetworkModule:
@@ -228,7 +240,7 @@ class NetworkModule:
             "changed": True,
             "changes": [".".join(a.path) for a in changed] if before else ["network"],
             "network": network,
-            "diff": _compare.diff(before, spec, changed),
+            "diff": replacement_diff(before, spec) if before else _compare.diff(before, spec, changed),
         }
 
     def absent(self, network):

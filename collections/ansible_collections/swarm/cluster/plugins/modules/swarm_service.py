@@ -224,7 +224,7 @@ class ServiceModule:
                     "service %s is %s, and a service's mode cannot be changed. Set recreate to remove the service and create it again"
                     % (self.name, mode),
                 )
-            return self.create(replaces=True)
+            return self.create(replaces=before)
         self.params["mode"] = mode  # which tells what replicas means
         wanted = self.wanted(before)
         changed = _compare.difference(before, wanted)
@@ -247,7 +247,7 @@ class ServiceModule:
         }
         return self.settle(service["ID"], result, stale)
 
-    def create(self, replaces=False):
+    def create(self, replaces=None):
         if self.params["image"] is None:
             raise Invalid("image", "service %s does not exist yet, and creating it needs an image" % self.name)
         base = _service.new_spec(self.name, self.params)
@@ -256,7 +256,7 @@ class ServiceModule:
         result = {
             "changed": True,
             "changes": sorted({".".join(a.path) for a in wanted}),
-            "diff": {"before": {}, "after": _compare.readable("", spec)},
+            "diff": {"before": _compare.readable("", replaces or {}), "after": _compare.readable("", spec)},
             "service": {"Spec": spec},
         }
         if replaces:

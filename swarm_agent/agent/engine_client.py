@@ -1,12 +1,15 @@
 """The only client of the Docker Engine's HTTP API, over its unix socket.
 
-Short calls return the whole answer, long ones are streamed. Connections are reused.
+Short calls return the whole answer, long ones are streamed. Connections are reused. Calls use the newest API
+version that both sides know. It is negotiated again after a lost connection or a rejected version, because
+the engine may have been replaced.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 from urllib.parse import urlencode
@@ -14,13 +17,14 @@ from urllib.parse import urlencode
 import h11
 import msgspec
 
+from swarm_agent.agent.api_changes import NEWEST_KNOWN, adapt_body
 from swarm_agent.http.client import EngineConnection, EngineUnreachable
 from swarm_agent.objects.errors import UNDECODABLE, SwarmError
 
 Headers = Sequence[tuple[bytes, bytes]]
 _IDLE_CONNECTIONS = 8
 _AROUND = b" \t\r\x1e"  # what may surround a JSON object on its line
-WANTED_VERSION = (1, 41)  # used unless the engine's oldest version is newer
+_VERSION_REJECTED = re.compile(r"client version \S+ is too (old|new)")
 
 
 class EngineError(SwarmError):
@@ -39,14 +43,9 @@ class ApiVersions(NamedTuple):
     newest: tuple[int, ...]
     oldest: tuple[int, ...]
 
-    @property
-    def spoken(self) -> str:
-        """The version used by default."""
-        return self.at_least((0, 0))
-
-    def at_least(self, wanted: tuple[int, ...]) -> str:
-        """The version used for a call that needs ``wanted`` or newer."""
-        return ".".join(map(str, max(min(WANTED_VERSION, self.newest), self.oldest, wanted)))
+    def negotiate(self, preferred: tuple[int, ...] = ()) -> tuple[int, ...]:
+        """Return the supported version closest to ``preferred``, by default to the newest one known here."""
+        return max(min(preferred or NEWEST_KNOWN, self.newest), self.oldest)
 
 
 class Answer(NamedTuple):
@@ -101,15 +100,24 @@ class EngineClient:
         headers: Mapping[str, str] | None = None,
         timeout_s: float | None = 60.0,
         api: tuple[int, int] = (0, 0),
+        client_api: tuple[int, ...] = (),
     ) -> Any:
         """Send one request and return the decoded JSON answer, None if it is empty. ``api``: the oldest version that supports the request.
+        ``client_api``: the version of the client on whose behalf it is sent.
 
         Raises:
             EngineError: the engine answered with status 400 or above.
             EngineUnreachable: there was no answer, or not within ``timeout_s``.
         """
         answer = await self.answer(
-            method, path, query=query, body=body, headers=headers, timeout_s=timeout_s, api=api
+            method,
+            path,
+            query=query,
+            body=body,
+            headers=headers,
+            timeout_s=timeout_s,
+            api=api,
+            client_api=client_api,
         )
         if answer.status >= 400:
             raise EngineError(answer.status, _message(answer.body))
@@ -128,12 +136,21 @@ class EngineClient:
         headers: Mapping[str, str] | None = None,
         timeout_s: float | None = 60.0,
         api: tuple[int, int] = (0, 0),
+        client_api: tuple[int, ...] = (),
     ) -> Answer:
         """Send one request and return the answer, whatever its status."""
+
+        async def send(*, fresh: bool) -> Answer:
+            version = max((await self.versions(fresh=fresh)).negotiate(client_api), api)
+            target = _target(version, path, query)
+            return await self._exchange(method, target, adapt_body(path, body, version), headers or {})
+
         try:
             async with asyncio.timeout(timeout_s):
-                prefix = f"/v{(await self.versions()).at_least(api)}"
-                return await self._exchange(method, _target(prefix + path, query), body, headers or {})
+                answer = await send(fresh=False)
+                if answer.status == 400 and _VERSION_REJECTED.match(_message(answer.body)):
+                    return await send(fresh=True)  # safe for writes too: the engine did nothing
+                return answer
         except TimeoutError as err:
             raise EngineUnreachable(
                 f"the Docker Engine did not answer {method} {path} within {timeout_s:g} s"
@@ -153,16 +170,26 @@ class EngineClient:
         headers: Mapping[str, str] | None = None,
     ) -> AsyncIterator[AsyncIterator[bytes]]:
         """Send one request and stream its answer, without a time limit."""
-        prefix = f"/v{(await self.versions()).spoken}"
-        async with self.opened(method, _target(prefix + path, query), headers or {}) as (_, pieces):
-            yield pieces
+        async with contextlib.AsyncExitStack() as stack:
+
+            async def send(*, fresh: bool) -> AsyncIterator[bytes]:
+                target = _target((await self.versions(fresh=fresh)).negotiate(), path, query)
+                return (await stack.enter_async_context(self.opened(method, target, headers or {})))[1]
+
+            try:
+                chunks = await send(fresh=False)
+            except EngineError as err:
+                if not _VERSION_REJECTED.match(str(err)):
+                    raise
+                chunks = await send(fresh=True)
+            yield chunks
 
     @contextlib.asynccontextmanager
     async def opened(
         self, method: str, target: str, headers: Mapping[str, str]
     ) -> AsyncIterator[tuple[dict[str, str], AsyncIterator[bytes]]]:
         """As :meth:`stream`, in the API version that the target names; also yields the answer's headers, with names in lower case."""
-        connection = await EngineConnection.open(self.socket_path)
+        connection = await self._connect()
         try:
             await connection.send(*_request(method, target, None, headers))
             response = await connection.response()
@@ -179,6 +206,13 @@ class EngineClient:
         while self._idle:
             self._idle.pop().close()
 
+    async def _connect(self) -> EngineConnection:
+        try:
+            return await EngineConnection.open(self.socket_path)
+        except EngineUnreachable:
+            self._versions = None
+            raise
+
     def _take_idle(self) -> EngineConnection | None:
         """An idle connection that the engine has not closed, for example in a restart."""
         while self._idle:
@@ -186,13 +220,14 @@ class EngineClient:
             if not connection.reader.at_eof():
                 return connection
             connection.close()
+            self._versions = None
         return None
 
     async def _exchange(self, method: str, target: str, body: Any, headers: Mapping[str, str]) -> Answer:
         while True:
             idle = self._take_idle()
             fresh = idle is None
-            connection = idle or await EngineConnection.open(self.socket_path)
+            connection = idle or await self._connect()
             done = False
             try:
                 await connection.send(*_request(method, target, body, headers))
@@ -200,6 +235,7 @@ class EngineClient:
                 whole = b"".join([piece async for piece in connection.body()])
                 done = True
             except (OSError, h11.ProtocolError, EngineUnreachable) as err:
+                self._versions = None
                 if fresh or method != "GET":
                     raise EngineUnreachable(f"lost the connection to the Docker Engine: {err}") from err
                 continue  # the engine had closed this idle connection: retry on another one
@@ -212,7 +248,8 @@ class EngineClient:
 
     async def versions(self, *, fresh: bool = False) -> ApiVersions:
         """The engine's API versions, cached; ``fresh`` asks again, because the engine may have been upgraded."""
-        if self._versions is None or fresh:
+        restarted = bool(self._idle) and self._idle[-1].reader.at_eof()
+        if self._versions is None or fresh or restarted:
             answer = await self._exchange("GET", "/version", None, {})
             if answer.status >= 400:  # still starting, or not a Docker Engine
                 raise EngineError(answer.status, _message(answer.body))
@@ -227,7 +264,8 @@ def parse_version(text: str) -> tuple[int, ...]:
     return tuple(int(part) for part in text.split("."))
 
 
-def _target(path: str, query: Mapping[str, str] | None) -> str:
+def _target(version: tuple[int, ...], path: str, query: Mapping[str, str] | None) -> str:
+    path = f"/v{'.'.join(map(str, version))}{path}"
     return f"{path}?{urlencode(query)}" if query else path
 
 

@@ -27,8 +27,8 @@ TWO_MANAGERS = (
 )
 
 
-async def info(backend: Backend, request: Request) -> Response:  # noqa: ARG001
-    shown: dict[str, Any] = await backend.engine.call("GET", "/info")
+async def info(backend: Backend, request: Request) -> Response:
+    shown: dict[str, Any] = await backend.engine.call("GET", "/info", client_api=request.api_version)
     warnings = []
     if other := other_swarm(shown):
         warnings.append(

@@ -49,7 +49,9 @@ async def list_(backend: Backend, request: Request) -> Any:
     if view is None and not is_managing(backend):
         return await _by_engine(backend, request)
     filters = parse_filters(request.query.get("filters", ""), _TESTS)
-    local: list[dict[str, Any]] = await backend.engine.call("GET", "/networks", query=request.query)
+    local: list[dict[str, Any]] = await backend.engine.call(
+        "GET", "/networks", query=request.query, client_api=request.api_version
+    )
     stale = await _current(backend) if is_managing(backend) else ()
     known = backend.store.networks.all() if is_managing(backend) else told(view)
     by = views.carrier(backend.store) if is_managing(backend) else None
@@ -100,7 +102,7 @@ async def _inspect_here(backend: Backend, request: Request, wanted: str) -> Any:
     names = given_names(backend)
     path = f"/networks/{quote(names.in_engine(wanted), safe='')}"
     try:
-        found = await backend.engine.call("GET", path, query=request.query)
+        found = await backend.engine.call("GET", path, query=request.query, client_api=request.api_version)
     except EngineError as err:
         if err.status != 404 or wanted != GATEWAY_BRIDGE:  # a host may have had Docker's own
             raise
@@ -129,7 +131,9 @@ async def create(backend: Backend, request: Request) -> Response:
     body = await request.body()
     raw = parse_json(body)
     if not _is_for_the_swarm(raw):
-        answer = await backend.engine.answer("POST", "/networks/create", query=request.query, body=body)
+        answer = await backend.engine.answer(
+            "POST", "/networks/create", query=request.query, body=body, client_api=request.api_version
+        )
         kept = tuple(
             (k.decode(), v.decode("latin-1")) for k, v in answer.headers if k.lower() not in HOP_HEADERS
         )

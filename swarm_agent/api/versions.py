@@ -7,6 +7,7 @@ from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
+from swarm_agent.agent.api_changes import NEWEST_KNOWN
 from swarm_agent.agent.engine_client import ApiVersions
 from swarm_agent.http.server import HttpError
 from swarm_agent.objects.base import Spec
@@ -15,10 +16,7 @@ from swarm_agent.objects.specs import InitRequest, ServiceSpec
 S = TypeVar("S", bound=Spec)
 Version = tuple[int, ...]
 OLDEST: Version = (1, 24)  # the first with services
-NEWEST: Version = (
-    1,
-    56,
-)  # the newest whose changes are known here; later ones are refused unless the engine has them
+NEWEST: Version = NEWEST_KNOWN  # later ones are refused unless the engine has them
 
 
 class Since(NamedTuple):

@@ -14,10 +14,11 @@ import re
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, TypeVar
+from urllib.parse import parse_qsl
 
 import msgspec
 
-from swarm_agent.agent.engine_client import Answer, EngineClient, EngineError
+from swarm_agent.agent.engine_client import Answer, ApiVersions, EngineClient, EngineError, parse_version
 from swarm_agent.http.client import EngineUnreachable
 
 GiB = 1 << 30
@@ -99,6 +100,7 @@ class FakeEngine:
         self.images: dict[str, Program] = {}
         self.containers: dict[str, Container] = {}  # by name
         self.volumes: dict[str, dict[str, Any]] = {}  # by name, as the engine lists them
+        self.api = ApiVersions(newest=(1, 48), oldest=(1, 44))
         self.starts = 0  # of all containers together
         self.generic: list[dict[str, Any]] = []  # GenericResources of /info
         self.on_call: Callable[[str, str], None] = lambda method, path: None
@@ -158,6 +160,21 @@ class FakeEngine:
             raise EngineUnreachable("lost the connection to the Docker Engine: planted")
         return found
 
+    def describe_version(self) -> Answer:
+        self.must_be_up()
+        newest, oldest = (".".join(map(str, version)) for version in self.api)
+        return _json(200, {"Version": "28.0.0", "ApiVersion": newest, "MinAPIVersion": oldest})
+
+    def parse_target(self, target: str) -> tuple[str, dict[str, str]]:
+        """Return the path and the query. Raises EngineError for an unsupported API version."""
+        path, _, query = target.partition("?")
+        if match := re.fullmatch(r"/v([\d.]+)(/.*)", path):
+            version, path = parse_version(match[1]), match[2]
+            if not self.api.oldest <= version <= self.api.newest:
+                age = "old" if version < self.api.oldest else "new"
+                raise EngineError(400, f"client version {match[1]} is too {age}")
+        return path, dict(parse_qsl(query, keep_blank_values=True))
+
     def must_be_up(self) -> None:
         if self.faults.down:
             raise EngineUnreachable(f"cannot reach the Docker Engine of {self.name}: planted outage")
@@ -175,7 +192,7 @@ class FakeEngine:
         if method == "GET" and path == "/info":
             return _json(200, self._info())
         if method == "GET" and path == "/version":
-            return _json(200, {"Version": "28.0.0", "ApiVersion": "1.48", "MinAPIVersion": "1.24"})
+            return self.describe_version()
         if method == "GET" and path == "/containers/json":
             return self._list(query)
         if method == "POST" and path == "/containers/create":
@@ -425,37 +442,25 @@ class FakeEngineClient(EngineClient):
         self.moves = asyncio.Event()
         self.moves.set()
 
-    async def answer(
-        self,
-        method: str,
-        path: str,
-        *,
-        query: Mapping[str, str] | None = None,
-        body: Any = None,
-        headers: Mapping[str, str] | None = None,
-        timeout_s: float | None = 60.0,
-        api: tuple[int, int] = (0, 0),
-    ) -> Answer:
+    async def answer(self, method: str, path: str, **more: Any) -> Answer:
         await self.moves.wait()
+        return await super().answer(method, path, **more)
+
+    async def _exchange(self, method: str, target: str, body: Any, headers: Mapping[str, str]) -> Answer:
+        if target == "/version":
+            return self._fake.describe_version()
         try:
-            async with asyncio.timeout(timeout_s):
-                return await self._alive(self._fake.answer(method, path, query or {}, body))
-        except TimeoutError as err:
-            raise EngineUnreachable(
-                f"the Docker Engine did not answer {method} {path} within {timeout_s:g} s"
-            ) from err
+            path, query = self._fake.parse_target(target)
+        except EngineError as err:
+            return _message(err.status, str(err))
+        return await self._alive(self._fake.answer(method, path, query, body))
 
     @contextlib.asynccontextmanager
-    async def stream(
-        self,
-        method: str,
-        path: str,
-        *,
-        query: Mapping[str, str] | None = None,
-        headers: Mapping[str, str] | None = None,
-    ) -> AsyncIterator[AsyncIterator[bytes]]:
-        async with self._fake.stream(method, path, query or {}) as pieces:
-            yield pieces
+    async def opened(
+        self, method: str, target: str, headers: Mapping[str, str]
+    ) -> AsyncIterator[tuple[dict[str, str], AsyncIterator[bytes]]]:
+        async with self._fake.stream(method, *self._fake.parse_target(target)) as pieces:
+            yield {}, pieces
 
     async def _alive(self, work: Awaitable[T]) -> T:
         if self.gone:

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import random
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import pytest
 
-from swarm_agent.agent.engine_client import EngineClient, EngineError, json_lines
+from swarm_agent.agent.engine_client import ApiVersions, EngineClient, EngineError, json_lines, parse_version
 from swarm_agent.http.client import EngineUnreachable
+from tests.lib.fake_engine import FakeEngine
 from tests.unit.api.engine_double import Call, EngineDouble, engine_double
 
 Story = Callable[[EngineDouble, EngineClient], Awaitable[None]]
@@ -171,7 +173,7 @@ def test_a_stream_ends_with_its_reader(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("newest", "oldest", "spoken"), [("1.50", "1.24", "1.41"), ("1.40", "1.12", "1.40"), ("1.60", "1.44", "1.44")]
+    ("newest", "oldest", "spoken"), [("1.50", "1.24", "1.50"), ("1.60", "1.44", "1.56"), ("1.70", "1.60", "1.60")]
 )  # fmt: skip
 def test_the_version_spoken(tmp_path: Path, newest: str, oldest: str, spoken: str) -> None:
     async def story(double: EngineDouble, client: EngineClient) -> None:
@@ -181,9 +183,66 @@ def test_the_version_spoken(tmp_path: Path, newest: str, oldest: str, spoken: st
             await call.whole(str(said).replace("'", '"').encode())
 
         double.answers["/version"] = version
-        assert (await client.versions()).spoken == spoken
+        assert (await client.versions()).negotiate() == parse_version(spoken)
         said["ApiVersion"] = "1.99"
         assert (await client.versions()).newest == tuple(map(int, newest.split(".")))
         assert (await client.versions(fresh=True)).newest == (1, 99), "an engine may be upgraded"
 
     play(tmp_path, story)
+
+
+def test_version_is_negotiated_again_after_a_restart(tmp_path):
+    async def scenario(double, client):
+        await client.answer("POST", "/x")
+        await double.close()
+        await client._idle[-1].reader.read()
+        double.version = "1.51"
+        await client.answer("POST", "/x")
+        assert double.asked() == ["POST /v1.41/x", "POST /v1.51/x"]
+
+    play(tmp_path, scenario)
+
+
+def test_rejected_version_is_negotiated_again():
+    async def scenario():
+        engine = FakeEngine("host", random.Random(0))
+        client = engine.client()
+        old, new = ApiVersions((1, 41), (1, 12)), ApiVersions((1, 52), (1, 44))
+        for engine.api in (old, new, old):
+            assert (await client.call("GET", "/info"))["Name"] == "host"
+        for engine.api in (new, old):
+            async with client.stream("GET", "/events"):
+                assert await client.versions() == engine.api
+        with pytest.raises(EngineError, match="too new"):
+            await client.call("GET", "/info", api=(1, 45))
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("version", ["1.41", "1.48"])
+def test_container_is_adapted_to_the_negotiated_version(tmp_path, version):
+    mount = {"Type": "volume", "VolumeOptions": {"NoCopy": True}}
+    general = {"net.core.somaxconn": "9"}
+    body = {
+        "HostConfig": {
+            "NetworkMode": "n",
+            "Sysctls": general | {"net.ipv4.conf.eth0.rp_filter": "2"},
+            "Mounts": [mount | {"TmpfsOptions": {}}],
+        },
+        "NetworkingConfig": {"EndpointsConfig": {"n": {"DriverOpts": {"a": "b"}}}},
+    }
+    options = {"a": "b", "com.docker.network.endpoint.sysctls": "net.ipv4.conf.IFNAME.rp_filter=2"}
+    adapted = {
+        "HostConfig": {"NetworkMode": "n", "Sysctls": general, "Mounts": [mount]},
+        "NetworkingConfig": {"EndpointsConfig": {"n": {"DriverOpts": options}}},
+    }
+
+    async def echo(call):
+        await call.whole(await call.body())
+
+    async def scenario(double, client):
+        double.version, double.answers["/containers/create"] = version, echo
+        sent = await client.call("POST", "/containers/create", body=body)
+        assert sent == (body if version == "1.41" else adapted)
+
+    play(tmp_path, scenario)

@@ -45,3 +45,14 @@ def test_enum_defaults_are_shown_and_change_nothing_when_sent_back(tmp_path):
         assert service_diff(before.spec, after.spec) == ()
 
     play(tmp_path, scenario)
+
+
+def test_relayed_requests_keep_the_clients_version(tmp_path):
+    async def scenario(house):
+        house.engine.version = "1.51"
+        requests = ["GET /v1.43/info", "GET /v1.44/networks", "POST /v1.48/networks/create"]
+        for request in requests:
+            await house.ask(*request.split())
+        assert house.engine.asked() == requests
+
+    play(tmp_path, scenario)

@@ -1,8 +1,14 @@
-"""Derives the revision, from which tasks are created, from a service's spec."""
+"""Derives the revision, from which tasks are created, from a service's spec.
+
+A revision id is ``<service id>.<digest>[-<suffix>]``. The digest skips empty and default values, also inside
+users' maps, and cannot change: stored ids and older managers depend on it. The suffix covers the map entries
+that the digest skips. Older managers write no suffix, so a revision without one may have such entries too.
+"""
 
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Iterator
 from typing import Any
 
 import msgspec
@@ -11,7 +17,7 @@ from swarm_agent.objects import defaults
 from swarm_agent.objects.constraints import node_matches
 from swarm_agent.objects.options import options
 from swarm_agent.objects.records import ContentRef, Revision, Service, Task
-from swarm_agent.objects.specs import EndpointSpec, ServiceSpec, TaskTemplate
+from swarm_agent.objects.specs import USER_MAPS, EndpointSpec, ServiceSpec, TaskTemplate
 from swarm_agent.store import View
 
 _encoder = msgspec.msgpack.Encoder(order="deterministic")
@@ -54,7 +60,56 @@ def revision_of(
         pre_start=wanted.pre_start,
         singleton=wanted.singleton,
     )
-    return msgspec.structs.replace(bare, id=f"{service_id}.{_digest(bare, bare.template)}")
+    return _assign_id(bare, suffix=bool(_skipped_entries(bare.template)))
+
+
+def revise(
+    view: View,
+    service: Service,
+    spec: ServiceSpec,
+    networks: tuple[str, ...],
+    contents: tuple[ContentRef, ...],
+) -> Revision:
+    """Like :func:`revision_of`, for an update of a service that may have revisions from older managers."""
+    revision = revision_of(service.id, spec, networks, contents, next_number(view, service.id))
+    entries = _skipped_entries(revision.template)
+    current = view.revisions.get(service.revision_id)
+    if (
+        current is not None
+        and _core(current) == _core(revision)
+        and entries == _skipped_entries(service.spec.task_template)
+    ):
+        # The update changes no container, so it must not replace tasks.
+        return _assign_id(revision, suffix=_has_suffix(current))
+    ambiguous = any(
+        not _has_suffix(other) and _core(other) == _core(revision) and _skipped_entries(other.template)
+        for other in view.revisions.by("service", service.id)
+    )
+    return _assign_id(revision, suffix=True) if ambiguous else revision
+
+
+def _assign_id(revision: Revision, *, suffix: bool) -> Revision:
+    id_ = f"{revision.service_id}.{_digest(revision, revision.template)}"
+    if suffix:
+        id_ += "-" + hashlib.sha256(_encoder.encode(_skipped_entries(revision.template))).hexdigest()[:16]
+    return msgspec.structs.replace(revision, id=id_)
+
+
+def _has_suffix(revision: Revision) -> bool:
+    return "-" in revision.id.removeprefix(revision.service_id)
+
+
+def _skipped_entries(template: TaskTemplate) -> list[tuple[str, ...]]:
+    """The entries of users' maps that the digest skips, each as its path followed by its value."""
+
+    def walk(value: Any, *path: str) -> Iterator[tuple[str, ...]]:
+        if isinstance(value, dict) and path[-1] in USER_MAPS:
+            yield from ((*path, key, str(item)) for key, item in value.items() if _left_out(key, item))
+        elif isinstance(value, dict | list | tuple):
+            for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+                yield from walk(item, *path, str(key))
+
+    return sorted(walk(msgspec.to_builtins(template), "TaskTemplate"))
 
 
 def previous_of(view: View, service: Service) -> Revision | None:
@@ -76,7 +131,13 @@ def next_number(view: View, service_id: str) -> int:
 
 def same_but_placement(one: Revision, other: Revision) -> bool:
     """Whether two revisions differ only in placement."""
-    return one.id == other.id or _core(one) == _core(other)
+    if one.id == other.id:
+        return True
+    if _core(one) != _core(other):
+        return False
+    if not _has_suffix(one) and not _has_suffix(other):
+        return True  # as older managers decide, so that an upgrade replaces no task
+    return _skipped_entries(one.template) == _skipped_entries(other.template)
 
 
 def up_to_date(view: View, task: Task) -> bool:

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from swarm_agent.objects import defaults
-from swarm_agent.objects.specs import ServiceSpec
+from swarm_agent.objects.specs import USER_MAPS, ServiceSpec
 
 _NAMED = (
     "Target",
@@ -60,7 +60,10 @@ def _differences(path: str, before: Any, after: Any) -> Iterator[FieldChange]:
         left, right = before or {}, after or {}
         for key in [*left, *(k for k in right if k not in left)]:
             inner = f"{path}.{key}" if path else key
-            yield from _differences(inner, left.get(key), right.get(key))
+            if path.rpartition(".")[2] not in USER_MAPS:
+                yield from _differences(inner, left.get(key), right.get(key))
+            elif left.get(key) != right.get(key):
+                yield FieldChange(inner, left.get(key), right.get(key))
         return
     keyed = _keyed(before), _keyed(after)
     if keyed[0] is not None and keyed[1] is not None:

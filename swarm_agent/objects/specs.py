@@ -13,6 +13,8 @@ import msgspec
 from swarm_agent.objects.base import Spec, always, always_map
 
 Labels = dict[str, str]
+USER_MAPS = frozenset({"Labels", "Options", "Sysctls", "DriverOpts"})
+"""JSON names of the maps whose keys users choose. Every entry counts there, also one with an empty value."""
 S = TypeVar("S", bound=Spec)
 
 

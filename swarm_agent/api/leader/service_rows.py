@@ -12,7 +12,7 @@ from swarm_agent.control.orchestrator import jobs
 from swarm_agent.control.orchestrator.dependencies import cycle
 from swarm_agent.control.orchestrator.update import going, is_unfinished
 from swarm_agent.control.references import dealt_with, must_be_kept, resolve_contents
-from swarm_agent.control.revisions import next_number, revision_of
+from swarm_agent.control.revisions import next_number, revise, revision_of
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.http.server import HttpError
 from swarm_agent.objects import defaults, features, ports, validate, without_effect
@@ -63,8 +63,7 @@ def updated(
     if defaults.mode(spec) != defaults.mode(now.spec):
         raise Unimplemented("service mode change is not allowed")
     contents = resolve_contents(view, spec, now)
-    number = next_number(view, now.id)
-    revision = revision_of(now.id, spec, network_ids(view, spec), contents.contents, number)
+    revision = revise(view, now, spec, network_ids(view, spec), contents.contents)
     goes_on = revision.id == now.revision_id and is_unfinished(now)  # what it replaces stays the way back
     changed = msgspec.structs.replace(
         now,

@@ -8,7 +8,7 @@ import msgspec
 
 from swarm_agent.control.controller import Controller, PerServiceController, Wanted
 from swarm_agent.control.references import KEPT_VERSIONS, owner_of, pinned, references, versions
-from swarm_agent.control.revisions import revision_of
+from swarm_agent.control.revisions import revise
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.objects import defaults
 from swarm_agent.objects.options import options
@@ -114,11 +114,10 @@ def _following(view: View, service: Service, revision: Revision, newest: dict[st
     contents = tuple(
         ContentRef(owner=c.owner, number=newest.get(c.owner, c.number)) for c in revision.contents
     )
-    last = max((r.number for r in view.revisions.by("service", service.id)), default=0)
     spec = msgspec.structs.replace(
         service.spec, task_template=revision.template, endpoint_spec=revision.endpoint
     )
-    return revision_of(service.id, spec, revision.networks, contents, last + 1)
+    return revise(view, service, spec, revision.networks, contents)
 
 
 def reap_contents(p: Transaction, owner_id: str) -> None:

@@ -23,7 +23,7 @@ from swarm_agent.cli.watching import (
     bar,
     watch,
 )
-from swarm_agent.manager.backup import new_backup_key, shown
+from swarm_agent.objects.backup_key import new_backup_key, shown
 
 PIECE: Final = 1 << 20
 RECOVER_S: Final = 120.0  # how long the agent may take to start a swarm from a backup

@@ -16,7 +16,7 @@ import base64
 import binascii
 import re
 import struct
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 import msgspec
@@ -25,17 +25,16 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
+from swarm_agent.objects.backup_key import KEY_BYTES, KEY_PREFIX
 from swarm_agent.objects.errors import UNDECODABLE, UserError
 from swarm_agent.objects.records import Node
 from swarm_agent.raft.core import SnapshotMeta
 
 MAGIC = b"SWARMBAK"
 VERSION = 1
-KEY_BYTES = 32
 _LENGTH = struct.Struct(">I")
 _PIECE = struct.Struct(">IB")
 _META, _STATE, _LAST = 1, 2, 3
-_PREFIX = "SWMBAK-1-"
 _TEXT = re.compile(r"SWMBAK-1-([A-Za-z0-9+/]{43})")
 
 
@@ -65,10 +64,6 @@ class Recovery(NamedTuple):
     node: Node
 
 
-def shown(key: bytes) -> str:
-    return _PREFIX + base64.b64encode(key).decode().rstrip("=")
-
-
 def parse_backup_key(text: str) -> bytes:
     """Raises ArchiveUnreadable, which does not repeat the input: it may be a mistyped key."""
     match = _TEXT.fullmatch(text.strip())
@@ -77,7 +72,7 @@ def parse_backup_key(text: str) -> bytes:
             return base64.b64decode(match[1] + "=", validate=True)
     except binascii.Error:
         pass
-    raise ArchiveUnreadable(f"not a backup key: a backup key is {_PREFIX} followed by 43 characters")
+    raise ArchiveUnreadable(f"not a backup key: a backup key is {KEY_PREFIX} followed by 43 characters")
 
 
 def seal(head: BackupHeader, key: bytes, meta: SnapshotMeta, view: Iterable[bytes]) -> Iterator[bytes]:
@@ -159,7 +154,3 @@ def _cipher(key: bytes, head: BackupHeader) -> AESGCM:
 
 def _nonce(number: int) -> bytes:
     return number.to_bytes(12, "big")
-
-
-def new_backup_key(entropy: Callable[[int], bytes]) -> bytes:
-    return entropy(KEY_BYTES)

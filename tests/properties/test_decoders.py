@@ -32,6 +32,7 @@ from swarm_agent.compose.sources import FilesNeeded, Sources
 from swarm_agent.compose.stack import read_stack
 from swarm_agent.manager import backup
 from swarm_agent.node.membership import MembershipRecord, load_membership, save_membership
+from swarm_agent.objects.backup_key import shown
 from swarm_agent.objects.constraints import parse_constraint
 from swarm_agent.objects.durations import parse_duration
 from swarm_agent.objects.errors import UNDECODABLE, SwarmError
@@ -145,7 +146,7 @@ def join(target: str) -> Callable[[bytes], None]:
 DECODED: dict[str, Decoder] = {
     "join token": text(new_token(ROOT.digest), parse_token),
     "unlock key": text(unlock.shown(KEY), unlock.parse_unlock_key),
-    "backup key": text(backup.shown(KEY), backup.parse_backup_key),
+    "backup key": text(shown(KEY), backup.parse_backup_key),
     "a request to join": Decoder(msgspec.json.encode(IssueRequest(NODE_CSR, "token", hostname="h")), join("/v1/issue")),
     "a request for a new certificate": Decoder(msgspec.json.encode(ReissueRequest(NODE_CERT, NODE_CSR, b"proof")), join("/v1/reissue")),
     "certificate signing request": Decoder(NODE_CSR, lambda raw: ca.sign(ROOT, raw, Subject("n2", "worker", "c"), 10**9)),

@@ -9,13 +9,12 @@ import pytest
 from swarm_agent.manager.backup import (
     ArchiveUnreadable,
     BackupHeader,
-    new_backup_key,
     parse_backup_key,
     read_head,
     seal,
-    shown,
     unseal,
 )
+from swarm_agent.objects.backup_key import new_backup_key, shown
 from swarm_agent.raft.core import ConfState, Member, SnapshotMeta
 
 KEY = random.Random(1).randbytes(32)

@@ -1,0 +1,28 @@
+"""swarmctl runs on laptops, so it must not load the daemon's Linux-only parts."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[3]
+PROGRAM = """
+import os, select, signal, socket, sys
+for module, names in {
+    os: "memfd_create pidfd_open eventfd fdatasync posix_fallocate sched_getaffinity setns O_PATH O_TMPFILE",
+    select: "epoll",
+    signal: "pidfd_send_signal SIGRTMIN",
+    socket: "AF_NETLINK AF_PACKET SO_PEERCRED SO_MARK TCP_KEEPIDLE TCP_USER_TIMEOUT",
+}.items():
+    for name in names.split():
+        vars(module).pop(name, None)
+from swarm_agent.cli import arguments_parser
+arguments_parser().format_help()
+print(*sys.modules)
+"""
+
+
+def test_client_imports_only_portable_modules():
+    modules = subprocess.check_output([sys.executable, "-c", PROGRAM], cwd=ROOT, text=True).split()
+    packages = {name.split(".")[1] for name in modules if name.startswith("swarm_agent.")}
+    assert packages == {"cli", "compose", "config", "log_format", "objects"}
+    assert not {"uvloop", "grpc", "ctypes"} & set(modules)

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import socket
 import subprocess
 import sys
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
 
 from swarm_agent.objects.enums import NodeState
@@ -74,7 +76,21 @@ def test_nodes_become_hosts(tmp_path: Path) -> None:
 
 
 def test_every_manager_that_does_not_answer_is_named(tmp_path: Path) -> None:
-    file = write(tmp_path / "swarm.yml", f"unix://{tmp_path}/a.sock", "ssh://root@127.0.0.1:1")
-    done = asyncio.run(listed(file))
-    assert f"unix://{tmp_path}/a.sock: " in done.stderr
-    assert "ssh://root@127.0.0.1:1: " in done.stderr
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        port = closed.getsockname()[1]
+        file = write(tmp_path / "swarm.yml", f"unix://{tmp_path}/a.sock", f"ssh://root@127.0.0.1:{port}")
+        done = asyncio.run(listed(file))
+    assert f"unix://{tmp_path}/a.sock: ('Connection aborted.', FileNotFoundError" in done.stderr
+    assert f"ssh://root@127.0.0.1:{port}: [Errno None] Unable to connect to port {port}" in done.stderr
+
+
+@pytest.mark.parametrize("package", ["docker", "paramiko"])
+def test_missing_package_is_named(tmp_path, monkeypatch, package):
+    (tmp_path / "sitecustomize.py").write_text(f"import sys; sys.modules[{package!r}] = None")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path))
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        file = write(tmp_path / "swarm.yml", f"ssh://root@127.0.0.1:{closed.getsockname()[1]}")
+        done = asyncio.run(listed(file))
+    assert f"required Python library ({package})" in done.stderr

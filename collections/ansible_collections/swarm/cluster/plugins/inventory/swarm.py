@@ -45,6 +45,11 @@ options:
     default: 30
 requirements:
   - docker 7 or newer, and paramiko, on the controller
+notes:
+  - Install the requirements into Ansible's own environment, with C(pip install docker paramiko) or
+    C(pipx inject ansible-core docker paramiko).
+  - With SSH, the manager's host key must be in C(~/.ssh/known_hosts), and C(docker node ls) must work for
+    the user without C(sudo).
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -61,9 +66,11 @@ groups:
   old_engines: cluster_node.engine is version('26', '<')
 """
 
+import importlib.util
 import os
 
 from ansible.errors import AnsibleParserError
+from ansible.module_utils.basic import missing_required_lib
 from ansible.module_utils.common.text.converters import to_native
 from ansible.plugins.inventory import BaseInventoryPlugin, Cacheable, Constructable
 
@@ -88,7 +95,7 @@ class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
     def parse(self, inventory, loader, path, cache=True):
         super().parse(inventory, loader, path, cache)
         if MISSING is not None:
-            raise AnsibleParserError("the Python package docker is needed on the controller: %s" % MISSING)
+            raise AnsibleParserError(missing_required_lib("docker")) from MISSING
         self._read_config_data(path)
         key = self.get_cache_key(path)
         has_cache = self.get_option("cache")
@@ -114,6 +121,8 @@ class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
         raise AnsibleParserError("no manager of the swarm answers. " + "; ".join(reasons))
 
     def nodes_of(self, url):
+        if url.startswith("ssh://") and not importlib.util.find_spec("paramiko"):
+            raise AnsibleParserError(missing_required_lib("paramiko", reason="for ssh:// addresses"))
         tls = False
         if self.get_option("certificates"):
             ca, cert, key = (os.path.join(self.get_option("certificates"), name) for name in ("ca.pem", "cert.pem", "key.pem"))

@@ -24,6 +24,9 @@ class Host:
         folder = self.program / version
         folder.mkdir(exist_ok=True)
         (folder / ".complete").touch()
+        (folder / "bin").mkdir(exist_ok=True)
+        (folder / "bin/python3").write_text("#!/bin/sh\n")
+        (folder / "bin/python3").chmod(0o755)
         _last_good.switch(str(self.program), version)
         self.file.write_text(configuration)
         self.file.chmod(0o600)

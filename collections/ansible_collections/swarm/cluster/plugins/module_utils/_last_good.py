@@ -6,6 +6,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import subprocess
 import tempfile
 import time
 
@@ -25,6 +26,15 @@ def switch(directory, version):
         os.unlink(new)
     os.symlink(version, new)
     os.rename(new, link)
+
+
+def is_loadable(directory: str, version: str) -> bool:
+    """Whether a version's Python still exists and finds the package. A distribution upgrade ends that."""
+    command = [os.path.join(directory, version, "bin", "python3"), "-I", "-B", "-c", "import swarm_agent"]
+    try:
+        return subprocess.run(command, capture_output=True, check=False).returncode == 0
+    except OSError:
+        return False
 
 
 def write(path, text, mode):
@@ -82,6 +92,8 @@ class LastGood:
         if not self.unproven:
             return ""
         record, now = self.recorded(), self.installed()
+        if not is_loadable(self.directory, record["version"]):
+            return ""
         for path, file in record["files"].items():
             present = now["files"][path]["text"] if now else ""
             write(path, with_present_engine(file["text"], present), file["mode"])

@@ -12,6 +12,7 @@ description:
   - The controller builds C(swarm-agent), downloads the packages that it needs for the host's Python and processor, checks their
     digests and copies one archive to the host. The host unpacks it into a virtual environment, with Python's standard library alone.
   - Versions are installed side by side; a link named C(current) points to the active one.
+  - If the host's Python has changed, as after a distribution upgrade, the program is installed again.
 extends_documentation_fragment:
   - swarm.cluster.attributes
 attributes:
@@ -64,15 +65,15 @@ EXAMPLES = r"""
 
 RETURN = r"""
 version:
-  description: The version that C(current) points to, with a digest of what it was built from.
+  description: The version that C(current) points to, with a digest of its sources and the tag of its Python.
   returned: success
   type: str
-  sample: 0.1.0+3f2a91c07be4
+  sample: 0.1.0+3f2a91c07be4-cp311
 wanted:
   description: The version that it points to, or would point to.
   returned: success
   type: str
-  sample: 0.1.0+3f2a91c07be4
+  sample: 0.1.0+3f2a91c07be4-cp311
 """
 
 import configparser
@@ -151,7 +152,9 @@ def install(archive, directory, wanted):
             if not member.isfile() or os.path.basename(member.name) != member.name:
                 raise ValueError("the archive contains something other than wheels: %s" % member.name)
         tar.extractall(wheels)
-    subprocess.run([sys.executable, "-m", "venv", "--without-pip", final], check=True, capture_output=True)
+    # python3.X instead of python3, which may later point to another release.
+    interpreter = os.path.realpath(sys.executable)
+    subprocess.run([interpreter, "-m", "venv", "--without-pip", final], check=True, capture_output=True)
     site = os.path.join(final, "lib", "python%d.%d" % sys.version_info[:2], "site-packages")
     for wheel in sorted(os.listdir(wheels)):
         unpack(os.path.join(wheels, wheel), final, site)
@@ -175,12 +178,17 @@ def prune(directory, current, keep):
         shutil.rmtree(os.path.join(directory, version))
 
 
+def is_installed(directory: str, version: str) -> bool:
+    complete = os.path.isfile(os.path.join(directory, version, ".complete"))
+    return complete and _last_good.is_loadable(directory, version)
+
+
 def present(directory):
     try:
         current = os.readlink(os.path.join(directory, "current"))
     except OSError:
         return ""
-    return current if os.path.isfile(os.path.join(directory, current, ".complete")) else ""
+    return current if is_installed(directory, current) else ""
 
 
 def main():
@@ -196,24 +204,28 @@ def main():
         supports_check_mode=True,
     )
     directory, wanted, archive = module.params["directory"], module.params["wanted"], module.params["archive"]
+    python = "cp%d%d" % sys.version_info[:2]
+    if wanted:
+        wanted += "-" + python
     before = present(directory)
     result = {
         "changed": bool(wanted) and before != wanted,
         "version": before,
         "wanted": wanted or before,
-        "python": "cp%d%d" % sys.version_info[:2],
+        "python": python,
         "machine": platform.machine(),
         "libc": platform.libc_ver()[1],
         "diff": {"before": before + "\n", "after": (wanted or before) + "\n"},
     }
     if archive and result["changed"] and not module.check_mode:
         try:
-            if not os.path.isfile(os.path.join(directory, wanted, ".complete")):
+            if not is_installed(directory, wanted):
                 install(archive, directory, wanted)
             _last_good.switch(directory, wanted)
             prune(directory, wanted, module.params["keep"])
         except (OSError, ValueError, subprocess.CalledProcessError, tarfile.TarError, zipfile.BadZipFile) as error:
-            shutil.rmtree(os.path.join(directory, wanted), ignore_errors=True)
+            if not is_installed(directory, wanted):
+                shutil.rmtree(os.path.join(directory, wanted), ignore_errors=True)
             module.fail_json(msg="swarm-agent %s could not be installed in %s: %s" % (wanted, directory, error))
         result["version"] = wanted
     module.exit_json(**result)

@@ -1,0 +1,100 @@
+"""swarm_program: collecting wheels on the controller, and repairing a host whose Python has changed."""
+
+import json
+import subprocess
+import sys
+import tarfile
+import zipfile
+
+import pytest
+from ansible.errors import AnsibleActionFail
+from ansible.module_utils.testing import patch_module_args
+from ansible_collections.swarm.cluster.plugins.action import swarm_program as action
+from ansible_collections.swarm.cluster.plugins.module_utils._last_good import LastGood
+from ansible_collections.swarm.cluster.plugins.modules import swarm_program
+
+from tests.lib.distribution import ROOT
+
+TAG = f"cp{sys.version_info.major}{sys.version_info.minor}"
+
+
+@pytest.fixture
+def install(tmp_path, capsys):
+    with zipfile.ZipFile(tmp_path / "agent.whl", "w") as wheel:
+        wheel.writestr("swarm_agent/__init__.py", "")
+    with tarfile.open(tmp_path / "wheels.tar", "w") as archive:
+        archive.add(tmp_path / "agent.whl", "agent.whl")
+
+    def run(version):
+        arguments = {"source": ".", "directory": str(tmp_path), "archive": archive.name, "wanted": version}
+        with patch_module_args(arguments), pytest.raises(SystemExit, match="0"):
+            swarm_program.main()
+        return json.loads(capsys.readouterr().out)
+
+    return run
+
+
+def remove_interpreter(venv):
+    (venv / "bin/python3").unlink()
+    (venv / "bin/python3").symlink_to("missing")
+
+
+def change_python_release(venv):
+    next(venv.glob("lib/python3.*")).rename(venv / "lib/python3.0")
+
+
+@pytest.mark.parametrize("damage", [remove_interpreter, change_python_release])
+def test_unloadable_version_is_reinstalled(install, tmp_path, damage):
+    assert install("1")["version"] == f"1-{TAG}"
+    damage(tmp_path / "current")
+    assert install("1")["changed"]
+    subprocess.run([tmp_path / "current/bin/python3", "-I", "-c", "import swarm_agent"], check=True)
+    assert not install("1")["changed"]
+
+
+@pytest.mark.parametrize("damage", [remove_interpreter, change_python_release])
+def test_unloadable_version_is_not_restored(install, tmp_path, damage):
+    last_good = LastGood(str(tmp_path), [])
+    install("1")
+    last_good.record()
+    install("2")
+    assert last_good.restore() == f"1-{TAG}"
+    damage(tmp_path / "current")
+    install("2")
+    assert last_good.restore() == ""
+    assert (tmp_path / "current").readlink().name == f"2-{TAG}"
+
+
+def test_missing_wheel_names_the_platform(tmp_path, monkeypatch):
+    monkeypatch.setattr(action, "CACHE", tmp_path)
+    monkeypatch.setenv("PIP_NO_INDEX", "1")
+    with pytest.raises(AnsibleActionFail, match=r"no wheel of cffi==\S+ for this host \(cp311, armv7l"):
+        action.gather(action.Source(ROOT), "cp311", "armv7l", "2.36", None)
+
+
+@pytest.mark.parametrize("libc", ["", "1", "1.2.5"])
+def test_host_without_glibc_is_rejected(libc):
+    with pytest.raises(AnsibleActionFail, match="glibc"):
+        action.platforms("x86_64", libc)
+
+
+@pytest.fixture
+def without_pip(tmp_path, monkeypatch):
+    monkeypatch.setitem(sys.modules, "pip", None)
+    monkeypatch.setenv("PATH", str(tmp_path))
+
+
+def test_pip_is_found_on_the_path(without_pip, tmp_path):
+    (tmp_path / "pip3").touch(0o755)
+    assert action.find_pip(tmp_path / "venv") == [str(tmp_path / "pip3")]
+
+
+def test_pip_is_bootstrapped(without_pip, tmp_path):
+    pip = action.find_pip(tmp_path / "venv")
+    assert str(tmp_path) in subprocess.check_output([*pip, "--version"], text=True)
+
+
+def test_missing_pip_names_the_package(without_pip, tmp_path, monkeypatch):
+    monkeypatch.setattr(sys, "executable", "/bin/false")
+    with pytest.raises(AnsibleActionFail, match="apt install python3-pip"):
+        action.find_pip(tmp_path / "venv")

@@ -2,7 +2,7 @@
 ansible_user: admin
 ansible_become: true
 
-# What each option means stands in roles/*/meta/argument_specs.yml; every one has a default but these.
+# All variables are optional; docs/reference/variables.md lists them.
 swarm_engine_settings:
   log-driver: local
 

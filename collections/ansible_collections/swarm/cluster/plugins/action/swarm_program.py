@@ -46,7 +46,10 @@ class Source:
             project = self.path / "pyproject.toml"
             if not project.is_file() or not (self.path / "swarm_agent").is_dir():
                 raise AnsibleActionFail(
-                    "%s is neither a checkout of swarm-agent nor a directory with its wheel: set swarm_agent_source" % path
+                    "%s is neither a checkout of swarm-agent nor a directory with its wheel: set "
+                    "swarm_agent_source. For a collection that includes the agent, install it from the "
+                    "repository's URL without a #/collections fragment, or build it in the repository's "
+                    "top directory" % path
                 )
             self.version = _VERSION.search(project.read_text()).group(1)
             files = [project, *list_sources(self.path)]

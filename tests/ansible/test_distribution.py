@@ -1,0 +1,101 @@
+"""Installed collections carry the agent, and the project's metadata is consistent."""
+
+import re
+import shutil
+import sys
+import tarfile
+import tomllib
+import zipfile
+
+import pytest
+import yaml
+from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source
+from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import build_wheel
+from packaging.requirements import Requirement
+from packaging.specifiers import SpecifierSet
+
+import swarm_agent
+from tests.lib.distribution import COLLECTION, INSTALL_COMMANDS, ROOT, UserShell, snapshot_repository
+
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+
+
+@pytest.fixture(scope="module")
+def repository(tmp_path_factory):
+    return snapshot_repository(tmp_path_factory.mktemp("repository"))
+
+
+@pytest.fixture
+def shell(tmp_path, repository):
+    return UserShell(tmp_path, sys.prefix, repository)
+
+
+def preview_install(shell, options="", code=0):
+    """Run the role's version comparison, which locates the agent and changes nothing."""
+    task = {
+        "include_role": {"name": "swarm.cluster.swarm_agent", "tasks_from": "outdated"},
+        "vars": {"ansible_facts": {"cluster_host": {"units": {}}}},
+    }
+    shell.write_json("play.yml", [{"hosts": "localhost", "gather_facts": False, "tasks": [task]}])
+    return shell.run(f"ansible-playbook -v play.yml -e swarm_agent_directory=$HOME/opt {options}", code=code)
+
+
+@pytest.mark.parametrize("method", ["git", "tarball"])
+def test_installed_collection_carries_the_agent(shell, repository, method):
+    shell.run(INSTALL_COMMANDS[method])
+    assert Source(repository).name in preview_install(shell)
+    assert shell.run("find .ansible/collections -xtype l") == ""
+    assert "swarm.cluster.swarm_service " in shell.run("ansible-doc -l swarm.cluster")
+
+
+def test_subdirectory_install_needs_a_source(shell, repository):
+    shell.run(f'ansible-galaxy collection install "git+$REPO#/{COLLECTION}"')
+    assert "without a #/collections fragment" in preview_install(shell, code=2)
+    assert Source(repository).name in preview_install(shell, f"-e swarm_agent_source={repository}")
+
+
+def test_tarball_omits_operator_files(shell):
+    shell.run("""
+        git clone "$REPO" clone && cd clone && mkdir backups inventories/mine .cache
+        touch backups/private inventories/mine/private .cache/private .private private.key
+        ansible-galaxy collection build --output-path ..""")
+    with tarfile.open(next(shell.home.glob("*.tar.gz"))) as tarball:
+        assert [name for name in tarball.getnames() if "private" in name] == []
+
+
+def test_wheel_matches_the_one_from_setuptools(shell, repository):
+    def read(directory):
+        with zipfile.ZipFile(next(directory.glob("*.whl"))) as wheel:
+            generated = ("/METADATA", "/WHEEL", "/RECORD", "/top_level.txt")
+            return {name: wheel.read(name) for name in wheel.namelist() if not name.endswith(generated)}
+
+    shutil.copytree(repository, shell.home / "clone", symlinks=True)
+    shell.run("python -m pip wheel --no-index --no-deps --no-build-isolation --wheel-dir expected ./clone")
+    build_wheel(repository, shell.home)
+    assert read(shell.home) == read(shell.home / "expected")
+
+
+def test_versions_agree():
+    galaxy = yaml.safe_load((ROOT / "galaxy.yml").read_text())
+    assert galaxy["version"] == PROJECT["version"] == swarm_agent.__version__
+
+
+def test_ansible_requirements_agree():
+    required = SpecifierSet(yaml.safe_load((ROOT / "meta/runtime.yml").read_text())["requires_ansible"])
+    extras = map(Requirement, PROJECT["optional-dependencies"]["controller"])
+    assert [extra.specifier for extra in extras if extra.name == "ansible-core"] == [required]
+    roles = [yaml.safe_load(path.read_text()) for path in (ROOT / "roles").glob("*/meta/main.yml")]
+    assert {SpecifierSet(">=" + role["galaxy_info"]["min_ansible_version"]) for role in roles} == {required}
+    for page in ("README.md", "docs/install.md"):
+        stated = re.findall(r"'ansible-core([<>=][^']+)'", (ROOT / page).read_text())
+        assert set(map(SpecifierSet, stated)) == {required}, page
+
+
+def test_lock_does_not_depend_on_the_controller():
+    """pip download evaluates markers for the controller, although the packages are for the hosts."""
+    lines = re.findall(r"^(\w.*?) \\$", (ROOT / "requirements.lock").read_text(), re.MULTILINE)
+    locked = {pin.name: pin for pin in map(Requirement, lines)}
+    assert {str(pin.marker) for pin in locked.values() if pin.marker} <= {'implementation_name == "cpython"'}
+    for dependency in map(Requirement, PROJECT["dependencies"]):
+        (pin,) = locked[dependency.name].specifier
+        assert pin.version in dependency.specifier

@@ -16,13 +16,13 @@ import msgspec
 
 from swarm_agent.agent.engine_client import Engine
 from swarm_agent.network.contract import (
-    NODE_NETWORK_ID,
     AttachRequest,
     ContainerNetwork,
     NetworkView,
     NodeNetwork,
 )
-from swarm_agent.network.engine_networks import name_of
+from swarm_agent.network.engine_networks import BESIDE, GATEWAY
+from swarm_agent.network.gateway_networks import LEGACY, SHARED, find_endpoint
 from swarm_agent.network.state_files import NOT_YET
 from swarm_agent.objects.commands import AttachContainer, DetachContainer, WantedNetwork
 from swarm_agent.objects.errors import UNDECODABLE, FailedPrecondition, SwarmError, Unavailable
@@ -35,7 +35,8 @@ log = logging.getLogger(__name__)
 READY_S = 15.0  # how long this node may take to set up the networks that the leader has just assigned
 LOOK_EVERY_S = 10.0
 AGAIN_S = 1.0
-_NODE = name_of(NODE_NETWORK_ID)
+_LEGACY_FAILS_FROM = (1, 48)  # API version of Engine 28
+_LEGACY_ERROR = "no default route"
 
 Ask = Callable[[AttachContainer | DetachContainer], Awaitable[CommandReply]]
 """Has the leader carry out a command. Raises SwarmError if none can be asked."""
@@ -73,7 +74,7 @@ class Attachments:
 
     def of(self, networks: Mapping[str, Any]) -> str:
         """The attachment of a container with these networks, as the engine shows them; "" if it has none."""
-        return self.known().get(_configured(networks.get(_NODE)), "")
+        return self.known().get(_configured(find_endpoint(networks)), "")
 
     async def attach(
         self,
@@ -183,13 +184,17 @@ class Attachments:
         if not known:
             self._missing.clear()
             return
-        filters = json.dumps({"network": [_NODE]})
+        filters = json.dumps({"network": [SHARED, LEGACY]})
         listed: list[dict[str, Any]] | None = await self._engine.call(
             "GET", "/containers/json", query={"all": "1", "filters": filters}
         )
-        used = {_configured(c["NetworkSettings"]["Networks"].get(_NODE)) for c in listed or ()}
+        used = {_configured(find_endpoint(c["NetworkSettings"]["Networks"])) for c in listed or ()}
         for container in listed or ():
-            if container["State"] in ("created", "exited") and container["Id"] not in self._settled:
+            if container["State"] not in ("created", "exited"):
+                continue
+            if LEGACY in container["NetworkSettings"]["Networks"]:
+                await self._migrate(container["Id"])
+            if container["Id"] not in self._settled:
                 await self._start_late(container["Id"])
         missing = {id_ for address, id_ in known.items() if address not in used} - self._beginning
         gone, self._missing = missing & self._missing, missing
@@ -197,11 +202,36 @@ class Attachments:
             await self.detach(id_)
             self._missing.discard(id_)
 
+    async def _migrate(self, container: str) -> None:
+        """Move a stopped container off the legacy gateway network if this engine cannot start it there."""
+        version = (await self._engine.call("GET", "/version"))["ApiVersion"]
+        if tuple(map(int, version.split("."))) < _LEGACY_FAILS_FROM:
+            return
+        found = await self._engine.call("GET", f"/containers/{container}/json")
+        networks = found["NetworkSettings"]["Networks"]
+        options = networks.get(LEGACY, {}).get("DriverOpts") or {}
+        if LEGACY not in networks or BESIDE in options:  # its default route is elsewhere
+            return
+        # Connect first: the address is all that ties a container to its attachment.
+        if SHARED not in networks:
+            endpoint = {
+                "IPAMConfig": networks[LEGACY]["IPAMConfig"],
+                "DriverOpts": {**options, GATEWAY: "last"},
+            }
+            body = {"Container": container, "EndpointConfig": endpoint}
+            await self._engine.call("POST", f"/networks/{SHARED}/connect", body=body)
+        await self._engine.call(
+            "POST", f"/networks/{LEGACY}/disconnect", body={"Container": container, "Force": True}
+        )
+        self._settled.discard(container)
+        log.info("moved container %s from network %s to %s", found["Name"].lstrip("/"), LEGACY, SHARED)
+
     async def _start_late(self, container: str) -> None:
         """Start a container that the engine should have started with the host, when its networks were not there yet."""
         found = await self._engine.call("GET", f"/containers/{container}/json")
         policy = (found["HostConfig"].get("RestartPolicy") or {}).get("Name")
-        if policy in ("always", "unless-stopped") and NOT_YET in found["State"]["Error"]:
+        error = found["State"]["Error"]
+        if policy in ("always", "unless-stopped") and (NOT_YET in error or _LEGACY_ERROR in error):
             await self._engine.call("POST", f"/containers/{container}/start")
             log.info("started container %s, whose networks are ready now", found["Name"].lstrip("/"))
         self._settled.add(container)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import posixpath
 import sys
 from typing import Any
 
 from swarm_agent.agent.content_store import FileMount
 from swarm_agent.agent.resources import devices, environment
-from swarm_agent.network import resolvconf
+from swarm_agent.network import hosts_file, resolvconf
 from swarm_agent.network.contract import ContainerNetwork
 from swarm_agent.objects import defaults
 from swarm_agent.objects.container_checks import SMALLEST_MEMORY, wrong_mount
@@ -66,9 +67,10 @@ def create_body(
     body["HostConfig"]["Mounts"] += [
         {"Type": "bind", "Source": f.source, "Target": f.target, "ReadOnly": True} for f in files
     ]
-    if network.resolv_conf and resolvconf.TARGET not in {m["Target"] for m in body["HostConfig"]["Mounts"]}:
-        mount = {"Type": "bind", "Source": network.resolv_conf, "Target": resolvconf.TARGET}
-        body["HostConfig"]["Mounts"].append({**mount, "ReadOnly": bool(spec.read_only)})
+    for target, source in ((resolvconf.TARGET, network.resolv_conf), (hosts_file.TARGET, network.hosts_file)):
+        if source and target not in {posixpath.normpath(m["Target"]) for m in body["HostConfig"]["Mounts"]}:
+            mount = {"Type": "bind", "Source": source, "Target": target}
+            body["HostConfig"]["Mounts"].append({**mount, "ReadOnly": bool(spec.read_only)})
     _give(body, task)
     if network.first is not None:
         body["NetworkingConfig"] = {"EndpointsConfig": network.first}

@@ -22,6 +22,7 @@ from swarm_agent.agent.pre_start import PreStartStep, StepFailed
 from swarm_agent.agent.task_networks import attach_request, left, local_addresses
 from swarm_agent.agent.task_socket import TaskSocket
 from swarm_agent.http.client import EngineUnreachable
+from swarm_agent.network import gateway_networks
 from swarm_agent.network.contract import NODE_NETWORK_ID, ContainerNetwork, NodeNetwork
 from swarm_agent.network.engine_networks import name_of
 from swarm_agent.objects import defaults, ports
@@ -164,8 +165,8 @@ class ContainerController:
     async def _make(self, name: str, shape: Callable[[dict[str, Any]], dict[str, Any]]) -> None:
         """Create a container on the task's networks. ``shape`` may change the body of the create call."""
         async with self._slots:
-            wiring = await self._wiring()
             revision = self._contents.expanded(self.task, self.revision)
+            wiring = await self._wiring(revision)
             files = await self._contents.provide(self.task, revision)
             nano_cpus = self._contents.node.description.nano_cpus
             body = create_body(self.task, revision, wiring, files, self._cluster_id, nano_cpus)
@@ -267,8 +268,11 @@ class ContainerController:
 
     async def _start(self, name: str, container_id: str) -> None:
         """Start a container of the task, under the lease if it needs one. If the caller is cancelled, the engine's start call continues."""
+        revision = self._contents.expanded(self.task, self.revision)
+        if self.task.networks:
+            await self._network.write_hosts(attach_request(self.task, revision), container_id)
         # a reboot since the container was created has removed its secrets and configs, which are kept in memory
-        await self._contents.provide(self.task, self._contents.expanded(self.task, self.revision))
+        await self._contents.provide(self.task, revision)
         if self._lease is not None:
             self._lease.cover(container_id)
         await self._begin(self._call_start(name, container_id))
@@ -399,6 +403,7 @@ class ContainerController:
         has = (found.get("NetworkSettings") or {}).get("Networks")
         if has is None or not self.networks():
             return ""
+        has = {**has, name_of(NODE_NETWORK_ID): gateway_networks.find_endpoint(has)}
         endpoints = {id_: (has.get(name_of(id_)) or {}).get("EndpointID", "") for id_ in self.networks()}
         self.endpoints = frozenset(endpoints.values())
         taken = [name_of(id_) for id_, endpoint in endpoints.items() if not endpoint]
@@ -435,13 +440,13 @@ class ContainerController:
         await self.shutdown()
         return Interfered(f"{lost}: it was stopped and will be replaced", self.container.exit_code)
 
-    async def _wiring(self) -> ContainerNetwork:
+    async def _wiring(self, revision: Revision) -> ContainerNetwork:
         """The container's network settings. A predefined local network of the engine needs none of our networks."""
         if not (self.task.node_address or self.task.networks):
             local = [t.target for t in self.revision.template.networks or () if t.target]
             return ContainerNetwork(network_mode=local[0] if local else "default", first=None)
         try:
-            return await self._network.attach(attach_request(self.task, self.revision))
+            return await self._network.attach(attach_request(self.task, revision))
         except FailedPrecondition as err:
             raise Unavailable(str(err)) from err  # retry: the network view with the task has not arrived yet
 

@@ -11,9 +11,11 @@ from swarm_agent.objects.records import NetworkAddress, Revision, Task
 
 
 def attach_request(task: Task, revision: Revision) -> AttachRequest:
+    """``revision``: with its templates expanded."""
     attached = revision.template.networks or ()
     aliases = {network.target: network.aliases or () for network in attached}
-    dns = defaults.container(revision.template).dns_config
+    spec = defaults.container(revision.template)
+    dns = spec.dns_config
     return AttachRequest(
         task_id=task.id,
         node_address=task.node_address or None,
@@ -26,6 +28,8 @@ def attach_request(task: Task, revision: Revision) -> AttachRequest:
         search=(dns and dns.search) or (),
         dns_options=(dns and dns.options) or (),
         local=tuple((id_, "") for id_ in (*_local(task), *((BRIDGE,) if BRIDGE in aliases else ()))),
+        hostname=spec.hostname or "",
+        hosts=(spec.hosts or ()) if task.networks else None,
     )
 
 

@@ -19,14 +19,14 @@ from swarm_agent.api.other_swarm import engine_network
 from swarm_agent.http.proxy import HOP_HEADERS, pass_through
 from swarm_agent.http.server import HttpError, Request, Response
 from swarm_agent.network import resolvconf
-from swarm_agent.network.contract import NODE_NETWORK_ID, ContainerNetwork
+from swarm_agent.network.contract import ContainerNetwork
 from swarm_agent.network.engine_networks import DRIVER, late, name_of
+from swarm_agent.network.gateway_networks import find_endpoint, is_gateway
 from swarm_agent.objects.commands import WantedNetwork
 from swarm_agent.objects.local_networks import id_in
 from swarm_agent.objects.normalise import parse_json
 from swarm_agent.objects.specs import PortConfig
 
-_NODE = name_of(NODE_NETWORK_ID)
 _REFUSED = {
     "IPv6Address": "--ip6",
     "LinkLocalIPs": "--link-local-ip",
@@ -91,19 +91,20 @@ async def connect(backend: Backend, request: Request, wanted: str) -> object:
             403, f"container {raw['Container']} shares another network and cannot be connected to {wanted}"
         )
     known = attachments.of(networks)
+    beside = not is_gateway(host.get("NetworkMode") or "")
     found, network = await attachments.attach(
         container["Name"].lstrip("/"),
         (_wanted(wanted, raw.get("EndpointConfig")),),
         attachment=known,
-        servers=tuple(host.get("Dns") or ()) if host.get("NetworkMode") != _NODE else (),
-        beside=host.get("NetworkMode") != _NODE,
+        servers=tuple(host.get("Dns") or ()) if beside else (),
+        beside=beside,
     )
     try:
         every = {**(network.first or {}), **dict(network.connect)}
         new = {
             name: endpoint if id_in(name) else late(name, endpoint)
             for name, endpoint in every.items()
-            if name not in networks
+            if name not in networks and not (is_gateway(name) and find_endpoint(networks))
         }
         await _connect(backend, container["Id"], new)
     except BaseException:
@@ -129,7 +130,7 @@ async def disconnect(backend: Backend, request: Request, wanted: str) -> object:
         raise HttpError(404, f"container {raw['Container']} is not connected to network {wanted}")
     own = engine_name(meant[0])
     left = [name for name in networks if name != own and (name.startswith("swarm-") or id_in(name))]
-    for name in (own, *(() if left else (_NODE,))):
+    for name in (own, *(() if left else filter(is_gateway, networks))):
         await backend.engine.call(
             "POST", f"/networks/{name}/disconnect", body={**raw, "Container": container["Id"]}
         )

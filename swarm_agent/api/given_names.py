@@ -1,7 +1,7 @@
 """Shows the engine's part of swarm networks as clients expect it: by the names that people gave them, with the ports that containers publish.
 
 On a host an overlay is an engine network called ``swarm-<id>``, a local network one called ``<name>.<id>``, and published ports reach a container on
-``swarm_node``, without the engine.
+a gateway network, without the engine.
 """
 
 from __future__ import annotations
@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from swarm_agent.network.contract import NODE_NETWORK_ID, NetworkView, PublishedPort
+from swarm_agent.network.contract import NetworkView, PublishedPort
 from swarm_agent.network.engine_networks import name_of
+from swarm_agent.network.gateway_networks import LEGACY, SHARED, find_endpoint, is_gateway, private_name
 from swarm_agent.objects.errors import UNDECODABLE
 from swarm_agent.objects.local_networks import is_local, name_in_engine
 from swarm_agent.objects.records import Network
@@ -25,7 +26,6 @@ INGRESS = "ingress"
 GATEWAY_BRIDGE = "docker_gwbridge"
 """Docker's name for the network that gives tasks their way out of the host; here it is the node network."""
 
-_NODE = name_of(NODE_NETWORK_ID)
 _SERVICE = "com.docker.swarm.service.id"
 
 
@@ -41,10 +41,11 @@ class GivenNames:
             {port.service_id for port in view.ports if port.mode == "ingress"} if view else set()
         )
         self._of_host = [port for port in view.ports if port.mode == "host"] if view else []
+        self._tasks = view.local if view else ()
 
     def concern(self, body: bytes) -> bool:
         """Whether an answer of the engine mentions one of our networks."""
-        return b'"swarm-' in body or b'"swarm_node"' in body or any(name in body for name in self._local)
+        return b'"swarm-' in body or b'"swarm_' in body or any(name in body for name in self._local)
 
     def in_engine(self, wanted: str) -> str:
         """The engine's name of a network that a client refers to by name, id or the beginning of its id."""
@@ -57,8 +58,10 @@ class GivenNames:
     def asked(self, filters: str) -> str:
         """The ``filters`` of a request for containers or events, as the engine understands them. What is malformed is left to the engine."""
 
-        def named(name: str) -> str:
-            return _NODE if name == INGRESS else self.in_engine(name)
+        def named(name: str) -> list[str]:
+            if name == INGRESS:
+                return [SHARED, LEGACY, *(private_name(task.task_id) for task in self._tasks)]
+            return [self.in_engine(name)]
 
         try:
             found = msgspec.json.decode(filters)
@@ -66,9 +69,9 @@ class GivenNames:
         except (*UNDECODABLE, KeyError, TypeError):
             return filters
         if isinstance(networks, dict):
-            found["network"] = {named(name): wanted for name, wanted in networks.items()}
+            found["network"] = {one: wanted for name, wanted in networks.items() for one in named(name)}
         elif isinstance(networks, list):
-            found["network"] = [named(str(name)) for name in networks]
+            found["network"] = [one for name in networks for one in named(str(name))]
         return msgspec.json.encode(found).decode()
 
     def container(self, shown: dict[str, Any]) -> None:
@@ -77,7 +80,7 @@ class GivenNames:
         networks = (shown.get("NetworkSettings") or {}).get("Networks")
         if not networks:
             return
-        address = (networks.get(_NODE) or {}).get("IPAddress")  # it has one while it runs
+        address = find_endpoint(networks).get("IPAddress")  # it has one while it runs
         if ports := [port for port in self._of_host if address and address in port.backends]:
             _publish(shown, ports)
         renamed = {}
@@ -85,12 +88,12 @@ class GivenNames:
             network = self._networks.get(name)
             if network is not None:
                 renamed[network.spec.name or ""] = {**endpoint, "NetworkID": network.id}
-            elif name != _NODE:
+            elif not is_gateway(name):
                 renamed[name] = endpoint
             elif labels.get(_SERVICE) in self._published:
                 renamed[INGRESS] = endpoint
         shown["NetworkSettings"]["Networks"] = renamed
-        if (shown.get("HostConfig") or {}).get("NetworkMode") == _NODE:
+        if is_gateway((shown.get("HostConfig") or {}).get("NetworkMode") or ""):
             shown["HostConfig"]["NetworkMode"] = "default"  # as Docker shows its tasks
 
     def event(self, event: dict[str, Any]) -> None:
@@ -99,7 +102,7 @@ class GivenNames:
             return
         actor = event["Actor"]
         name = actor["Attributes"].get("name", "")
-        if name == _NODE:
+        if is_gateway(name):
             actor["Attributes"]["name"] = GATEWAY_BRIDGE
         elif name in self._networks:
             network = self._networks[name]
@@ -111,8 +114,15 @@ class GivenNames:
 
     def network(self, shown: dict[str, Any]) -> dict[str, Any] | Network | None:
         """What clients are shown instead of one of the engine's networks; None if it is hidden."""
-        if shown["Name"] == _NODE:
-            return {**shown, "Name": GATEWAY_BRIDGE, "Driver": "bridge", "Options": {}, "Labels": {}}
+        if shown["Name"] == SHARED:
+            return {
+                **shown,
+                "Name": GATEWAY_BRIDGE,
+                "Driver": "bridge",
+                "Internal": False,
+                "Options": {},
+                "Labels": {},
+            }
         return self._networks.get(shown["Name"])
 
 

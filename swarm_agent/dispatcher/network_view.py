@@ -14,8 +14,17 @@ from typing import Any, NamedTuple
 from swarm_agent.control.scheduler.usage import bare
 from swarm_agent.dispatcher import attachments
 from swarm_agent.dispatcher.assignments import SILENT, holds_addresses, kept
+from swarm_agent.dispatcher.hostnames import derive_hostnames
 from swarm_agent.dispatcher.published_ports import IngressPorts, host_ports, published
-from swarm_agent.network.contract import Endpoint, LocalNetwork, Overlay, Peer, TaskAddress, VirtualIP
+from swarm_agent.network.contract import (
+    HOSTNAME_MARK,
+    Endpoint,
+    LocalNetwork,
+    Overlay,
+    Peer,
+    TaskAddress,
+    VirtualIP,
+)
 from swarm_agent.network.view_parts import INGRESS, SWARM, Own, SentPart, network_part, node_part
 from swarm_agent.objects import defaults, encryption, local_networks
 from swarm_agent.objects.enums import NodeState, TaskState
@@ -307,8 +316,9 @@ class ClusterNetworkState:
         own = self._by_node.get(node_id)
         if own is not None:
             self._put(own, "own", self._own(node_id))
+        renamed = old is None or new is None or _template_inputs(old) != _template_inputs(new)
         for task in self._store.tasks.by("node", node_id):
-            if _may_be_kept(task):
+            if (renamed and task.networks) or _may_be_kept(task):
                 self._derive_task(task)
 
     def _derive_underlay(self) -> None:
@@ -387,6 +397,8 @@ class ClusterNetworkState:
         address = task.address_on(network_id) if task else ""
         if task is None or not address:
             return None
+        ready = task.ready or kept(self._store, task)
+        hostnames = [HOSTNAME_MARK + name for name in derive_hostnames(self._store, task)] if ready else []
         return Endpoint(
             network_id=network_id,
             task_id=task.id,
@@ -395,8 +407,8 @@ class ClusterNetworkState:
             service_name=task.service_name,
             node_id=task.node_id,
             address=bare(address),
-            aliases=self._aliases(task.revision_id, network_id),
-            ready=task.ready or kept(self._store, task),
+            aliases=(*self._aliases(task.revision_id, network_id), *hostnames),
+            ready=ready,
         )
 
     def _vip(self, network_id: str, service_id: str) -> VirtualIP | None:
@@ -465,6 +477,7 @@ def _shown_of_task(task: Task) -> tuple[object, ...]:
         task.networks,
         task.status.ports,
         task.status.addresses,
+        state == TaskState.RUNNING and task.status.container,
         task.cause,
         task.revision_id,
         task.service_name,
@@ -492,7 +505,13 @@ def _shown_of_node(node: Node) -> tuple[object, ...]:
     kept_ = (away, away and node.status.fenced, away and node.status.message == SILENT)
     about = node.description
     reached = (node.data_addr, addresses((node,)), about.mtu, about.ipv6, about.tunnel_key, about.tunnel_port)
-    return (node.number, reached, kept_, node.spec.availability == "drain")
+    return (node.number, reached, kept_, node.spec.availability == "drain", _template_inputs(node))
+
+
+def _template_inputs(node: Node) -> tuple[object, ...]:
+    """The fields of a node that the host names of its tasks can contain."""
+    about = node.description
+    return (about.hostname, about.architecture, about.os, node.spec.labels)
 
 
 def _count(counted: Counter[Any], key: object, by: int) -> int:

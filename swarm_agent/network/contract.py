@@ -23,6 +23,9 @@ NODE_VNI = 4095
 """VXLAN id reserved for the node network; those of overlays start at 2**23."""
 HOST_LINK = "swarm0"
 """The host's end of the veth pair between host and ov-node. Packets that arrive on it were sent by tasks."""
+HOSTNAME_MARK = "@"
+"""Prefix of the entries in ``Endpoint.aliases`` that name the task itself instead of its service. No host name
+contains it, so nodes of earlier releases accept such entries and never match them."""
 
 PortKey = tuple[str, int]
 """(protocol, number) of a port of the host."""
@@ -143,12 +146,14 @@ class AttachRequest(Struct, frozen=True):
     beside: bool = False  # the container has other networks, which give it its default route and name servers
     # local networks, by id, or "bridge" for the one that every engine has; with the address that the user asked for
     local: tuple[tuple[str, str], ...] = ()
+    hostname: str = ""  # of a task that specifies one, with templates expanded
+    hosts: tuple[str, ...] | None = None  # the user's lines for /etc/hosts; None: keep the engine's file
 
 
 class ContainerNetwork(Struct, frozen=True):
     """The network settings for ``docker create``. Connect the networks of ``connect`` in order, after create and before start, never later.
 
-    ``dns_options`` includes the user's options. ``resolv_conf``: a file of the host to mount over the container's.
+    ``dns_options`` includes the user's options. ``resolv_conf``, ``hosts_file``: files of the host to mount over the container's.
     """
 
     network_mode: str
@@ -157,6 +162,7 @@ class ContainerNetwork(Struct, frozen=True):
     dns: tuple[str, ...] = ()
     dns_options: tuple[str, ...] = ()
     resolv_conf: str = ""
+    hosts_file: str = ""
 
 
 class NodeNetwork(Protocol):
@@ -170,6 +176,9 @@ class NodeNetwork(Protocol):
 
     async def attach(self, req: AttachRequest) -> ContainerNetwork:
         """Prepare a task's networks; call it before ``docker create``. The overlays must be in the applied view."""
+
+    async def write_hosts(self, req: AttachRequest, container_id: str) -> None:
+        """Fill the task's ``hosts_file``. Call it between create and start, when the id is known."""
 
     async def finish(self) -> None:
         """Finish what containers that were just started need to be reached. Call it before their tasks count as running."""

@@ -1,4 +1,4 @@
-"""Our networks in the engine: one local network of driver ``swarm`` per overlay, ``swarm_node``, and the engine's part of each local network.
+"""Our networks in the engine: one local network of driver ``swarm`` per overlay, the gateway networks, and the engine's part of each local network.
 
 Owns creating and removing them through the engine's HTTP API, and the network settings of a task's ``docker create``. Containers belong to
 ``agent``, packets to ``links``. The engine is not given aliases: it would resolve them itself, and only to its local containers, before asking
@@ -8,13 +8,16 @@ our DNS server.
 from __future__ import annotations
 
 import asyncio
+import ipaddress
 import json
 import logging
 import urllib.parse
 from collections.abc import Mapping
 from typing import Any, NamedTuple, Protocol
 
+from swarm_agent.network import gateway_networks
 from swarm_agent.network.contract import NODE_NETWORK_ID, AttachRequest, ContainerNetwork, LocalNetwork
+from swarm_agent.network.plan import Plan
 from swarm_agent.network.state_files import EngineNetworkEntry, StateFiles
 from swarm_agent.objects import local_networks
 from swarm_agent.objects.errors import SwarmError, Unavailable, UserError
@@ -28,12 +31,12 @@ BESIDE = "swarm.beside"
 """Option of an endpoint on the node network: the container has its default route elsewhere, and asks these name servers."""
 INTERFACE = "swarm.interface"
 """Option of an endpoint: what its interface's name in the container begins with; "eth" if unset."""
+GATEWAY = "swarm.gateway"
+"""Option of an endpoint on the node network: "only", or "last" if the container has other networks."""
 
 USUAL_BRIDGES = ("docker0", "docker_gwbridge")
 _PATIENCE_S = 10.0  # for a call
 _PREFIX = "swarm-"
-_NODE_NAME = "swarm_node"
-"""Sorts after every ``swarm-<id>``: the engine's own resolver answers with a container's address in the network whose name sorts first."""
 
 
 class EngineApi(Protocol):
@@ -58,7 +61,19 @@ class CannotMake(UserError):
 
 
 def name_of(network_id: str) -> str:
-    return _NODE_NAME if network_id == NODE_NETWORK_ID else _PREFIX + network_id
+    """The engine's name of a network. A private or legacy gateway network has its name as its id."""
+    if network_id == NODE_NETWORK_ID:
+        return gateway_networks.SHARED
+    return network_id if gateway_networks.is_gateway(network_id) else _PREFIX + network_id
+
+
+def _choose_gateway(req: AttachRequest) -> str:
+    return gateway_networks.private_name(req.task_id) if req.hostname else NODE_NETWORK_ID
+
+
+def _find_link(network_id: str) -> str:
+    """The id of the network that netd connects an engine network's containers to."""
+    return NODE_NETWORK_ID if gateway_networks.is_gateway(network_id) else network_id
 
 
 class EngineNetworks:
@@ -71,6 +86,39 @@ class EngineNetworks:
         self._bridges: frozenset[str] | None = None  # None: not known yet
         self._strays: set[str] | None = None  # networks of ours that may not be wanted; None: not known yet
         self._local: dict[str, str] = {}  # names of the local networks in the engine, by network id
+        self._gateways: set[str] = set()  # the private and legacy gateway networks in the engine
+
+    async def prepare(self, req: AttachRequest, current: Plan) -> dict[str, str]:
+        """Ensure that the engine has a container's networks. Returns ``local`` for ``container_network``."""
+        if req.node_address is not None and current.node is not None:
+            subnet = Subnet(str(current.node.subnet), current.node.gateway)
+            await self.make(NODE_NETWORK_ID, subnet)  # in any case: clients see it as docker_gwbridge
+            if req.hostname:
+                await self.make(_choose_gateway(req), subnet)
+                self._gateways.add(_choose_gateway(req))
+        for network_id, _, _ in req.overlays:
+            overlay = current.overlays[network_id]
+            subnets = [Subnet(one.subnet, one.gateway) for one in overlay.subnets]
+            subnets += [Subnet(one.subnet6, one.gateway6) for one in overlay.subnets if one.subnet6]
+            await self.make(network_id, *dict.fromkeys(subnets))
+        local = {}
+        for network_id, address in req.local:
+            known = current.local_networks.get(network_id)  # none: the engine's own bridge
+            local[await self.make_local(known) if known is not None else network_id] = address
+        return local
+
+    async def fetch_bridge_gateway(self) -> tuple[str, ...]:
+        """The host's addresses on the engine's default bridge; none if that is disabled."""
+        status, answer = await self._engine.request("GET", "/networks/bridge")
+        if status == 404:
+            return ()
+        if status >= 400:
+            raise EngineRefused(f"the engine cannot inspect network bridge: {_words(answer)}")
+        # After its first start, an engine shows the subnet without the gateway.
+        return tuple(
+            config.get("Gateway") or str(ipaddress.ip_network(config["Subnet"], strict=False)[1])
+            for config in answer["IPAM"]["Config"] or ()
+        )
 
     async def make(self, network_id: str, *subnets: Subnet) -> None:
         """Ensure that the network exists with driver ``swarm`` and these subnets."""
@@ -84,7 +132,7 @@ class EngineNetworks:
                 found = None
             engine_id = found["Id"] if found is not None else await self._create(network_id, subnets)
             # netd writes the same entry when the engine creates the network; repeated here in case its files were lost.
-            self._journal.put(engine_id, EngineNetworkEntry(engine_id, network_id))
+            self._journal.put(engine_id, EngineNetworkEntry(engine_id, _find_link(network_id)))
 
     async def make_local(self, network: LocalNetwork) -> str:
         """Ensure that the engine has its part of a local network, made from the host's configuration network. Returns its name.
@@ -133,6 +181,7 @@ class EngineNetworks:
                 await self._remove(network_id, found)
         self._locks.pop(network_id, None)
         self._local.pop(network_id, None)
+        self._gateways.discard(network_id)
 
     def _name(self, network_id: str) -> str:
         return self._local.get(network_id) or name_of(network_id)
@@ -156,17 +205,25 @@ class EngineNetworks:
                 log.warning(f"cannot list the engine's bridges, trying again with the next change: {error}")
         return tuple(sorted(self.bridges))
 
-    async def tidy(self, keep: set[str], before: set[str]) -> None:
+    async def tidy(self, wanted: Plan, before: set[str]) -> None:
         """Remove networks that are not wanted any more. ``before``: ids of those that were wanted so far. Call it after the data path is set up, which must
         not wait for a slow engine."""
         try:
             if self._strays is None:
                 async with asyncio.timeout(_PATIENCE_S):
-                    self._strays = await self.ours()
+                    found = await self.ours()
+                    if gateway_networks.LEGACY in found and wanted.node is not None:
+                        # Its containers move to the shared network; see agent.attachments.
+                        await self.make(NODE_NETWORK_ID, Subnet(str(wanted.node.subnet), wanted.node.gateway))
+                self._strays = found
+                self._gateways.update(filter(gateway_networks.is_gateway, found))
         except (OSError, SwarmError) as error:
             log.warning(f"cannot list the engine's networks, trying again with the next change: {error}")
             return
-        strays = self._strays | before
+        keep = {*wanted.overlays, *wanted.local_networks, *map(gateway_networks.private_name, wanted.tasks)}
+        if wanted.node is not None:
+            keep |= {NODE_NETWORK_ID, gateway_networks.LEGACY}
+        strays = self._strays | before | self._gateways
         for network_id in sorted(strays - keep):
             try:
                 async with asyncio.timeout(_PATIENCE_S):
@@ -188,7 +245,8 @@ class EngineNetworks:
             if network.get("Driver") != DRIVER and (network_id := local_networks.id_in(network["Name"])):
                 self._local[network_id] = network["Name"]
         names = [network["Name"] for network in answer or [] if network.get("Driver") == DRIVER]
-        node = {NODE_NETWORK_ID} if _NODE_NAME in names else set()
+        gateways = filter(gateway_networks.is_gateway, names)
+        node = {NODE_NETWORK_ID if name == gateway_networks.SHARED else name for name in gateways}
         return {*node, *self._local, *(n.removeprefix(_PREFIX) for n in names if n.startswith(_PREFIX))}
 
     async def _list_bridges(self) -> frozenset[str]:
@@ -216,7 +274,9 @@ class EngineNetworks:
             "Driver": DRIVER,
             "Scope": "local",
             "EnableIPv6": any(":" in one.subnet for one in subnets),
-            "Options": {OPTION: network_id},
+            # Engines rank internal networks last: for names, interface numbers and the default route.
+            "Internal": _find_link(network_id) == NODE_NETWORK_ID,
+            "Options": {OPTION: _find_link(network_id)},
             "IPAM": {
                 "Driver": DRIVER,
                 "Options": {OPTION: network_id},
@@ -264,6 +324,7 @@ def container_network(
     asked: tuple[str, ...] | None = None,
     subnets6: Mapping[str, Subnets6] | None = None,
     local: Mapping[str, str] | None = None,
+    hosts_file: str = "",
 ) -> ContainerNetwork:
     """The network settings of a task's container: created on the node network, then connected to the overlays in order, and to local networks.
 
@@ -273,7 +334,7 @@ def container_network(
     """
     wanted = []
     if req.node_address is not None:
-        wanted.append((NODE_NETWORK_ID, req.node_address))
+        wanted.append((_choose_gateway(req), req.node_address))
     wanted += [(network_id, address) for network_id, address, _ in req.overlays]
     if not wanted:
         return ContainerNetwork("none", None)
@@ -283,8 +344,10 @@ def container_network(
         if known := (subnets6 or {}).get(network_id):
             addresses["IPv6Address"] = ipv6_on(known, address)
         settings.append((name_of(network_id), {"IPAMConfig": addresses}))
-    if asked is not None and req.node_address is not None:
-        settings[0][1]["DriverOpts"] = {BESIDE: ",".join(asked)}
+    if req.node_address is not None:
+        settings[0][1]["DriverOpts"] = {GATEWAY: "last" if req.overlays or req.local else "only"}
+        if asked is not None:
+            settings[0][1]["DriverOpts"][BESIDE] = ",".join(asked)
     for name, address in (local or {}).items():
         settings.append((name, {"IPAMConfig": {"IPv4Address": address}} if address else {}))
     first, endpoint = settings[0]
@@ -295,6 +358,7 @@ def container_network(
         dns=(dns,) if dns is not None and req.node_address is not None else (),
         dns_options=options,
         resolv_conf=resolv_conf,
+        hosts_file=hosts_file,
     )
 
 

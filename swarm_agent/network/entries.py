@@ -9,7 +9,15 @@ import msgspec
 from swarm_agent.network.contract import NODE_NETNS, NODE_NETWORK_ID
 from swarm_agent.network.differences import MISSING, NAMES, Difference
 from swarm_agent.network.plan import LocalTask, Names, NodePlan, OverlayPlan, Plan
-from swarm_agent.network.state_files import NamesEntry, NetworkEntry, ResolverEntry, StateFiles, TaskEntry
+from swarm_agent.network.state_files import (
+    HOSTS,
+    RESOLV,
+    NamesEntry,
+    NetworkEntry,
+    ResolverEntry,
+    StateFiles,
+    TaskEntry,
+)
 
 
 def of_overlay(overlay: OverlayPlan) -> NetworkEntry:
@@ -67,14 +75,19 @@ def forget(files: StateFiles, wanted: Plan, attached: Container[str] = ()) -> No
     for network_id in files.keys(NamesEntry):
         if network_id not in wanted.names:
             files.drop(NamesEntry, network_id)
-    for task_id in {*files.keys(TaskEntry), *files.resolv_confs()}:
+    for task_id in files.keys(TaskEntry):
         if task_id not in wanted.tasks and task_id not in attached:
+            files.drop(TaskEntry, task_id)
+    # Mounted files otherwise stay until their container is removed: `docker cp` needs them after its exit.
+    if wanted.node is None:
+        for task_id in {*files.list_mounted(RESOLV), *files.list_mounted(HOSTS)}:
             forget_task(files, task_id)
 
 
 def forget_task(files: StateFiles, task_id: str) -> None:
     files.drop(TaskEntry, task_id)
-    files.drop_resolv_conf(task_id)
+    files.drop_mounted(RESOLV, task_id)
+    files.drop_mounted(HOSTS, task_id)
 
 
 def _names(network: str, before: NamesEntry | None, wanted: NamesEntry) -> list[Difference]:

@@ -26,6 +26,7 @@ from swarm_agent.network import (
     forwarding,
     host_ipv6,
     hostnet,
+    hosts_file,
     links,
     namespaces,
     resolvconf,
@@ -69,7 +70,6 @@ from swarm_agent.network.encryption import Encryption
 from swarm_agent.network.engine_networks import (
     EngineApi,
     EngineNetworks,
-    Subnet,
     container_network,
 )
 from swarm_agent.network.left_ports import LeftPorts
@@ -91,6 +91,8 @@ from swarm_agent.network.repair_loop import NetworkTrouble, RepairLoop, Told
 from swarm_agent.network.sockets import HostSockets
 from swarm_agent.network.spaces import Spaces
 from swarm_agent.network.state_files import (
+    HOSTS,
+    RESOLV,
     NamesEntry,
     NetworkEntry,
     PortsEntry,
@@ -185,7 +187,7 @@ class HostNetwork:
                 raise NetworkError(f"the network view for this node is invalid: {error}") from error
             before = {*self._current.overlays, *self._current.local_networks}
             self._failures = failures = await self._run(lambda: self._apply(self._with_beside(wanted)))
-            await self._engine.tidy(_engines(wanted), before)
+            await self._engine.tidy(wanted, before)
         if failures:
             raise NetworkError("parts of this node's network could not be set up: " + "; ".join(failures))
 
@@ -197,7 +199,6 @@ class HostNetwork:
             raise FailedPrecondition(lacking + why)
         self._attached.add(req.task_id)
         task = attached_task(req, current)
-        subnets6: dict[str, Subnets6] = {}
         if task is not None:
             if task.internal:
                 self._internal[task.task_id] = task.address
@@ -205,26 +206,27 @@ class HostNetwork:
                 self._beside[task.task_id] = task.address
                 await self._run(lambda: self._set_beside(task.address))
             await self._run(lambda: self._write_task(task))
-            subnet = Subnet(str(current.node.subnet), current.node.gateway)
-            await self._engine.make(NODE_NETWORK_ID, subnet)
-        for network_id, _, _ in req.overlays:
-            overlay = current.overlays[network_id]
-            subnets6[network_id] = overlay.subnets6
-            subnets = [Subnet(one.subnet, one.gateway) for one in overlay.subnets]
-            subnets += [Subnet(one.subnet6, one.gateway6) for one in overlay.subnets if one.subnet6]
-            await self._engine.make(network_id, *dict.fromkeys(subnets))
-        local = {}
-        for network_id, address in req.local:
-            known = current.local_networks.get(network_id)  # none: the engine's own bridge
-            name = await self._engine.make_local(known) if known is not None else network_id
-            local[name] = address
+        local = await self._engine.prepare(req, current)
+        subnets6 = {id_: current.overlays[id_].subnets6 for id_, _, _ in req.overlays}
+        hosts = ""
+        if req.hosts is not None:  # the engine requires the source of a mount at create
+            hosts = str(await self._run(lambda: self._journal.put_mounted(HOSTS, req.task_id, "")))
         resolver = await self._run(lambda: self._resolver(req))
         asked: tuple[str, ...] | None = None
         if req.beside:
             asked = req.servers or resolvconf.asked_by_engine(await self._run(resolvconf.of_host))
         elif task is not None and task.beside:
             asked = ()  # it is created with our name server, which is on the node network itself
-        return container_network(req, current.node.gateway, *resolver, asked, subnets6, local)
+        return container_network(req, current.node.gateway, *resolver, asked, subnets6, local, hosts)
+
+    async def write_hosts(self, req: AttachRequest, container_id: str) -> None:
+        gateway: tuple[str, ...] = ()
+        if hosts_file.uses_host_gateway(req.hosts or ()):
+            configured = await self._run(resolvconf.read_host_gateway)
+            gateway = configured or await self._engine.fetch_bridge_gateway()
+        subnets6 = {id_: overlay.subnets6 for id_, overlay in self._current.overlays.items()}
+        text = hosts_file.render(req, container_id, subnets6, gateway)
+        await self._run(lambda: self._journal.put_mounted(HOSTS, req.task_id, text))
 
     async def finish(self) -> None:
         def finish() -> None:
@@ -311,7 +313,7 @@ class HostNetwork:
         """Remove everything of ours: engine networks, namespaces, links, rules, state files."""
         async with self._lock:
             self._engine.doubt()
-            await self._engine.tidy(set(), set())
+            await self._engine.tidy(Plan(), set())
             await self._run(self._leave)
             self._current = Plan()
             self._looked = False
@@ -560,7 +562,7 @@ class HostNetwork:
         """DNS options for the create call, and the path of the file to mount over the container's resolv.conf ("" if none is needed)."""
         wanted = resolvconf.for_container(req.search, req.dns_options, resolvconf.of_host())
         if wanted.text:
-            return wanted.options, str(self._journal.put_resolv_conf(req.task_id, wanted.text))
+            return wanted.options, str(self._journal.put_mounted(RESOLV, req.task_id, wanted.text))
         return wanted.options, ""
 
     def _leave(self) -> None:
@@ -582,15 +584,6 @@ class HostNetwork:
 def _broken(network_id: str, what: str) -> Trouble:
     entry = f"network {network_id}" if network_id else "the node's networks"
     return Trouble(code="NETWORK_BROKEN", entry=entry, what=what)
-
-
-def _engines(wanted: Plan) -> set[str]:
-    """Ids of the networks that the engine may have for a plan."""
-    return {
-        *wanted.overlays,
-        *wanted.local_networks,
-        *((NODE_NETWORK_ID,) if wanted.node is not None else ()),
-    }
 
 
 __all__ = ["HostNetwork", "NetworkError"]

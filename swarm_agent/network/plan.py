@@ -16,6 +16,7 @@ from msgspec import Struct
 
 from swarm_agent.network.contract import (
     HOST_LINK,
+    HOSTNAME_MARK,
     NODE_NETNS,
     AttachRequest,
     Endpoint,
@@ -374,6 +375,8 @@ def missing_for(req: AttachRequest, current: Plan) -> str:
     task = attached_task(req, current)
     if task is not None and task.internal and task.address not in current.node.internal:
         return f"task {req.task_id} could leave its internal networks; apply a view that has it first"
+    if task is not None and req.hostname and req.task_id not in current.tasks:
+        return f"task {req.task_id} needs its own gateway network; apply a view that has it first"
     return ""
 
 
@@ -501,10 +504,11 @@ def _ports(view: NetworkView, own: ipaddress.IPv4Network, *, ipv6: bool) -> dict
 
 
 def _names(network: str, subnets6: Subnets6, endpoints: list[Endpoint], vips: list[VirtualIP]) -> Names:
-    """The names of a network: a service or alias leads to its virtual IP, with the prefix ``tasks.`` to its ready tasks, and a task's name to its
+    """The names of a network: a service or alias leads to its virtual IP, with the prefix ``tasks.`` to its ready tasks, and a task's name and host names to its
     address."""
     found: dict[str, set[str]] = {}
     pointers: dict[str, str] = {}
+    hostnames: dict[str, set[str]] = {}
     balanced = set()
     for vip in vips:
         balanced.add(vip.service_id)
@@ -518,14 +522,18 @@ def _names(network: str, subnets6: Subnets6, endpoints: list[Endpoint], vips: li
         if not endpoint.service_name:
             shared: tuple[str, ...] = endpoint.aliases
         else:
-            own = (endpoint.service_name, *endpoint.aliases)
+            marked = [alias for alias in endpoint.aliases if alias.startswith(HOSTNAME_MARK)]
+            own = (endpoint.service_name, *(alias for alias in endpoint.aliases if alias not in marked))
             shared = tuple(f"tasks.{name}" for name in own)
+            for alias in marked if endpoint.ready else ():
+                hostnames.setdefault(alias.removeprefix(HOSTNAME_MARK).lower(), set()).add(endpoint.address)
             if endpoint.service_id not in balanced:  # without a virtual IP, its names lead to its tasks
                 shared += own
         for name in shared:
             addresses = found.setdefault(name.lower(), set())
             if endpoint.ready:
                 addresses.add(endpoint.address)
+    found = hostnames | found  # a host name takes no traffic from a service of the same name
     names = {name: in_order(found[name]) for name in sorted(found)}
     return Names(network, names, pointers, subnets6)
 

@@ -12,6 +12,7 @@ import ipaddress
 import json
 import logging
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 from swarm_agent.network import veth
@@ -24,6 +25,7 @@ log = logging.getLogger(__name__)
 OPTION = "swarm.network"
 BESIDE = "swarm.beside"
 INTERFACE = "swarm.interface"
+GATEWAY = "swarm.gateway"
 Request = dict[str, Any]
 Answer = dict[str, Any]
 _BY_NEXT_HOP, _ON_LINK = 0, 1  # libnetwork's types of routes
@@ -67,7 +69,8 @@ class Plugin:
         }
 
     def handle(self, path: str, body: bytes) -> bytes:
-        """Answer one call. Never raises: errors are in the answer's ``Err`` field, where the engine expects them."""
+        """Answer one call. Never raises: errors are in the field of the answer where the engine expects them."""
+        error_field = "Error" if path.startswith("/IpamDriver.") else "Err"
         try:
             call = self._calls.get(path)
             if call is None:
@@ -78,10 +81,10 @@ class Plugin:
             answer = call(request)
         except (PluginError, veth.NoNetwork) as error:
             log.warning(f"{path}: {error}")
-            answer = {"Err": str(error)}
+            answer = {error_field: str(error)}
         except Exception as error:  # one failed call must not end the process that all containers depend on
             log.exception(f"{path} failed")
-            answer = {"Err": f"swarm-agent-net: {type(error).__name__}: {error}"}
+            answer = {error_field: f"swarm-agent-net: {type(error).__name__}: {error}"}
         else:
             log.debug(f"{path} {body!r} -> {answer}")
         return json.dumps(answer).encode()
@@ -126,7 +129,13 @@ class Plugin:
         asked = options.get(BESIDE)
         servers = None if asked is None else tuple(server for server in asked.split(",") if server)
         entry = EndpointEntry(
-            request["EndpointID"], network.network, address, mac, servers, options.get(INTERFACE) or "eth"
+            request["EndpointID"],
+            network.network,
+            address,
+            mac,
+            servers,
+            options.get(INTERFACE) or "eth",
+            gateway=options.get(GATEWAY) or "",
         )
         self._journal.put(request["EndpointID"], entry)
         return {"Interface": {} if given else {"MacAddress": mac}}
@@ -144,7 +153,7 @@ class Plugin:
         joined = dataclasses.replace(endpoint, sandbox=request.get("SandboxKey") or "")
         self._journal.put(endpoint.endpoint, joined)
         answer: Answer = {
-            "InterfaceName": {"SrcName": inner, "DstPrefix": endpoint.interface},
+            "InterfaceName": {"SrcName": inner, "DstPrefix": _choose_prefix(joined)},
             "DisableGatewayService": True,
         }
         if network.default_gateway and endpoint.servers is not None:
@@ -153,9 +162,10 @@ class Plugin:
                 {"Destination": f"{server}/32", "RouteType": _BY_NEXT_HOP, "NextHop": network.default_gateway}
                 for server in endpoint.servers
             ]
+        elif network.default_gateway and endpoint.gateway:
+            answer["Gateway"] = network.default_gateway
         elif network.default_gateway:
-            # A static route, not "Gateway": the engine's own resolver answers a container's name with the address of the endpoint that has a
-            # gateway, and tasks cannot reach each other on the node network.
+            # On the legacy network, a gateway would make the engine resolve names to node addresses.
             answer["StaticRoutes"] = [
                 {"Destination": "0.0.0.0/0", "RouteType": _BY_NEXT_HOP, "NextHop": network.default_gateway}
             ]
@@ -172,6 +182,17 @@ class Plugin:
             network = None
         veth.leave(network, request["EndpointID"])
         return {}
+
+
+def _choose_prefix(endpoint: EndpointEntry) -> str:
+    """The prefix of the interface's name, which leaves ``eth0`` to the user's networks.
+
+    An engine that creates the sandbox before it joins the networks numbers interfaces in random order.
+    """
+    unordered = bool(endpoint.sandbox) and Path(endpoint.sandbox).exists()
+    if unordered and endpoint.gateway == "last" and endpoint.interface == "eth":
+        return "eth9"
+    return endpoint.interface
 
 
 def _other_subnets(network: NetworkEntry, address: str) -> list[str]:

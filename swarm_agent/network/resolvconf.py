@@ -2,7 +2,7 @@
 
 The engine's resolver at 127.0.0.11 does not forward names without a dot if it is given any ``ndots`` option, whether the host's or the user's, and
 service names have no dot. So the engine is never given one. It then writes ``ndots:0`` itself; any other value goes into a file of ours that is
-mounted over the engine's. Pure except for ``of_host``.
+mounted over the engine's. Pure except for ``of_host`` and ``read_host_gateway``.
 """
 
 from __future__ import annotations
@@ -62,17 +62,27 @@ def of_host(host: Path = _HOST_FILE, behind_stub: Path = _BEHIND_STUB, engine: P
     found = parse(_text(host))
     if found.servers == (_STUB,):
         found = parse(_text(behind_stub))
-    try:
-        configured = json.loads(_text(engine) or "{}")
-    except ValueError:
-        configured = {}
-    if not isinstance(configured, dict):
-        configured = {}
+    configured = _read_settings(engine)
     return Resolv(
         _words(configured.get("dns-search")) or found.search,
         _words(configured.get("dns-opts")) or found.options,
         found.servers,
     )
+
+
+def read_host_gateway(engine: Path = _ENGINE_FILE) -> tuple[str, ...]:
+    """The addresses that the engine's configuration gives ``host-gateway``; none if it has the default."""
+    configured = _read_settings(engine)
+    single = configured.get("host-gateway-ip")
+    return _words(configured.get("host-gateway-ips")) or ((str(single),) if single else ())
+
+
+def _read_settings(engine: Path) -> dict[str, object]:
+    try:
+        configured = json.loads(_text(engine) or "{}")
+    except ValueError:
+        return {}
+    return configured if isinstance(configured, dict) else {}
 
 
 def asked_by_engine(host: Resolv) -> tuple[str, ...]:

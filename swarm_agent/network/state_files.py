@@ -12,6 +12,7 @@ Owns the format and the atomic writing of everything in the state directory (def
 ``engine/<id>``        netd      the network that belongs to an engine's network id
 ``endpoints/<id>``     netd      an endpoint of the engine: network, address, MAC
 ``resolv/<id>``        daemon    a task's resolv.conf if it needs one of its own; mounted into its container
+``hosts/<id>``         daemon    a task's hosts file; mounted likewise
 ====================== ========= ==================================================================
 
 Invariants: files are replaced atomically (temporary file, rename); their names are ids of ours or the engine's, of letters, digits, ``-`` and ``_``
@@ -37,7 +38,8 @@ DEFAULT_FOLDER: Final = Path("/var/lib/swarm-agent/net")
 NOT_YET: Final = "does not exist on this host yet"
 """What netd tells the engine of a network that the daemon has not set up; the engine keeps it with the container."""
 FOLDERS: Final = ("networks", "records", "tasks", "engine", "endpoints")
-_RESOLV: Final = "resolv"
+RESOLV: Final = "resolv"
+HOSTS: Final = "hosts"
 _SAFE: Final = re.compile(r"[A-Za-z0-9_-]{1,128}\Z")
 
 
@@ -116,6 +118,7 @@ class EndpointEntry(_Record):
     )
     interface: str = "eth"  # what the name in the container begins with
     sandbox: str = ""  # path of the container's network namespace, once it has joined
+    gateway: str = ""  # the endpoint's option ``swarm.gateway``
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,29 +212,29 @@ class StateFiles:
     def get_holds(self) -> HoldsEntry:
         return self._read(HoldsEntry, self.folder / "holds.json") or HoldsEntry()
 
-    def put_resolv_conf(self, task_id: str, text: str) -> Path:
-        """Write a task's resolv.conf, readable by every user in its container, and return its path."""
-        path = self._resolv_conf(task_id)
+    def put_mounted(self, kind: str, task_id: str, text: str) -> Path:
+        """Write a task's ``RESOLV`` or ``HOSTS`` file, readable by all its users, and return its path."""
+        path = self._mounted(kind, task_id)
         path.parent.mkdir(mode=0o700, exist_ok=True)
         # Written in place, because a container that has it mounted would not see a new file.
         path.write_text(text)
         path.chmod(0o644)
         return path
 
-    def drop_resolv_conf(self, task_id: str) -> None:
-        self._resolv_conf(task_id).unlink(missing_ok=True)
+    def drop_mounted(self, kind: str, task_id: str) -> None:
+        self._mounted(kind, task_id).unlink(missing_ok=True)
 
-    def resolv_confs(self) -> list[str]:
-        """Ids of the tasks that have a resolv.conf."""
+    def list_mounted(self, kind: str) -> list[str]:
+        """Ids of the tasks that have such a file."""
         try:
-            return sorted(path.name for path in (self.folder / _RESOLV).iterdir())
+            return sorted(path.name for path in (self.folder / kind).iterdir())
         except FileNotFoundError:
             return []
 
-    def _resolv_conf(self, task_id: str) -> Path:
+    def _mounted(self, kind: str, task_id: str) -> Path:
         if not _SAFE.match(task_id):
             raise ValueError(f"{task_id!r} cannot be the name of a file: only letters, digits, - and _")
-        return self.folder / _RESOLV / task_id
+        return self.folder / kind / task_id
 
     def _write(self, path: Path, record: _Record) -> bool:
         text = json.dumps(asdict(record), sort_keys=True, separators=(",", ":")).encode()

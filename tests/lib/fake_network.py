@@ -84,6 +84,9 @@ class FakeNodeNetwork:
             local[name_in_engine(known.name, network_id) if known is not None else network_id] = address
         return container_network(req, self.plan.node.gateway, resolver.options, path, asked, local=local)
 
+    async def write_hosts(self, req: AttachRequest, container_id: str) -> None:
+        self._called("write_hosts", (req, container_id))
+
     def _not_taken(self, view: NetworkView) -> frozenset[PortKey]:
         return frozenset((p.protocol, p.published) for p in view.ports) & self.holders.keys()
 

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from swarm_agent.control.scheduler.usage import bare
 from swarm_agent.dispatcher.assignments import draining, kept
+from swarm_agent.dispatcher.hostnames import derive_hostnames
 from swarm_agent.dispatcher.network_view import addresses
 from swarm_agent.network.contract import (
     Endpoint,
@@ -112,6 +113,8 @@ class WholeView:
         for tasks in self._tasks.values():
             for task in tasks:
                 aliases = self._aliases(task.revision_id)
+                ready = task.ready or kept(self._store, task)
+                hostnames = [f"@{name}" for name in derive_hostnames(self._store, task) if ready]
                 assigned = {part.network_id: part.address for part in task.status.addresses}
                 for part in task.networks:
                     address = part.address or assigned.get(part.network_id)
@@ -126,8 +129,8 @@ class WholeView:
                             service_name=task.service_name,
                             node_id=task.node_id,
                             address=bare(address),
-                            aliases=aliases.get(part.network_id, ()),
-                            ready=task.ready or kept(self._store, task),
+                            aliases=(*aliases.get(part.network_id, ()), *hostnames),
+                            ready=ready,
                         )
                     )
         for attached in self._attached:

@@ -249,7 +249,7 @@ def test_a_containers_link_that_is_gone_is_found_missing_and_nothing_leaks(clust
     cluster.start(victim)
     ends = {
         "app": endpoint(host, victim.name, "swarm-app"),
-        "node": endpoint(host, victim.name, "swarm_node"),
+        "node": endpoint(host, victim.name, "swarm_gateway"),
     }
     assert host.call("missing", ends) == []
     outside = Listener(cluster.client.enter, "listen", CLIENT, 7777)

@@ -41,7 +41,7 @@ class Attaching:
         backend.attachments = Attachments(NODE_ID, backend.engine, self.network, self._ask, self._view)
         for path, answer in {
             "/containers/create": b'{"Id":"c1"}',
-            "/networks/swarm_node/connect": b"",
+            "/networks/swarm_gateway/connect": b"",
             "/containers/c1/start": b"",
         }.items():
             home.engine.answers[path] = self._taking(path, answer)
@@ -119,8 +119,8 @@ def test_created_with_addresses_from_the_store(tmp_path: Path) -> None:
         assert body["Labels"] == {"x": "y"}
         assert body["HostConfig"]["Memory"] == 5
         assert body["HostConfig"]["PortBindings"] == {}
-        assert body["HostConfig"]["NetworkMode"] == "swarm_node"
-        own = body["NetworkingConfig"]["EndpointsConfig"]["swarm_node"]["IPAMConfig"]["IPv4Address"]
+        assert body["HostConfig"]["NetworkMode"] == "swarm_gateway"
+        own = body["NetworkingConfig"]["EndpointsConfig"]["swarm_gateway"]["IPAMConfig"]["IPv4Address"]
         assert own == row.node_address
         assert joined == {"Container": "c1", "EndpointConfig": {"IPAMConfig": {"IPv4Address": "10.7.0.9"}}}
         view = a._view()
@@ -152,7 +152,7 @@ def test_beside_a_network_of_the_engine(tmp_path: Path) -> None:
         created, first, second = a.told
         assert created[1]["HostConfig"] == {"NetworkMode": "mine", "PortBindings": ports}
         assert created[1]["NetworkingConfig"] == {"EndpointsConfig": {"mine": {"Aliases": ["m"]}}}
-        assert (first[0], second[0]) == ("/networks/swarm_node/connect", "connect")
+        assert (first[0], second[0]) == ("/networks/swarm_gateway/connect", "connect")
         assert a.rows[0].ports == ()
 
     story(tmp_path, tell)
@@ -214,7 +214,7 @@ def test_forgotten_when_it_is_gone_at_two_looks(tmp_path: Path) -> None:
         container = {
             "Id": "c1",
             "State": "running",
-            "NetworkSettings": {"Networks": {"swarm_node": endpoint}},
+            "NetworkSettings": {"Networks": {"swarm_gateway": endpoint}},
         }
         for listed, left in (([container], 1), ([], 1), ([container], 1), ([], 1), ([], 0)):
             a.listed = listed
@@ -241,7 +241,10 @@ def test_on_a_local_network_the_engine_gives_the_address(tmp_path: Path) -> None
         (row,) = a.rows
         assert (row.networks[0].address, row.networks[0].requested) == ("", "192.168.1.70")
         (_, body), (_, joined) = a.told
-        assert body["NetworkingConfig"]["EndpointsConfig"]["swarm_node"]["DriverOpts"] == {"swarm.beside": ""}
+        assert body["NetworkingConfig"]["EndpointsConfig"]["swarm_gateway"]["DriverOpts"] == {
+            "swarm.beside": "",
+            "swarm.gateway": "last",
+        }
         assert joined == {"Container": "c1", "EndpointConfig": endpoint}
         (known,) = a._view().endpoints
         assert (known.task_name, known.address) == ("plain", "192.168.1.70")

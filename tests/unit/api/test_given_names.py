@@ -21,7 +21,7 @@ VIEW = NetworkView(
     ports=(PublishedPort("web", "tcp", 80, 80, "ingress", ()), PublishedPort("db", "tcp", 15432, 5432, "host", ("10.240.4.5",))),
 )  # fmt: skip
 OURS = {"Id": "e" * 64, "Name": f"swarm-{APP}", "Driver": "swarm", "Containers": {"c1": {"Name": "web.1.x"}}}
-NODE = {"Id": "d" * 64, "Name": "swarm_node", "Driver": "swarm", "Scope": "local"}
+NODE = {"Id": "d" * 64, "Name": "swarm_gateway", "Driver": "swarm", "Scope": "local"}
 BRIDGE = {"Id": "f" * 64, "Name": "bridge", "Driver": "bridge"}
 
 
@@ -29,9 +29,9 @@ def container(service: str) -> dict[str, Any]:
     return {
         "Id": service,
         "Labels": {"com.docker.swarm.service.id": service},
-        "HostConfig": {"NetworkMode": "swarm_node"},
+        "HostConfig": {"NetworkMode": "swarm_gateway"},
         "NetworkSettings": {
-            "Networks": {OURS["Name"]: {"NetworkID": OURS["Id"], "IPAddress": "10.0.9.3"}, "swarm_node": {"NetworkID": NODE["Id"]}}
+            "Networks": {OURS["Name"]: {"NetworkID": OURS["Id"], "IPAddress": "10.0.9.3"}, "swarm_gateway": {"NetworkID": NODE["Id"]}}
         },
     }  # fmt: skip
 
@@ -58,7 +58,7 @@ def test_containers(tmp_path: Path, role: str) -> None:
         (query,) = (parse_qs(urlsplit(target).query) for target in asked)
         assert query["all"] == ["1"]
         assert json.loads(query["filters"][0]) == {
-            "network": [OURS["Name"], "bridge", "swarm_node"],
+            "network": [OURS["Name"], "bridge", "swarm_gateway", "swarm_node"],
             "status": ["running"],
         }
         assert set(web["NetworkSettings"]["Networks"]) == {"app", "ingress"}
@@ -79,8 +79,8 @@ def test_ports_that_a_container_publishes_on_its_host(tmp_path: Path) -> None:
     async def story(home: House) -> None:
         home.backend.view = VIEW
         up, down = container("db"), container("db")
-        up["NetworkSettings"]["Networks"]["swarm_node"]["IPAddress"] = "10.240.4.5"
-        down["NetworkSettings"]["Networks"]["swarm_node"]["IPAddress"] = ""
+        up["NetworkSettings"]["Networks"]["swarm_gateway"]["IPAddress"] = "10.240.4.5"
+        down["NetworkSettings"]["Networks"]["swarm_gateway"]["IPAddress"] = ""
         exposed = [{"PrivatePort": 5432, "Type": "tcp"}, {"PrivatePort": 1, "Type": "tcp"}]
         answers(home, "/containers/json", [{**up, "Ports": exposed}, {**down, "Ports": []}])
         running, stopped = await home.get("/containers/json?all=1")
@@ -116,7 +116,7 @@ def test_networks_of_a_worker(tmp_path: Path) -> None:
         home.backend.view, home.backend.is_manager, home.backend.role = VIEW, False, "worker"
         answers(home, "/networks", [BRIDGE, OURS, NODE])
         answers(home, f"/networks/{OURS['Name']}", OURS)
-        answers(home, "/networks/swarm_node", NODE)
+        answers(home, "/networks/swarm_gateway", NODE)
         listed = {n["Name"]: n for n in await home.get("/networks")}
         assert set(listed) == {"bridge", "app", "docker_gwbridge"}
         assert (listed["app"]["Driver"], listed["app"]["Scope"], listed["app"]["Id"]) == (

@@ -88,8 +88,13 @@ async def attach_says_how_to_create(network: NodeNetwork) -> None:
     await network.apply(VIEW)
     got = await network.attach(AttachRequest("t1", "10.240.4.11", (("app", "10.0.9.11", ("www",)),)))
     assert got == ContainerNetwork(
-        network_mode="swarm_node",
-        first={"swarm_node": {"IPAMConfig": {"IPv4Address": "10.240.4.11"}}},
+        network_mode="swarm_gateway",
+        first={
+            "swarm_gateway": {
+                "IPAMConfig": {"IPv4Address": "10.240.4.11"},
+                "DriverOpts": {"swarm.gateway": "last"},
+            }
+        },
         connect=(("swarm-app", {"IPAMConfig": {"IPv4Address": "10.0.9.11"}}),),
         dns=("10.240.4.1",),
         dns_options=got.dns_options,

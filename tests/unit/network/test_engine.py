@@ -39,7 +39,7 @@ def test_a_network_with_another_subnet_is_made_anew(tmp_path: Path) -> None:
         await ours.make("node", Subnet("10.240.8.0/22", "10.240.8.1"))
 
     asyncio.run(run())
-    assert engine.networks["swarm_node"]["IPAM"]["Config"] == [
+    assert engine.networks["swarm_gateway"]["IPAM"]["Config"] == [
         {"Subnet": "10.240.8.0/22", "Gateway": "10.240.8.1"}
     ]
 

@@ -135,13 +135,13 @@ def test_addresses_are_the_managers(journal: StateFiles) -> None:
     assert ask("10.0.9.11")["Address"] == "10.0.9.11/24"
     assert ask("10.0.9.11")["Address"] == "10.0.9.11/24", "a release that was lost must not matter"
     assert ask("10.0.9.1", RequestAddressType="com.docker.network.gateway")["Address"] == "10.0.9.1/24"
-    assert "only the swarm's managers assign addresses" in ask("")["Err"]
-    assert "not in 10.0.9.0/24" in ask("10.0.10.1")["Err"]
+    assert "only the swarm's managers assign addresses" in ask("")["Error"]
+    assert "not in 10.0.9.0/24" in ask("10.0.10.1")["Error"]
 
 
 @pytest.mark.parametrize("body", [b"[]", b"{", b"\xff", b'{"PoolID": 3}', b"null"])
 def test_nonsense_is_answered_not_raised(journal: StateFiles, body: bytes) -> None:
-    assert "Err" in json.loads(Plugin(journal).handle("/IpamDriver.RequestAddress", body))
+    assert "Error" in json.loads(Plugin(journal).handle("/IpamDriver.RequestAddress", body))
     assert "Err" in json.loads(Plugin(journal).handle("/Nothing.Known", body))
 
 

@@ -1,4 +1,4 @@
-"""Hosts from the command line: ``python -m tests.hosts up|down|kill|start|engine-stop``; Molecule calls it too."""
+"""Hosts from the command line: ``python -m tests.hosts prepare|up|down|kill|start|engine-stop``; Molecule calls it too."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from pathlib import Path
 from tests.hosts import engine
 from tests.hosts.hosts import ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
 from tests.hosts.image import Kind
+from tests.hosts.prepare import prepare
 from tests.hosts.shell import Failure, say
 
 
@@ -23,11 +24,12 @@ def _host(words: str) -> tuple[int, Kind | None]:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("word", choices=["up", "down", "kill", "start", "engine-stop"])
+    parser.add_argument("word", choices=["prepare", "up", "down", "kill", "start", "engine-stop"])
     parser.add_argument(
         "host",
         nargs="*",
-        help="hosts, by number, of a kind of their own if one is said: 1 2 3 4@trixie 5@bookworm-bare",
+        help="hosts, by number, of a kind of their own if one is said: 1 2 3 4@trixie 5@bookworm-bare; "
+        "for prepare, further kinds: trixie",
     )
     parser.add_argument("--prefix", default=TEST_PREFIX)
     parser.add_argument("--subnet", type=ipaddress.IPv4Network, default=ipaddress.IPv4Network(TEST_SUBNET))
@@ -37,6 +39,9 @@ def main() -> int:
     )
     args = parser.parse_args()
     try:
+        if args.word == "prepare":
+            prepare([Kind.parse(words) for words in args.host])
+            return 0
         if args.word == "engine-stop":
             kept = engine.stop()
             if kept:

@@ -31,7 +31,8 @@ NO_KINDS: Mapping[int, image.Kind] = MappingProxyType({})
 _HOST_OPTIONS = (
     "--cgroupns=private --cap-add=ALL --cap-drop=SYS_RESOURCE --security-opt=seccomp=unconfined "
     "--security-opt=apparmor=unconfined --device-cgroup-rule=a_*:*_rwm --device=/dev/net/tun --device=/dev/fuse "
-    "--stop-signal=SIGRTMIN+3 --tmpfs=/run --tmpfs=/run/lock --tmpfs=/tmp:exec,mode=1777 --volume=/var/lib/docker"
+    "--stop-signal=SIGRTMIN+3 --tmpfs=/run --tmpfs=/run/lock --tmpfs=/tmp:exec,mode=1777 --volume=/var/lib/docker "
+    "--volume=/var/lib/containerd"
 )
 
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from tests.hosts.engine import Engine
 from tests.hosts.packages import CACHE, list_sources
 from tests.hosts.shell import Failure, run, say
+from tests.hosts.variants import VARIANTS, apply
 
 HERE = Path(__file__).parent
 ROOTFS = HERE / "rootfs"
@@ -41,16 +42,25 @@ class Kind:
 
     suite: str = "bookworm"
     bare: bool = False
+    variants: tuple[str, ...] = ()
 
     @classmethod
     def parse(cls, words: str) -> Kind:
-        """``trixie`` or ``trixie-bare``."""
-        suite, _dash, rest = words.partition("-")
-        if suite not in _COMMAND or rest not in ("", "bare"):
+        """Parse ``[SUITE-]bare`` or ``[SUITE-]VARIANT-...``: ``trixie``, ``engine28-containerd``."""
+        parts = words.split("-")
+        suite = parts.pop(0) if parts[0] in _COMMAND else "bookworm"
+        if parts == ["bare"]:
+            return cls(suite, bare=True)
+        if not set(parts) <= set(VARIANTS):
             raise Failure(
-                f"there is no kind of host {words!r}: say one of {', '.join(_COMMAND)}, or SUITE-bare"
+                f"there is no kind of host {words!r}: use one of {', '.join(_COMMAND)}, or SUITE-bare, "
+                f"or any of {', '.join(VARIANTS)} joined by dashes"
             )
-        return cls(suite, rest == "bare")
+        if parts and suite != "bookworm":
+            raise Failure(f"host kind {words!r}: variants exist only for bookworm")
+        if parts and sum(part.startswith("engine") for part in parts) != 1:
+            raise Failure(f"host kind {words!r} needs either engine26 or engine28")
+        return cls(suite, variants=tuple(name for name in VARIANTS if name in parts))
 
     @property
     def packages(self) -> str:
@@ -122,4 +132,7 @@ def ensure(engine: Engine, kind: Kind = USUAL) -> str:
             kind.tag,
             timeout=600,
         )
-    return kind.tag
+    tag = kind.tag
+    for name in kind.variants:
+        tag = apply(engine, tag, name)
+    return tag

@@ -53,15 +53,15 @@ def list_sources(suite: str) -> list[str]:
     return lines + ([f"deb {security} {suite}-security main"] if security else [])
 
 
-def unpack_debian(suite: str, names: Sequence[str], root: Path) -> None:
-    """Unpack packages of a Debian release into ``root``, without their dependencies.
+def download_debian(sources: Sequence[str], names: Sequence[str], directory: Path) -> None:
+    """Download Debian packages into ``directory``, without their dependencies.
 
     The machine's apt downloads and verifies them with its own settings and keys, but separate package lists.
     """
     with tempfile.TemporaryDirectory() as scratch:
         work = Path(scratch)
         (work / "lists" / "partial").mkdir(parents=True)
-        (work / "sources.list").write_text(list_sources(suite)[0] + "\n")
+        (work / "sources.list").write_text("\n".join(sources) + "\n")
         (work / "status").touch()
         settings = {
             "Dir::Etc::SourceList": work / "sources.list",
@@ -75,7 +75,16 @@ def unpack_debian(suite: str, names: Sequence[str], root: Path) -> None:
         apt = ["env", f"--chdir={work}", "apt-get", *(f"-o{key}={value}" for key, value in settings.items())]
         run([*apt, "update", "--error-on=any"], timeout=600)
         run([*apt, "download", *names], timeout=600)
-        for package in sorted(work.glob("*.deb")):
+        directory.mkdir(exist_ok=True)
+        for package in work.glob("*.deb"):
+            shutil.move(package, directory)
+
+
+def unpack_debian(suite: str, names: Sequence[str], root: Path) -> None:
+    """Unpack packages from the main archive of a Debian release into ``root``, without their dependencies."""
+    with tempfile.TemporaryDirectory() as scratch:
+        download_debian(list_sources(suite)[:1], names, Path(scratch))
+        for package in sorted(Path(scratch).iterdir()):
             run(["dpkg-deb", "--extract", str(package), str(root)])
 
 

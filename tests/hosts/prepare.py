@@ -1,0 +1,20 @@
+"""Download and build what the tests need, so that no test has to."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from concurrent.futures import ThreadPoolExecutor
+
+from tests.hosts import image, releases
+from tests.hosts.images import tutorial
+from tests.hosts.variants import VARIANTS
+
+
+def prepare(kinds: Iterable[image.Kind] = ()) -> None:
+    """Cache the Docker releases, the usual host with its variants, the tutorial's images and ``kinds``."""
+    steps = [tutorial.build, releases.fetch_cli, *(v.fetch for v in VARIANTS.values() if v.fetch)]
+    with ThreadPoolExecutor(3) as pool:
+        for future in [pool.submit(step) for step in steps]:
+            future.result()
+    for kind in (image.USUAL, *kinds):
+        image.tarball(kind)

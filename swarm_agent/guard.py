@@ -22,6 +22,8 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
+from swarm_agent import syscalls
+
 log = logging.getLogger(__name__)
 
 FOLDER = Path("/run/swarm-agent/leases")  # in memory, because leases are void after a reboot
@@ -109,10 +111,10 @@ def kill(lease: LeaseRecord) -> None:
     """Kill the container's processes, both directly (by control group) and through its engine: either suffices."""
     for pid in processes(lease.container):
         with contextlib.suppress(OSError):
-            handle = os.pidfd_open(pid)
+            handle = syscalls.pidfd_open(pid)
             try:
                 if _belongs(pid, lease.container):  # the pid may have been reused before it was opened
-                    signal.pidfd_send_signal(handle, signal.SIGKILL)
+                    syscalls.pidfd_send_signal(handle, signal.SIGKILL)
             finally:
                 os.close(handle)
     with (

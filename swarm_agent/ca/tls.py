@@ -12,6 +12,7 @@ from typing import Any
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from swarm_agent import syscalls
 from swarm_agent.ca.ca import SERVER_NAME, Subject, read_x509, subject_of
 from swarm_agent.ca.identity_files import NodeIdentity
 
@@ -41,7 +42,7 @@ _NO_CHECK_TIME = 0x200000  # OpenSSL's X509_V_FLAG_NO_CHECK_TIME, for which Pyth
 
 def load_pair(context: ssl.SSLContext, identity: NodeIdentity) -> None:
     """Load key and certificate into the context."""
-    descriptor = os.memfd_create("pair", os.MFD_CLOEXEC)
+    descriptor = syscalls.memfd_create("pair")
     try:
         with os.fdopen(descriptor, "wb", closefd=False) as file:
             file.write(identity.key + identity.cert)

@@ -1,0 +1,34 @@
+"""The daemon works on a Python that was built for an old C library."""
+
+import os
+import signal
+import subprocess
+
+import pytest
+
+from swarm_agent import guard, syscalls
+
+
+@pytest.fixture(autouse=True)
+def portable_python(monkeypatch):
+    for name in ("os.memfd_create", "os.pidfd_open", "signal.pidfd_send_signal"):
+        monkeypatch.delattr(name, raising=False)
+
+
+def test_memory_file_is_readable_and_not_inherited():
+    with os.fdopen(syscalls.memfd_create("test"), "wb", buffering=0) as file:
+        file.write(b"key")
+        assert os.pread(file.fileno(), 9, 0) == b"key"
+        assert not os.get_inheritable(file.fileno())
+
+
+def test_expired_lease_kills_the_process(monkeypatch, tmp_path):
+    with subprocess.Popen(["sleep", "30"]) as process:
+        monkeypatch.setattr("swarm_agent.guard._belongs", lambda pid, _: pid == process.pid)
+        guard.kill(guard.LeaseRecord("container", str(tmp_path / "engine.sock"), 0.0))
+        assert process.wait() == -signal.SIGKILL
+
+
+def test_failure_raises_the_errno():
+    with pytest.raises(OSError, match="Bad file descriptor"):
+        syscalls.pidfd_send_signal(-1, 0)

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
+import pytest
 from ansible_collections.swarm.cluster.plugins.modules import swarm_packages
 
 POLICY = """\
@@ -94,3 +97,11 @@ def test_apt_complains_and_goes_on() -> None:
     said = "Err:1 http://mirror bookworm InRelease\n  Temporary failure resolving 'mirror'\nReading package lists...\n"
     assert swarm_packages.failed(said)
     assert not swarm_packages.failed("Hit:1 http://mirror bookworm InRelease\nReading package lists...\n")
+
+
+@pytest.mark.parametrize(("status", "package"), [("installed", "docker-ce"), ("config-files", "docker.io")])
+def test_docker_ce_packages_are_not_mixed_with_the_distributions(status, package, monkeypatch):
+    params = {"patience": 1, "commands": {"dockerd": ["docker.io"], "nft": ["nftables"]}}
+    packages = swarm_packages.Packages(SimpleNamespace(params=params))
+    monkeypatch.setattr(packages, "call", lambda *_: (1, f"containerd.io {status} 1.7.27-1\n"))
+    assert packages.list_candidates() == {"dockerd": [package], "nft": ["nftables"]}

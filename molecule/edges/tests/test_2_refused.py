@@ -109,9 +109,9 @@ def test_an_unfit_host(
     assert refused.code == 2, refused.said
     for sentence in said:
         assert sentence in refused.said.replace("\n", " "), refused.said
-    # Nothing of the agent is there; the engine's role, which comes first, notes what it has set.
+    assert refused.changed == set()
     there = "find /opt/swarm-agent /etc/swarm-agent /var/lib/swarm-agent -type f 2>/dev/null || true"
-    assert set(_ssh(swarm, there).split()) <= {"/etc/swarm-agent/engine-before.json"}
+    assert _ssh(swarm, there).split() == []
 
 
 @pytest.mark.parametrize(
@@ -127,8 +127,7 @@ def test_a_wrong_option(inventory: Path, stranger: str, words: list[str], said: 
     refused = play(inventory, "--limit", stranger, *words)
     assert refused.code == 2
     assert said in refused.said, refused.said
-    # The engine's settings were touched by the tests before this one.
-    assert {task for task, _host in refused.changed} <= {"Reload the engine"}
+    assert refused.changed == set()
 
 
 SERVICE = {"name": "bad", "image": "registry.swarm-demo:5000/echo:latest"}

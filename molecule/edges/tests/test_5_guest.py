@@ -12,7 +12,7 @@ from tests.hosts.calls import calling
 from tests.hosts.hosts import REGISTRY_NAME
 from tests.hosts.registry import OPEN_PORT
 from tests.hosts.shell import wait_for
-from tests.hosts.swarm import SOCKET, Swarm, play
+from tests.hosts.swarm import SOCKET, Swarm, play, tasks
 
 HOST = 7
 IMAGE = f"{REGISTRY_NAME}:{OPEN_PORT}/echo:latest"
@@ -63,6 +63,7 @@ def test_two_swarms_share_an_engine(swarm: Swarm, alone: Path) -> None:
     words = ("--extra-vars", json.dumps(VARIABLES))
     done = play(alone, *words)
     assert done.code == 0, done.said
+    assert "Start a container on it and resolve a name" in tasks(done.said)
     assert 'this role sets in /etc/docker/daemon.json: {"live-restore": true}' in " ".join(done.said.split())
     ours = f"docker --host unix://{SOCKET}"
     assert swarm.hosts.ssh(HOST, f"{ours} node ls --format '{{{{.Status}}}}'").split() == ["Ready"]
@@ -96,6 +97,7 @@ def test_the_other_swarm_ends(swarm: Swarm, alone: Path) -> None:
     assert alone_now.code == 0, alone_now.said
     assert (calls.lost, calls.answered > 0) == ([], True)
     assert swarm.hosts.ssh(HOST, "docker service ls --format '{{.Name}}'").split() == ["new"]
-    assert "ENGINE_SHARED" not in swarm.hosts.ssh(HOST, "swarmctl doctor", check=False)
+    report = json.loads(swarm.hosts.ssh(HOST, "swarmctl doctor --json", check=False))
+    assert "ENGINE_SHARED" not in json.dumps(report["Findings"])
     gone = play(alone, playbook="playbooks/reset.yml")
     assert gone.code == 0, gone.said

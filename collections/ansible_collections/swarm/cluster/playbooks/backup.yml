@@ -54,7 +54,8 @@
             mode: "0700"
           loop: "{{ [cluster_key_here, cluster_backup_here] | reject('ansible.builtin.exists') | list }}"
           delegate_to: localhost
-          become: false
+          vars:
+            ansible_become: false  # the keyword would lose against the inventory's variable
           changed_when: false
           when: item | ansible.builtin.dirname is not ansible.builtin.directory
 
@@ -77,7 +78,8 @@
             mode: "0600"
           loop: ["{{ cluster_key_here }}", "{{ cluster_backup_here }}"]
           delegate_to: localhost
-          become: false
+          vars:
+            ansible_become: false  # the keyword would lose against the inventory's variable
           changed_when: false
           when: not ansible_check_mode
       always:

@@ -22,6 +22,8 @@
 
     - name: Gather facts about the host
       swarm.cluster.swarm_host_info:
+        engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
+        max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
 
     - name: Fail if it is in no swarm
       ansible.builtin.fail:

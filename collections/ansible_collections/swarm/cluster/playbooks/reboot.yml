@@ -32,5 +32,8 @@
         units: [swarm-agent-net.service, swarm-agent.service]
         state: started
 
+    - name: Wait for it
+      ansible.builtin.include_tasks: tasks/wait.yml
+
     - name: Fill it again
       ansible.builtin.include_tasks: tasks/refill.yml

@@ -48,6 +48,11 @@
 - name: Install the engine and the agent on the first manager
   hosts: managers[0]
   gather_facts: false
+  pre_tasks:
+    - name: Refuse an unfit host before it is changed
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_agent
+        tasks_from: check.yml
   roles:
     - role: swarm.cluster.swarm_engine
     - role: swarm.cluster.swarm_agent

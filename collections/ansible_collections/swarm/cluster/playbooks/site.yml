@@ -17,6 +17,11 @@
 - name: Install the engine and the agent on all hosts
   hosts: managers:workers
   gather_facts: false
+  pre_tasks:
+    - name: Refuse an unfit host before it is changed
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_agent
+        tasks_from: check.yml
   roles:
     - role: swarm.cluster.swarm_engine
     - role: swarm.cluster.swarm_agent
@@ -32,6 +37,15 @@
   gather_facts: false
   roles:
     - role: swarm.cluster.swarm_worker
+
+# One at a time, so that the first failure ends the run and one subnet is enough.
+- name: Test new and changed hosts
+  hosts: managers:workers
+  gather_facts: false
+  serial: 1
+  tasks:
+    - name: Run the smoke test
+      ansible.builtin.import_tasks: tasks/smoke_test.yml
 
 - name: Compare the swarm with the inventory
   hosts: managers:workers

@@ -2,6 +2,7 @@
 # Upgrades the agent to the version of this collection, and the engine to the newest packages, on one host after the other, each without
 # its tasks. Hosts that have both already are left unchanged; -e cluster_engine=false leaves all engines unchanged. If a new version of the
 # agent does not work, the host goes back to the one before, and the run ends there.
+# A host that then cannot run a container on an overlay network stays drained, and ends the run, too.
 - name: Check the inventory
   hosts: managers:workers
   gather_facts: false
@@ -22,6 +23,8 @@
   tasks:
     - name: Gather facts about the host
       swarm.cluster.swarm_host_info:
+        engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
+        max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
 
     - name: Look for a new version of the agent
       ansible.builtin.include_role:
@@ -49,6 +52,12 @@
     - name: Find the host in its swarm
       ansible.builtin.include_tasks: tasks/find.yml
 
+    - name: Refuse an unfit host before it is changed
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_agent
+        tasks_from: check.yml
+      when: cluster_outdated
+
     - name: Empty the host
       ansible.builtin.include_tasks: tasks/empty.yml
       when: cluster_outdated
@@ -67,13 +76,28 @@
           ansible.builtin.include_role:
             name: swarm.cluster.swarm_agent
       rescue:
-        - name: Fill the host again, if it still works
-          ansible.builtin.include_tasks: tasks/refill.yml
+        - name: Store the failure, to fill the host again first if it still works
+          ansible.builtin.set_fact:
+            cluster_upgrade_failed: true
 
-        - name: End here
-          ansible.builtin.fail:
-            msg: "{{ inventory_hostname }} was not upgraded. The reason is above"
+    - name: Wait for the host
+      ansible.builtin.include_tasks: tasks/wait.yml
+      when: cluster_outdated
+
+    - name: Gather facts about the upgraded host
+      swarm.cluster.swarm_host_info:
+        engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
+        max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
+      when: cluster_outdated
+
+    - name: Run the smoke test
+      ansible.builtin.import_tasks: tasks/smoke_test.yml
 
     - name: Fill the host again
       ansible.builtin.include_tasks: tasks/refill.yml
       when: cluster_outdated
+
+    - name: End here if the upgrade has failed
+      ansible.builtin.fail:
+        msg: "{{ inventory_hostname }} was not upgraded. The reason is above"
+      when: cluster_upgrade_failed is defined

@@ -2,6 +2,8 @@
 # Finds a manager that responds (swarm_manager_seed), and what the swarm says of this host (cluster_node).
 - name: Gather facts about the host
   swarm.cluster.swarm_host_info:
+    engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
+    max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
 
 - name: Find the swarm
   ansible.builtin.include_role:

@@ -1,6 +1,8 @@
 ---
 - name: Gather facts about the host
   swarm.cluster.swarm_host_info:
+    engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
+    max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
 
 - name: List the managers that stay
   ansible.builtin.set_fact:
@@ -116,6 +118,9 @@
       - {path: /etc/systemd/system/swarm-agent-wireguard.service, state: absent}
       - {path: /etc/systemd/system/docker.socket.d/swarm-agent.conf, state: absent}
       - {path: /etc/tmpfiles.d/swarm-agent.conf, state: absent}
+      - {path: /etc/needrestart/conf.d/swarm-agent.conf, state: absent}
+      - {path: /etc/needrestart/conf.d, state: not_empty}
+      - {path: /etc/needrestart, state: not_empty}
       - {path: /etc/swarm-agent, state: absent}
       - {path: /opt/swarm-agent, state: absent}
       - {path: /usr/local/bin/swarmctl, state: absent}
@@ -157,6 +162,32 @@
     path: /etc/environment
     regexp: ^DOCKER_HOST=unix:///run/swarm-agent/docker\.sock$
     state: absent
+
+# From Engine 27 on, a reload blanks the address pools. Without live-restore, a restart stops all containers.
+- name: Repair the engine after its reload
+  when: "'live-restore' in cluster_settings.ours"
+  block:
+    - name: Gather facts about the reloaded engine
+      swarm.cluster.swarm_host_info:
+        engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
+        max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
+
+    - name: Restart the engine if it has lost its address pools and runs no container
+      swarm.cluster.swarm_unit:
+        units: [docker.service]
+        state: restarted
+      when:
+        - ansible_facts.cluster_host.engine.pools_lost | default(false)
+        - ansible_facts.cluster_host.engine.running == 0
+
+    - name: Show that the engine needs a restart
+      ansible.builtin.debug:
+        msg: >-
+          Restart the engine on {{ inventory_hostname }} when its containers may stop. Until then it reports
+          invalid address pools, and docker info fails with CLI 29
+      when:
+        - ansible_facts.cluster_host.engine.pools_lost | default(false)
+        - ansible_facts.cluster_host.engine.running > 0
 
 # Ansible transfers modules to these directories. A raw command does not need them; directories that are not empty stay.
 - name: Remove Ansible's own empty directories

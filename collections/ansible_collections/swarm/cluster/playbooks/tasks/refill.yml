@@ -1,9 +1,5 @@
 ---
-# Waits until a host that empty.yml has emptied is back in its swarm, and gives it tasks again, if it had any.
-- name: Wait until it is back in the swarm
-  swarm.cluster.swarm_member:
-    wait_timeout: "{{ cluster_timeout | default(600) }}"
-
+# Gives a host that empty.yml has emptied its former availability, after wait.yml.
 - name: Give it tasks again, if it had any
   swarm.cluster.swarm_node:
     node: "{{ cluster_node.ID }}"

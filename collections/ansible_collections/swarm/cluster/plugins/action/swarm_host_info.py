@@ -11,10 +11,12 @@ from ansible_collections.swarm.cluster.plugins.module_utils._client import BROKE
 
 ENGINE_AT_LEAST = (20, 10)
 PYTHON_AT_LEAST = (3, 11)
+# Those for which the package index has wheels of everything in requirements.lock.
+ARCHITECTURES = ("x86_64", "aarch64")
 KERNEL_NEEDED = ("vxlan", "veth", "bridge", "nftables", "nftables nat")
 
 
-def problems(host, checks, skew, max_skew, min_free_mb, guest=False):
+def problems(host, checks, skew, max_skew, min_free_mb, guest=False, any_architecture=False):
     """The problems, each with what to do about it; a pure function of the host's facts."""
     found = []
     if not host["root"]:
@@ -30,7 +32,7 @@ def problems(host, checks, skew, max_skew, min_free_mb, guest=False):
     if "engine" in checks:
         found += engine_problems(host, guest)
     if "agent" in checks:
-        found += agent_problems(host, min_free_mb)
+        found += agent_problems(host, min_free_mb, any_architecture)
     if "member" in checks:
         found += member_problems(host)
     return found
@@ -40,12 +42,22 @@ def engine_problems(host, guest):
     found = []
     if host["daemon_json"]["error"]:
         found.append("%s: repair or remove it" % host["daemon_json"]["error"])
+    if host["metrics"]["conflicts_with_engine"]:
+        found.append(
+            "%s is also the Docker Engine's metrics-addr: change that or swarm_agent_metrics_addr"
+            % host["metrics"]["address"]
+        )
     engine = host["engine"]
     if not engine["answers"]:
         return found
     numbers = [int("".join(c for c in part if c.isdigit()) or 0) for part in engine["version"].split(".")[:2]]
     if tuple(numbers) < ENGINE_AT_LEAST:
         found.append("Docker Engine %s is too old: %d.%02d or newer is needed" % ((engine["version"],) + ENGINE_AT_LEAST))
+    if host["systemd"] and not engine["unit"]["there"] and not guest:
+        found.append(
+            "the engine at %s has no unit docker.service, as with Ubuntu's snap or Podman: "
+            "replace it with the package docker-ce or docker.io" % engine["socket"]
+        )
     if engine["swarm"] not in ("inactive", "") and not guest:
         found.append(
             "the Docker Engine's own swarm mode is %s. To let both swarms share the engine, set swarm_engine_guest to true. Otherwise, move "
@@ -55,8 +67,18 @@ def engine_problems(host, guest):
     return found
 
 
-def agent_problems(host, min_free_mb):
+def agent_problems(host, min_free_mb, any_architecture):
     found = []
+    if not any_architecture and (host["machine"] not in ARCHITECTURES or host["bits"] != 64):
+        found.append(
+            "a %d-bit system on %s is not supported: the agent's dependencies need a 64-bit system on %s"
+            % (host["bits"], host["machine"], " or ".join(ARCHITECTURES))
+        )
+    for user in host["metrics"]["users"]:
+        found.append(
+            "the metrics address %s is used by process %d (%s): stop it or change swarm_agent_metrics_addr"
+            % (host["metrics"]["address"], user["pid"], user["command"][:60])
+        )
     version = tuple(host["python"]["version"])
     if version < PYTHON_AT_LEAST:
         found.append(
@@ -118,7 +140,14 @@ class ActionModule(ActionBase):
             int(arguments.get("max_clock_skew") or 60),
             int(arguments.get("min_free_mb") or 500),
             guest=boolean(arguments.get("guest") or False),
+            any_architecture=boolean(arguments.get("any_architecture") or False),
         )
+        if host["ufw_closed"]:
+            # Not an error: a single host needs no open port, and ufw does not list its before.rules.
+            self._display.warning(
+                "ufw on %s blocks ports that the swarm uses. Open them to the other hosts: %s"
+                % (task_vars["inventory_hostname"], "; ".join("ufw allow " + p for p in host["ufw_closed"]))
+            )
         if found:
             result.pop("ansible_facts")  # the facts would bury the problems
             result["failed"] = True

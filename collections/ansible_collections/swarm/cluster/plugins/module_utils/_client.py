@@ -87,12 +87,12 @@ class Client:
                 raise
             module.warn("this can only be removed if an earlier task removes what uses it: %s" % error)
 
-    def call(self, method, path, query=None, body=None, headers=None):
-        """The decoded response. Raises ``ApiError`` for anything but success."""
+    def call(self, method, path, query=None, body=None, headers=None, raw=False):
+        """The decoded response, or with ``raw`` its bytes. Raises ``ApiError`` for anything but success."""
         deadline = time.monotonic() + self.patience
         while True:
             try:
-                return self._once(method, path, query, body, headers)
+                return self._once(method, path, query, body, headers, raw)
             except ApiError as error:
                 # Nothing was written in these cases, so the request can safely be repeated.
                 if not _leaderless(error) or time.monotonic() > deadline:
@@ -112,7 +112,7 @@ class Client:
             self._engine_api = max(ENGINE_API, oldest, key=lambda text: [int(n) for n in text.split(".")])
         return "/v" + self._engine_api
 
-    def _once(self, method, path, query, body, headers):
+    def _once(self, method, path, query, body, headers, raw):
         url = self._prefix(path) + path
         if query:
             plain = {}
@@ -121,7 +121,10 @@ class Client:
             url += "?" + urllib.parse.urlencode(plain)
         data = None
         headers = dict(headers or {})
-        if body is not None:
+        if isinstance(body, bytes):
+            data = body
+            headers["Content-Type"] = "application/x-tar"
+        elif body is not None:
             data = json.dumps(body).encode()
             headers["Content-Type"] = "application/json"
         connection = _UnixConnection(self.path, self.timeout)
@@ -159,6 +162,8 @@ class Client:
             )
         if answer.status >= 300:
             raise ApiError(_message(text), answer.status, _path(text))
+        if raw:
+            return text
         if not text.strip():
             return None
         try:

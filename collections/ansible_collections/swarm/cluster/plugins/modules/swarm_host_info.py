@@ -46,6 +46,21 @@ options:
     type: list
     elements: int
     default: [4789]
+  metrics_addr:
+    description:
+      - Where C(swarm-agent) is to serve metrics. Not checked if empty.
+    type: str
+    default: ""
+  engine_settings:
+    description:
+      - Settings that are about to be added to C(/etc/docker/daemon.json).
+    type: dict
+    default: {}
+  any_architecture:
+    description:
+      - Accept a processor for which the package index has no wheels of the agent's dependencies.
+    type: bool
+    default: false
   max_clock_skew:
     description:
       - How many seconds the host's clock may differ from the controller's.
@@ -84,17 +99,20 @@ ansible_facts:
 """
 
 import glob
+import hashlib
+import json
 import os
 import platform
 import re
 import shutil
 import socket
+import struct
 import subprocess
 import sys
 import time
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _process
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _ports, _process
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, about_engine
 
 # Each command is tried in a temporary network namespace of its own.
@@ -112,6 +130,7 @@ USUAL_SOCKET = "/var/run/docker.sock"
 MOVED_SOCKET = "/run/docker-engine.sock"
 # The record of the settings that the engine's process has applied.
 RECORD = "/run/swarm-agent/engine.json"
+SMOKE_TEST_RECORD = "/run/swarm-agent/smoke-test"
 CONFIGURATION = "/etc/swarm-agent/agent.toml"
 UNITS = ("swarm-agent.service", "swarm-agent-net.service")
 ENGINE_UNIT = "docker.service"
@@ -130,7 +149,7 @@ def kernel():
 
 
 def listeners(tcp, udp):
-    """The processes that use the ports, except for swarm-agent itself and its wireguard-go. The kernel's own sockets do not count."""
+    """The processes that use the ports. The kernel's own sockets do not count."""
     wanted = {}
     for kind, ports in (("tcp", tcp), ("udp", udp)):
         for suffix in ("", "6"):
@@ -143,7 +162,7 @@ def listeners(tcp, udp):
                 fields = line.split()
                 port, state, inode = int(fields[1].rpartition(":")[2], 16), fields[3], fields[9]
                 if port in ports and inode != "0" and (kind == "udp" or state == "0A"):
-                    wanted["socket:[%s]" % inode] = (kind, port)
+                    wanted["socket:[%s]" % inode] = (kind, port, _ports.decode_address(fields[1]))
     found = []
     if wanted:
         for link in glob.glob("/proc/[0-9]*/fd/*"):
@@ -156,8 +175,55 @@ def listeners(tcp, udp):
                     command = file.read().replace(b"\0", b" ").decode("utf-8", "replace").strip()
             except OSError:
                 continue
-            found.append({"protocol": at[0], "port": at[1], "pid": int(pid), "command": command})
-    return [entry for entry in found if not any(own in entry["command"] for own in ("swarm-agent", "swarm-wg"))]
+            own = any(name in command for name in ("swarm-agent", "swarm-wg"))
+            found.append(dict(zip(("protocol", "port", "address"), at), pid=int(pid), command=command, own=own))
+    return found
+
+
+def read_text(path):
+    """The file's text; "" if it cannot be read."""
+    try:
+        with open(path, errors="replace") as file:
+            return file.read()
+    except OSError:
+        return ""
+
+
+def inspect_metrics(desired, settings, process):
+    """Where the agent can serve metrics beside an engine with these settings and this process."""
+    command = read_text("/proc/%d/cmdline" % process["pid"]) if process else ""
+    flag = re.search(r"--metrics-addr[=\0]([^\0]*)", command)
+    of_engine = flag.group(1) if flag else str(settings.get("metrics-addr") or "")
+    ports = [_ports.parse_port(one) for one in (desired, of_engine, _ports.FALLBACK_METRICS_ADDR)]
+    # An engine whose setting is about to change releases its present port when it restarts.
+    found = [one for one in listeners(ports, []) if not process or one["pid"] != process["pid"]]
+    return _ports.plan_metrics(desired, of_engine, found)
+
+
+def inspect_ufw(module):
+    """The agent's ports that ufw keeps closed."""
+    if "agent" not in module.params["checks"] or shutil.which("ufw") is None:
+        return []
+    status = module.run_command(["ufw", "status", "verbose"], environ_update={"LC_ALL": "C"})[1]
+    ports = ["%d/%s" % (port, kind) for kind in ("tcp", "udp") for port in module.params[kind + "_ports"]]
+    return _ports.find_closed_ports(status, ports)
+
+
+def find_missing_recommends():
+    """Commands of the packages that Debian's and Ubuntu's engine only recommends."""
+    commands = ["update-ca-certificates"]
+    if read_text("/sys/module/apparmor/parameters/enabled").startswith("Y"):
+        commands.append("apparmor_parser")
+    return [command for command in commands if shutil.which("apt-get") and not shutil.which(command)]
+
+
+def inspect_smoke_test(answering, units):
+    """Whether these very processes have passed: new programs and settings take effect through a restart."""
+    processes = [unit["process"] or {} for unit in units.values()]
+    state = [answering.get("components"), [(one.get("pid"), one.get("started")) for one in processes]]
+    fingerprint = hashlib.sha256(json.dumps(state, sort_keys=True).encode()).hexdigest()
+    passed = read_text(SMOKE_TEST_RECORD) == fingerprint
+    return {"record": SMOKE_TEST_RECORD, "fingerprint": fingerprint, "passed": passed}
 
 
 def engine(path):
@@ -177,12 +243,18 @@ def ask_engine(path):
         info = client.get("/info")
     except ApiError as error:
         return {"answers": False, "reason": about_engine(error)}
+    pools = [pool.get("Base") or "" for pool in info.get("DefaultAddressPools") or ()]
     return {
         "answers": True,
         "version": version["Version"],
         "swarm": (info.get("Swarm") or {}).get("LocalNodeState") or "inactive",
         "live_restore": bool(info.get("LiveRestoreEnabled")),
         "root": info.get("DockerRootDir"),
+        "components": {part["Name"]: part.get("Version") for part in version.get("Components") or ()},
+        "running": info.get("ContainersRunning") or 0,
+        "containerd_store": ["driver-type", "io.containerd.snapshotter.v1"] in (info.get("DriverStatus") or ()),
+        "pools": pools,
+        "pools_lost": any("/" not in pool for pool in pools),
     }
 
 
@@ -280,6 +352,9 @@ def main():
         commands={"type": "list", "elements": "str", "default": []},
         tcp_ports={"type": "list", "elements": "int", "default": [2377, 2378, 7946]},
         udp_ports={"type": "list", "elements": "int", "default": [4789]},
+        metrics_addr={"type": "str", "default": ""},
+        engine_settings={"type": "dict", "default": {}},
+        any_architecture={"type": "bool", "default": False},
         max_clock_skew={"type": "int", "default": 60},
         guest={"type": "bool", "default": False},
         min_free_mb={"type": "int", "default": 500},
@@ -291,6 +366,7 @@ def main():
     # Connecting to the engine's socket may start the engine, so this comes first.
     answering = engine(params["engine_socket"])
     units, settings = _process.units(UNITS + (ENGINE_UNIT,)), _process.settings_file()
+    planned = {**settings["settings"], **({} if params["guest"] else params["engine_settings"])}
     facts = {
         "hostname": socket.gethostname(),
         "address": default_address(),
@@ -298,6 +374,7 @@ def main():
         "moved_to": moved_to(),
         "python": python(),
         "machine": platform.machine(),
+        "bits": 8 * struct.calcsize("P"),
         "libc": list(platform.libc_ver()),
         "os": os_release(),
         "root": os.geteuid() == 0,
@@ -307,7 +384,11 @@ def main():
         "missing": sorted(command for command in params["commands"] if shutil.which(command) is None),
         "kernel": kernel() if "agent" in params["checks"] else {},
         "units": {name: units[name] for name in UNITS},
-        "ports": listeners(params["tcp_ports"], params["udp_ports"]),
+        "ports": [one for one in listeners(params["tcp_ports"], params["udp_ports"]) if not one["own"]],
+        "metrics": inspect_metrics(params["metrics_addr"], planned, units[ENGINE_UNIT]["process"]),
+        "ufw_closed": inspect_ufw(module),
+        "missing_recommends": find_missing_recommends(),
+        "smoke_test": inspect_smoke_test(answering, units),
         "engine": dict(answering, unit=units[ENGINE_UNIT], taken_up=taken_up(units[ENGINE_UNIT]["process"], settings)),
         "daemon_json": settings,
         "swarm": membership(_client.Client.of(module), 0.0 if module.check_mode or "member" not in params["checks"] else 20.0),

@@ -94,6 +94,8 @@ from ansible.module_utils.basic import AnsibleModule
 LISTS_TIMEOUT_S = 180
 # dpkg's states of a package whose installation was interrupted.
 _HALFWAY = ("half-configured", "half-installed", "triggers-awaited", "triggers-pending", "unpacked")
+# The distribution's packages conflict with Docker's own: apt would remove one kind to install the other.
+_DOCKER_CE = {"docker.io": "docker-ce", "docker-cli": "docker-ce-cli"}
 
 
 class Failed(Exception):
@@ -198,7 +200,8 @@ class Packages:
             stderr=subprocess.STDOUT,
             text=True,
             errors="replace",
-            env=dict(os.environ, DEBIAN_FRONTEND="noninteractive", LC_ALL="C"),
+            # On Ubuntu, needrestart would restart unrelated services without asking.
+            env=dict(os.environ, DEBIAN_FRONTEND="noninteractive", NEEDRESTART_SUSPEND="1", LC_ALL="C"),
             check=False,
         )
         if done.returncode in (124, 137):
@@ -218,8 +221,15 @@ class Packages:
     def refresh(self):
         return self.call("apt-get", "update", *self.options, timeout=LISTS_TIMEOUT_S)
 
-    def install(self, missing):
+    def list_candidates(self):
+        """The packages for each command; Docker's own on a host that has some of them already."""
         commands = self.params["commands"]
+        if not self.installed(["containerd.io", *_DOCKER_CE.values()]):
+            return commands
+        return {command: [_DOCKER_CE.get(name, name) for name in names] for command, names in commands.items()}
+
+    def install(self, missing):
+        commands = self.list_candidates()
         names = sorted({name for command in missing for name in commands[command]})
         fresh = False
         chosen, lacking = choose(missing, commands, self.known(names))
@@ -321,7 +331,7 @@ class Packages:
 
     def foretell(self, missing):
         """The packages that would be installed. One that the lists do not have yet is shown by the name that it has in most releases."""
-        commands = self.params["commands"]
+        commands = self.list_candidates()
         chosen, lacking = choose(missing, commands, self.known(sorted({name for command in missing for name in commands[command]})))
         return sorted(set(chosen) | {commands[command][-1] for command in lacking})
 

@@ -47,6 +47,10 @@ options:
     description:
       - For the Docker Engine's unit, the file in which to record the settings that its process has applied.
     type: path
+  engine_socket:
+    description:
+      - The engine's socket. A reload then waits until C(live-restore) is in force, if the settings have it.
+    type: path
   engine_before:
     description:
       - The settings that the engine had applied before they were changed, as M(swarm.cluster.swarm_host_info) returns them.
@@ -98,12 +102,14 @@ done:
 
 import os
 import subprocess
+import time
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _last_good, _process
 
 VERBS = {"started": "start", "restarted": "restart", "reloaded": "reload", "stopped": "stop"}
 RUNNING = ("active", "activating", "reloading")
+RELOAD_TIMEOUT_S = 30
 
 
 def steps(seen, state, enabled):
@@ -165,12 +171,32 @@ class UnitModule:
             problem = self.take(plan)
         else:
             problem = self.take_with_a_way_back(names, plan)
+        if plan and not problem and self.params["engine_socket"]:
+            problem = self.wait_for_live_restore(names[0])
         if problem:
             self.module.fail_json(msg="swarm_unit: %s" % problem)
         record = self.params["engine_record"]
         if plan and record:
             self.note(names[0], record)
         return result
+
+    def wait_for_live_restore(self, name):
+        """A reload is only a signal, and succeeds even if the engine rejects it. Returns the error, or ""."""
+        if not _process.settings_file()["settings"].get("live-restore"):
+            return ""
+        engine = _client.Client(self.params["engine_socket"], patience=0)
+        deadline = time.monotonic() + RELOAD_TIMEOUT_S
+        try:
+            while not engine.get("/info").get("LiveRestoreEnabled"):
+                if time.monotonic() > deadline:
+                    return (
+                        "the reload did not turn live-restore on, so a restart would stop all containers. "
+                        "The engine's last log lines:\n%s" % _process.last_words(name)
+                    )
+                time.sleep(0.2)
+        except _client.ApiError as error:
+            return _client.about_engine(error)
+        return ""
 
     def take_with_a_way_back(self, names, plan):
         """Take the steps, and see whether the host works then. If not, and if something else ran before, start that again. Returns what went
@@ -244,6 +270,7 @@ def main():
             "state": {"type": "str", "choices": ["started", "restarted", "reloaded", "stopped"], "required": True},
             "enabled": {"type": "bool"},
             "engine_record": {"type": "path"},
+            "engine_socket": {"type": "path"},
             "engine_before": {"type": "dict", "default": {}},
             "engine_reloadable": {"type": "list", "elements": "str", "default": []},
             "program": {"type": "path"},

@@ -49,7 +49,7 @@ swarm_agent_generic_resources: {}
 # packets, for the swarm alone.
 swarm_agent_forward_ipv6: true
 
-# Where metrics and health are served.
+# Where metrics and health are served. If the engine's metrics-addr takes this default, port 9324 is used.
 swarm_agent_metrics_addr: 127.0.0.1:9323
 
 # debug, info, warning or error.
@@ -60,3 +60,6 @@ swarm_agent_log_format: journal
 
 # How many megabytes must be free for state, program and the engine.
 swarm_agent_min_free_mb: 500
+
+# Whether site.yml and upgrade.yml test each new or changed host with a container on an overlay network.
+swarm_agent_smoke_test: true

@@ -87,7 +87,9 @@ argument_specs:
         type: bool
         default: true
       swarm_agent_metrics_addr:
-        description: Where metrics and health are served.
+        description: >-
+          Where metrics and health are served. If the engine's metrics-addr takes this default, port 9324 is
+          used.
         type: str
         default: 127.0.0.1:9323
       swarm_agent_log_level:
@@ -104,3 +106,9 @@ argument_specs:
         description: Free disk space required for state, program and the engine, in megabytes.
         type: int
         default: 500
+      swarm_agent_smoke_test:
+        description: >-
+          Whether site.yml and upgrade.yml test each new or changed host with a container on an overlay
+          network.
+        type: bool
+        default: true

@@ -36,6 +36,11 @@
       - path: /etc/systemd/system/swarm-agent-wireguard.service
         state: "{{ 'file' if swarm_agent_wireguard_go else 'absent' }}"
         content: "{{ lookup('ansible.builtin.template', 'swarm-agent-wireguard.service.j2') }}"
+      # needrestart exempts the engine, too. Otherwise a library upgrade may restart all managers at once.
+      - path: /etc/needrestart/conf.d/swarm-agent.conf
+        content: |
+          # Written by the role swarm.cluster.swarm_agent.
+          $nrconf{override_rc}{qr(^swarm-agent)} = 0;
       - path: /usr/local/bin/swarmctl
         state: link
         target: "{{ swarm_agent_directory }}/current/bin/swarmctl"

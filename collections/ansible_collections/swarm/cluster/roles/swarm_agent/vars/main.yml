@@ -23,7 +23,7 @@ swarm_agent_keys:
   wireguard_port: "{{ swarm_agent_wireguard_port | int }}"
   timing: "{{ swarm_agent_timing }}"
   forward_ipv6: "{{ swarm_agent_forward_ipv6 | bool }}"
-  metrics_addr: "{{ swarm_agent_metrics_addr }}"
+  metrics_addr: "{{ ansible_facts.cluster_host.metrics.address }}"
   log_level: "{{ swarm_agent_log_level }}"
   log_format: "{{ swarm_agent_log_format }}"
 swarm_agent_toml: "{{ lookup('ansible.builtin.template', 'agent.toml.j2') }}"

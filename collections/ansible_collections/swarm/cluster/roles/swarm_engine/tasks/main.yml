@@ -2,6 +2,12 @@
 - name: Preflight
   ansible.builtin.import_tasks: preflight.yml
 
+- name: Free the engine's metrics port
+  ansible.builtin.include_role:
+    name: swarm.cluster.swarm_agent
+    tasks_from: metrics_port.yml
+  when: ansible_facts.cluster_host.metrics.blocks_engine
+
 # This comes before the engine is installed, so that they apply from its first start.
 - name: Write the engine's settings and the registries' certificates
   swarm.cluster.swarm_engine_settings:
@@ -10,11 +16,21 @@
 
 - name: Install missing commands
   swarm.cluster.swarm_packages:
-    commands: "{{ swarm_engine_commands }}"
-    latest: "{{ swarm_engine_packages if swarm_engine_upgrade and not swarm_engine_guest else [] }}"
+    commands: "{{ swarm_engine_commands | combine(swarm_engine_lacking if swarm_engine_from_mirror else {}) }}"
+    latest: >-
+      {{ swarm_engine_packages if swarm_engine_upgrade | bool and not swarm_engine_guest | bool else [] }}
     folder: "{{ swarm_engine_packages_dir or omit }}"
   register: swarm_engine_installed
-  when: ansible_facts.cluster_host.missing | length > 0 or swarm_engine_upgrade
+  when: ansible_facts.cluster_host.missing | length > 0 or swarm_engine_upgrade | bool
+
+- name: Show which recommended packages are missing
+  ansible.builtin.debug:
+    msg: >-
+      Install {{ swarm_engine_lacking.values() | flatten | join(' and ') }} on {{ inventory_hostname }} and
+      restart the engine. It needs ca-certificates for public registries, and apparmor to confine containers
+  when:
+    - swarm_engine_lacking | length > 0
+    - not swarm_engine_from_mirror
 
 # This depends on the settings that the running engine has applied, not on what has changed in this run. So an interrupted run is continued.
 - name: Reload the engine
@@ -23,7 +39,10 @@
     state: reloaded
     engine_record: "{{ swarm_engine_record }}"
     engine_before: "{{ swarm_engine_taken_up }}"
-    engine_reloadable: "{{ swarm_engine_reloadable }}"
+    # If the record lacks them, a run that is interrupted here still restarts the engine the next time.
+    engine_reloadable: "{{ [] if swarm_engine_repair else swarm_engine_reloadable }}"
+    engine_socket: >-
+      {{ ansible_facts.cluster_host.engine.socket if ansible_facts.cluster_host.engine.answers else omit }}
   when: swarm_engine_reload
 
 # live-restore is in force since the reload, so containers keep running.
@@ -40,7 +59,7 @@
     state: started
     enabled: true
   when:
-    - not swarm_engine_guest
+    - not swarm_engine_guest | bool
     # The package starts it.
     - not ansible_check_mode or 'dockerd' not in ansible_facts.cluster_host.missing
 
@@ -50,5 +69,5 @@
       swarm_engine_guest: the engine stays as it is. Once it has left the Docker Swarm and swarm_engine_guest is false, this role sets
       in /etc/docker/daemon.json: {{ swarm_engine_later | to_json }}
   when:
-    - swarm_engine_guest
+    - swarm_engine_guest | bool
     - swarm_engine_later | length > 0

@@ -4,7 +4,7 @@
 - name: Look for newer packages of the engine
   swarm.cluster.swarm_packages:
     commands: {}
-    latest: "{{ [] if swarm_engine_guest else swarm_engine_packages }}"
+    latest: "{{ [] if swarm_engine_guest | bool else swarm_engine_packages }}"
     folder: "{{ swarm_engine_packages_dir or omit }}"
   check_mode: true
   register: swarm_engine_compared
@@ -14,4 +14,5 @@
   ansible.builtin.set_fact:
     swarm_engine_outdated: >-
       {{ swarm_engine_compared.packages | length > 0
-         or (not swarm_engine_guest and (ansible_facts.cluster_host.engine.unit.process or {}).outdated | default(false)) }}
+         or (not swarm_engine_guest | bool
+             and (ansible_facts.cluster_host.engine.unit.process or {}).outdated | default(false)) }}

@@ -5,7 +5,9 @@
     engine_socket: "{{ swarm_engine_socket or omit }}"
     commands: "{{ swarm_engine_commands.keys() | list }}"
     max_clock_skew: "{{ swarm_engine_max_clock_skew }}"
-    guest: "{{ swarm_engine_guest }}"
+    metrics_addr: "{{ swarm_agent_metrics_addr | default('127.0.0.1:9323') }}"
+    engine_settings: "{{ swarm_engine_settings }}"
+    guest: "{{ swarm_engine_guest | bool }}"
 
 - name: Fail if there is no engine to leave as it is
   ansible.builtin.fail:
@@ -13,7 +15,7 @@
       {{ inventory_hostname }}: swarm_engine_guest leaves the Docker Engine as it is, but there is none that responds
       ({{ ansible_facts.cluster_host.engine.reason }}): start it, or set swarm_engine_guest to false
   when:
-    - swarm_engine_guest
+    - swarm_engine_guest | bool
     - not ansible_facts.cluster_host.engine.answers
 
 - name: Fail if commands are missing and may not be installed
@@ -23,7 +25,7 @@
       install them by hand or set swarm_engine_install to true
   when:
     - ansible_facts.cluster_host.missing | length > 0
-    - not swarm_engine_install
+    - not swarm_engine_install | bool
 
 - name: Fail if commands are missing and there is no apt
   ansible.builtin.fail:
@@ -34,3 +36,18 @@
   when:
     - ansible_facts.cluster_host.missing | length > 0
     - not ansible_facts.cluster_host.apt
+
+- name: Refuse to switch the image store under running containers
+  ansible.builtin.fail:
+    msg: >-
+      {{ inventory_hostname }}: features.containerd-snapshotter switches the engine's image store, and the
+      engine would lose track of its {{ ansible_facts.cluster_host.engine.running }} running containers.
+      Drain the host (drain.yml), stop its other containers, and run this playbook again with --limit
+  when:
+    - ansible_facts.cluster_host.engine.running | default(0) > 0
+    - swarm_engine_restart
+    - swarm_engine_major >= 24
+    - swarm_engine_merged.features['containerd-snapshotter'] is defined
+    - >-
+      swarm_engine_merged.features['containerd-snapshotter']
+      != ansible_facts.cluster_host.engine.containerd_store

@@ -9,23 +9,40 @@ swarm_engine_commands:
   conntrack: [conntrack]
   modprobe: [kmod]
 
-# What an upgrade of the engine upgrades, where it is installed: Debian's packages and Docker's own.
+# What docker.io only recommends. It is installed with the engine only: other hosts may reach no mirror.
+swarm_engine_recommends:
+  apparmor_parser: [apparmor]
+  update-ca-certificates: [ca-certificates]
+swarm_engine_lacking: >-
+  {{ swarm_engine_recommends | dict2items
+     | selectattr('key', 'in', ansible_facts.cluster_host.missing_recommends) | items2dict }}
+swarm_engine_from_mirror: >-
+  {{ 'dockerd' in ansible_facts.cluster_host.missing and not swarm_engine_packages_dir }}
+
+# What an upgrade of the engine upgrades, where it is installed: Debian's, Ubuntu's and Docker's own packages.
 swarm_engine_packages:
   - containerd
   - containerd.io
+  - docker-buildx
   - docker-buildx-plugin
   - docker-ce
   - docker-ce-cli
+  - docker-ce-rootless-extras
   - docker-cli
   - docker-compose-plugin
+  - docker-compose-v2
   - docker.io
   - runc
 
 # Containers must survive a restart of the engine.
 swarm_engine_own_settings:
   live-restore: true
-swarm_engine_stated: "{{ swarm_engine_own_settings | combine(swarm_engine_settings) }}"
-swarm_engine_wanted: "{{ {} if swarm_engine_guest else swarm_engine_stated }}"
+# In an INI inventory, JSON that contains true or false stays a string.
+swarm_engine_stated: >-
+  {{ swarm_engine_own_settings
+     | combine(swarm_engine_settings | from_yaml if swarm_engine_settings is string
+               else swarm_engine_settings) }}
+swarm_engine_wanted: "{{ {} if swarm_engine_guest | bool else swarm_engine_stated }}"
 # What is put off for as long as the engine is left as it is.
 swarm_engine_later: >-
   {{ swarm_engine_stated | dict2items | difference(ansible_facts.cluster_host.daemon_json.settings | dict2items) | items2dict }}
@@ -39,7 +56,6 @@ swarm_engine_certificates: >-
 # The keys that the engine applies on a reload, if they are present. All other keys, and keys that were removed, need a restart.
 swarm_engine_reloadable:
   - debug
-  - features
   - insecure-registries
   - labels
   - live-restore
@@ -58,14 +74,24 @@ swarm_engine_differing: >-
      | symmetric_difference((swarm_engine_taken_up or {}).settings | default({}, true) | dict2items)
      | map(attribute='key') | unique }}
 swarm_engine_reload: >-
-  {{ not swarm_engine_guest and swarm_engine_taken_up is not none
+  {{ not swarm_engine_guest | bool and swarm_engine_taken_up is not none
      and (swarm_engine_taken_up.settings is none or not swarm_engine_taken_up.current or swarm_engine_differing | length > 0) }}
+swarm_engine_major: "{{ (ansible_facts.cluster_host.engine.version | default('0')).split('.')[0] | int }}"
+# From Engine 27 on, a reload blanks the addresses in the settings, and CLI 29 then cannot parse /info. Only a
+# restart repairs that, which needs live-restore to keep the containers.
+swarm_engine_repair: >-
+  {{ swarm_engine_major >= 27 and swarm_engine_merged['live-restore'] | default(false) is true
+     and (ansible_facts.cluster_host.engine.pools_lost
+          or swarm_engine_reload
+             and (ansible_facts.cluster_host.engine.pools | length > 0
+                  or swarm_engine_merged | select('match', '(dns|host-gateway-ips?)$') | length > 0)) }}
 swarm_engine_restart: >-
-  {{ not swarm_engine_guest and swarm_engine_taken_up is not none
+  {{ not swarm_engine_guest | bool and swarm_engine_taken_up is not none
      and (swarm_engine_taken_up.settings is none
+          or swarm_engine_repair
           or swarm_engine_differing | difference(swarm_engine_reloadable) | length > 0
           or swarm_engine_differing | difference(swarm_engine_merged.keys()) | length > 0) }}
 # Whether an upgrade has replaced the program that runs. The package may or may not have restarted it.
 swarm_engine_replaced: >-
-  {{ swarm_engine_upgrade and not swarm_engine_guest and swarm_engine_taken_up is not none
+  {{ swarm_engine_upgrade | bool and not swarm_engine_guest | bool and swarm_engine_taken_up is not none
      and (swarm_engine_installed is changed or ansible_facts.cluster_host.engine.unit.process.outdated) }}

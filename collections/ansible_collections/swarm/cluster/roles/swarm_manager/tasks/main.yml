@@ -18,7 +18,7 @@
   when:
     - swarm_manager_seed == ''
     - not ansible_check_mode
-    - not swarm_begin_without_all | default(false)
+    - not swarm_begin_without_all | default(false) | bool
     - (swarm_manager_unreached + swarm_manager_members) | length > 0
 
 - name: Create a swarm

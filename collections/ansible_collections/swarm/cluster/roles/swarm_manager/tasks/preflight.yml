@@ -1,6 +1,8 @@
 ---
 - name: Gather facts about the host's membership
   swarm.cluster.swarm_host_info:
+    engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
+    max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
     checks: [member]
 
 - name: Check that the agent runs

@@ -1,0 +1,57 @@
+---
+# Fails unless a container on an overlay network starts on the host and resolves a name. It leaves nothing
+# behind but a record of the pass, so no task reports a change.
+- name: Test the host if it has changed since it last passed
+  when:
+    - swarm_agent_smoke_test | default(true) | bool
+    - not ansible_check_mode
+    - not ansible_facts.cluster_host.smoke_test.passed
+  vars:
+    cluster_test_network: swarm-agent-smoke-test-{{ (inventory_hostname | hash('sha256'))[:12] }}
+  block:
+    - name: Create a temporary overlay network
+      swarm.cluster.swarm_network:
+        name: "{{ cluster_test_network }}"
+        attachable: true
+      delegate_to: "{{ swarm_manager_seed | default(inventory_hostname, true) }}"
+      changed_when: false
+
+    - name: Start a container on it and resolve a name
+      swarm.cluster.swarm_smoke_test:
+        network: "{{ cluster_test_network }}"
+      register: cluster_tested
+      failed_when: false
+
+    - name: Remove the temporary network
+      swarm.cluster.swarm_network:
+        name: "{{ cluster_test_network }}"
+        state: absent
+      delegate_to: "{{ swarm_manager_seed | default(inventory_hostname, true) }}"
+      register: cluster_removed
+      until: "'in use by' not in cluster_removed.msg | default('')"
+      retries: 15
+      delay: 2
+      changed_when: false
+      # An error here must not hide why the test failed.
+      failed_when: cluster_removed.network is not defined and cluster_tested.address is defined
+
+    - name: Fail if the host cannot run tasks
+      ansible.builtin.fail:
+        msg: >-
+          {{ inventory_hostname }} cannot run a container on an overlay network with Docker Engine
+          {{ ansible_facts.cluster_host.engine.version | default('(not responding)') }}, so the run stops
+          here. {{ cluster_tested.msg }}. See `journalctl -u docker -u swarm-agent -u swarm-agent-net` on
+          the host. If this engine is newer than swarm-agent, upgrade the collection or install an earlier
+          engine, then run the playbook again.
+          {{ 'Until then the host stays drained.' if cluster_emptied.node is defined
+             else 'Until then, keep tasks off the host with drain.yml.' }}
+          To skip this test, set swarm_agent_smoke_test to false
+      when: cluster_tested.address is not defined
+
+    - name: Record that the host has passed
+      swarm.cluster.swarm_files:
+        files:
+          - path: "{{ ansible_facts.cluster_host.smoke_test.record }}"
+            content: "{{ ansible_facts.cluster_host.smoke_test.fingerprint }}"
+      diff: false
+      changed_when: false

@@ -1,0 +1,24 @@
+---
+# Waits until a host is back in its swarm as the node that it was (cluster_node).
+- name: Wait until it is back in the swarm
+  swarm.cluster.swarm_info:
+  register: cluster_back
+  # A manager also has to list itself as ready. Without a leader, the module fails and returns no state.
+  until: >-
+    cluster_back.state | default('pending') != 'pending'
+    and cluster_back.nodes | selectattr('ID', 'equalto', cluster_node.ID)
+        | rejectattr('Status.State', 'equalto', 'ready') | length == 0
+  retries: "{{ cluster_timeout | default(600) | int // 2 + 1 }}"
+  delay: 2
+
+- name: Fail if it is not
+  ansible.builtin.fail:
+    msg: >-
+      {{ inventory_hostname }} is not back as node {{ cluster_node.ID }}, which stays drained: its state is
+      {{ cluster_back.state }}. {{ cluster_advice[cluster_back.state] | default('See docker info on it') }}
+  vars:
+    cluster_advice:
+      absent: See systemctl status swarm-agent on it
+      inactive: Run site.yml to let it join again
+      locked: Unlock it (docker swarm unlock) and run the playbook again
+  when: cluster_back.state != 'active' or cluster_back.node_id != cluster_node.ID

@@ -1,0 +1,177 @@
+#!/usr/bin/python
+# SPDX-License-Identifier: Apache-2.0
+# ruff: noqa: EXE001 - Ansible requires this shebang, and a file that is not executable
+"""Check that a container on an overlay network starts and resolves a name."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: swarm_smoke_test
+short_description: Check that a container on an overlay network starts and resolves a name
+version_added: 0.1.0
+description:
+  - Starts a temporary container on this host, which looks up its own alias in the swarm's DNS.
+    The agent connects it as it connects a task. The host may be a worker, and may be drained.
+  - The image is made of the host's C(getent) and C library, so no registry is needed.
+    Container and image are removed afterwards.
+extends_documentation_fragment:
+  - swarm.cluster.connection
+  - swarm.cluster.attributes
+attributes:
+  check_mode:
+    support: none
+  diff_mode:
+    support: none
+  idempotent:
+    support: full
+options:
+  network:
+    description:
+      - The name of an attachable overlay network.
+    type: str
+    required: true
+  wait_timeout:
+    description:
+      - How many seconds the host may take to reach a manager, and then to resolve the name.
+    type: int
+    default: 30
+author:
+  - The swarm-agent authors (@swarm-agent)
+"""
+
+EXAMPLES = r"""
+- name: Check that this host can run tasks
+  swarm.cluster.swarm_smoke_test:
+    network: backend
+"""
+
+RETURN = r"""
+address:
+  description: The container's address on the network, which the name resolved to.
+  returned: success
+  type: str
+  sample: 10.0.1.2
+"""
+
+import contextlib
+import io
+import re
+import tarfile
+import time
+from http import HTTPStatus
+from pathlib import Path
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils import _client
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+
+# The name is fixed, so that a run finds what an interrupted one left.
+NAME = "swarm-agent-smoke-test"
+CONTAINER = f"/containers/{NAME}"
+# The engine resolves container names itself. Only the swarm's DNS server has aliases.
+ALIAS = "swarm-agent-smoke-test-alias"
+# Before 2.34, glibc loads these at run time, so ldd does not list them.
+DNS_LIBRARIES = ("libnss_dns.so.2", "libresolv.so.2")
+POLL_INTERVAL_S = 0.5
+
+
+def build_rootfs(getent: str, ldd_output: str) -> bytes:
+    """A tar archive with ``getent`` and its libraries, at the paths that they have on the host."""
+    libraries = {Path(path) for path in re.findall(r"(/\S+) \(0x", ldd_output)}
+    libraries |= {library.with_name(name) for library in libraries for name in DNS_LIBRARIES}
+    archive = io.BytesIO()
+    with tarfile.open(fileobj=archive, mode="w", dereference=True) as tar:
+        for path in sorted({Path(getent), *libraries}):
+            if path.exists():
+                tar.add(path)
+    return archive.getvalue()
+
+
+def create_container(client: _client.Client, getent: str, network: str, timeout: float) -> None:
+    body = {
+        "Image": NAME,
+        "Cmd": [getent, "--service=dns", "ahostsv4", ALIAS],
+        "Tty": True,  # its log is then plain text
+        "HostConfig": {"NetworkMode": network, "LogConfig": {"Type": "json-file"}},
+        "NetworkingConfig": {"EndpointsConfig": {network: {"Aliases": [ALIAS]}}},
+    }
+    deadline = time.monotonic() + timeout
+    while True:
+        try:
+            client.call("POST", "/containers/create", {"name": NAME}, body)
+        except ApiError as error:
+            # An agent that has just started may have no session with a manager yet.
+            if error.status != HTTPStatus.SERVICE_UNAVAILABLE or time.monotonic() >= deadline:
+                raise
+            time.sleep(POLL_INTERVAL_S)
+        else:
+            return
+
+
+def resolve_alias(client: _client.Client, network: str, timeout: float) -> str:
+    """Run the container until its alias resolves to its address: the DNS record may arrive after it."""
+    endpoint = client.get(f"{CONTAINER}/json")["NetworkSettings"]["Networks"].get(network) or {}
+    address: str = (endpoint.get("IPAMConfig") or {}).get("IPv4Address", "")
+    if not address:
+        raise ApiError(f"the container has no address on network {network}")
+    deadline = time.monotonic() + timeout
+    while True:
+        client.call("POST", f"{CONTAINER}/start")
+        code = client.call("POST", f"{CONTAINER}/wait")["StatusCode"]
+        output = client.call("GET", f"{CONTAINER}/logs", {"stdout": "1"}, raw=True)
+        words = output.decode(errors="replace").split()
+        if address in words:
+            return address
+        if time.monotonic() >= deadline:
+            raise ApiError(
+                f"the container started, but {ALIAS} did not resolve to {address} "
+                f"(getent exited with {code}: {' '.join(words)[-200:] or 'no output'})"
+            )
+        time.sleep(POLL_INTERVAL_S)
+
+
+def clean_up(client: _client.Client, network: str) -> None:
+    # This releases the address at once. If it fails, the agent does so some seconds after the removal.
+    with contextlib.suppress(ApiError):
+        client.call("POST", f"/networks/{network}/disconnect", body={"Container": NAME, "Force": True})
+    for path in (CONTAINER, f"/images/{NAME}"):
+        try:
+            client.call("DELETE", path, {"force": "1"})
+        except ApiError as error:
+            if error.status != HTTPStatus.NOT_FOUND:
+                raise
+
+
+def run(module: AnsibleModule) -> dict[str, Any]:
+    client = _client.Client.of(module)
+    network, timeout = module.params["network"], module.params["wait_timeout"]
+    getent = module.get_bin_path("getent", required=True)
+    ldd_output = module.run_command([module.get_bin_path("ldd", required=True), getent], check_rc=True)[1]
+    rootfs = build_rootfs(getent, ldd_output)
+    clean_up(client, network)
+    try:
+        progress = client.call("POST", "/images/create", {"fromSrc": "-", "repo": NAME}, rootfs, raw=True)
+        if b'"errorDetail"' in progress:
+            raise ApiError(f"the engine could not import the image: {progress.decode(errors='replace')}")
+        create_container(client, getent, network, timeout)
+        return {"changed": False, "address": resolve_alias(client, network, timeout)}
+    finally:
+        clean_up(client, network)
+
+
+def main() -> None:
+    spec = {
+        **_client.ARGUMENTS,
+        "network": {"type": "str", "required": True},
+        "wait_timeout": {"type": "int", "default": 30},
+    }
+    module = AnsibleModule(argument_spec=spec)
+    try:
+        module.exit_json(**run(module))
+    except ApiError as error:
+        module.fail_json(msg=f"swarm_smoke_test: {error}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,19 @@
+---
+# For playbooks: refuses invalid variables and an unfit host before any role has changed it.
+- name: Validate the agent's variables
+  ansible.builtin.validate_argument_spec:
+    argument_spec: "{{ (swarm_agent_specs | from_yaml).argument_specs.main.options }}"
+  vars:
+    swarm_agent_specs: "{{ lookup('ansible.builtin.file', role_path ~ '/meta/argument_specs.yml') }}"
+
+- name: Check the requirements
+  ansible.builtin.import_tasks: requirements.yml
+
+- name: Check that there is an agent to install on a new host
+  swarm.cluster.swarm_program:
+    source: "{{ swarm_agent_found }}"
+    directory: "{{ swarm_agent_directory }}"
+  check_mode: true
+  diff: false
+  changed_when: false
+  when: not ansible_facts.cluster_host.units['swarm-agent.service'].there

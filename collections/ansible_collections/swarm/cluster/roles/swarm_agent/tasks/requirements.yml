@@ -1,0 +1,53 @@
+---
+# What can be checked whether or not the host has an engine yet.
+- name: Check that two swarms can share the engine
+  ansible.builtin.fail:
+    msg: >-
+      {{ inventory_hostname }}: swarm_engine_guest leaves the engine to a Docker Swarm. Set swarm_agent_socket to own, so that the docker
+      command goes on showing that swarm, and ports that it does not use, the same for all hosts: swarm_agent_join_port (not 2377),
+      swarm_agent_raft_port (not 7946) and swarm_data_path_port (not 4789)
+  when:
+    - swarm_engine_guest | default(false) | bool
+    - >-
+      swarm_agent_socket != 'own' or swarm_agent_join_port | int == 2377 or swarm_agent_raft_port | int == 7946
+      or swarm_data_path_port | default(4789) | int == 4789
+
+- name: Check that the host can run the agent
+  swarm.cluster.swarm_host_info:
+    checks: [engine, agent]
+    commands: [wireguard-go]
+    engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
+    tcp_ports: >-
+      {{ [swarm_agent_join_port, swarm_agent_rpc_port, swarm_agent_raft_port]
+         + ([swarm_agent_api_addr.split(':') | last | int] if swarm_agent_api_addr != '' else []) }}
+    udp_ports: "{{ [swarm_data_path_port | default(4789) | int, swarm_agent_wireguard_port | int] }}"
+    metrics_addr: "{{ swarm_agent_metrics_addr }}"
+    engine_settings: "{{ swarm_engine_settings | default(omit) }}"
+    # With a lock file and wheels of one's own, the package index does not matter.
+    any_architecture: "{{ swarm_agent_source != '' and swarm_agent_wheels != '' }}"
+    max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
+    min_free_mb: "{{ swarm_agent_min_free_mb }}"
+    guest: "{{ swarm_engine_guest | default(false) | bool }}"
+
+- name: Check that the API has certificates
+  ansible.builtin.fail:
+    msg: >-
+      {{ inventory_hostname }}: swarm_agent_api_addr needs ca.pem, server-cert.pem and server-key.pem on the controller, in the directory
+      swarm_agent_api_certificates ({{ swarm_agent_api_certificates or 'not set' }})
+  when:
+    - swarm_agent_api_addr != ''
+    - >-
+      ['ca.pem', 'server-cert.pem', 'server-key.pem'] | map('regex_replace', '^', swarm_agent_api_files ~ '/')
+      | reject('ansible.builtin.exists') | length > 0
+
+- name: Check that the engine's socket can be moved
+  ansible.builtin.fail:
+    msg: >-
+      {{ inventory_hostname }}: swarm_agent_socket: replace moves the socket of the systemd unit docker.socket, which
+      {{ 'is not possible with a custom swarm_engine_socket' if ansible_facts.cluster_host.engine.socket_unit
+         else 'this host does not have' }}:
+      choose context or own
+  when:
+    - swarm_agent_socket == 'replace'
+    - not ansible_facts.cluster_host.engine.socket_unit or swarm_engine_socket | default('', true) != ''
+    - ansible_facts.cluster_host.engine.answers

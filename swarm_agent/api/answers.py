@@ -262,6 +262,7 @@ class AnyNetworkView(msgspec.Struct, frozen=True, kw_only=True, rename="pascal")
     created: str
     scope: str
     driver: str
+    enable_ipv4: Maybe[bool] = msgspec.field(default=UNSET, name="EnableIPv4")
     enable_ipv6: bool = msgspec.field(name="EnableIPv6")
     ipam: NetworkIPAMView = msgspec.field(name="IPAM")
     internal: bool
@@ -269,7 +270,7 @@ class AnyNetworkView(msgspec.Struct, frozen=True, kw_only=True, rename="pascal")
     ingress: bool
     config_from: dict[str, str]
     config_only: bool
-    containers: dict[str, Json] | None
+    containers: Maybe[dict[str, Json] | None] = UNSET  # not in lists of Engine 29
     options: dict[str, str] | None
     labels: dict[str, str] | None
     peers: Maybe[list[dict[str, str]]] = UNSET

@@ -30,6 +30,9 @@ TWO_MANAGERS = (
 async def info(backend: Backend, request: Request) -> Response:
     shown: dict[str, Any] = await backend.engine.call("GET", "/info", client_api=request.api_version)
     warnings = []
+    if pools := shown.get("DefaultAddressPools"):
+        # After a reload, engines report Go's text for an empty prefix, which CLI 29 cannot decode.
+        shown["DefaultAddressPools"] = [pool for pool in pools if pool.get("Base") != "invalid Prefix"]
     if other := other_swarm(shown):
         warnings.append(
             f"WARNING: this engine's own swarm mode is {other}, too. A restart of the engine ends the containers of both swarms"

@@ -139,7 +139,7 @@ async def create(backend: Backend, request: Request) -> Response:
         )
         return Response(answer.status, answer.body, kept)
     await must_be_manager(backend, 500)
-    return await at_leader(backend, request, CreateNetwork(normalise(raw, NetworkCreate), given_id(request)))
+    return await at_leader(backend, request, CreateNetwork(_parse_spec(raw), given_id(request)))
 
 
 async def parse_create(backend: Backend, request: Request) -> CreateNetwork:  # noqa: ARG001
@@ -149,7 +149,13 @@ async def parse_create(backend: Backend, request: Request) -> CreateNetwork:  # 
         raise InvalidSpec(
             "only networks of the swarm can be created in a dry run: those with driver overlay or scope swarm"
         )
-    return CreateNetwork(normalise(raw, NetworkCreate), given_id(request))
+    return CreateNetwork(_parse_spec(raw), given_id(request))
+
+
+def _parse_spec(raw: dict[str, Any]) -> NetworkCreate:
+    if any(key.lower() == "enableipv4" and value is False for key, value in raw.items()):
+        raise HttpError(400, "IPv4 cannot be disabled in a Swarm scoped network")
+    return normalise(raw, NetworkCreate)
 
 
 async def parse_remove(backend: Backend, request: Request, wanted: str) -> RemoveNetwork:  # noqa: ARG001

@@ -5,6 +5,7 @@ from __future__ import annotations
 import datetime as dt
 import functools
 import hashlib
+import ipaddress
 from collections import defaultdict
 from collections.abc import Container, Mapping
 from typing import Any, NamedTuple
@@ -13,7 +14,7 @@ import msgspec
 
 from swarm_agent.ca.ca import Issuer, as_issuer
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.objects import defaults, encryption
+from swarm_agent.objects import defaults, encryption, name_servers
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.ipv6 import ipv6_of, subnet_for
 from swarm_agent.objects.local_networks import config_of, is_local
@@ -71,6 +72,12 @@ def _meta(row: Any) -> Json:
     }
 
 
+@functools.lru_cache(maxsize=64)
+def _format_cidr(text: str) -> str:
+    """Go's clients parse ``address/length`` only; a stored prefix may have a netmask, or no length."""
+    return str(ipaddress.ip_interface(text))
+
+
 def _base64(data: bytes) -> str:
     import base64  # noqa: PLC0415
 
@@ -88,7 +95,7 @@ def cluster(record: Cluster) -> Json:
         "Spec": spec,
         "TLSInfo": tls_info(record.root_ca.cert, as_issuer((record.next_root or record.root_ca).cert)),
         "RootRotationInProgress": record.next_root is not None,
-        "DefaultAddrPool": list(record.default_addr_pool) if record.pool_given else None,
+        "DefaultAddrPool": list(map(_format_cidr, record.default_addr_pool)) if record.pool_given else None,
         "SubnetSize": record.subnet_size,
         "DataPathPort": record.underlay.vxlan_port,
     }
@@ -216,6 +223,7 @@ def _iteration(number: int) -> Json:
 
 
 def service_spec(spec: ServiceSpec, *, insert_defaults: bool = False) -> Json:
+    spec = msgspec.structs.replace(spec, task_template=name_servers.hide_invalid(spec.task_template))
     shown: Json = builtins(
         defaults.with_defaults(spec) if insert_defaults else defaults.with_enum_defaults(spec)
     )
@@ -282,7 +290,7 @@ def service_status(record: Service, store: Store) -> Json:
 # --- tasks -----------------------------------------------------------------------------------------------------------
 def task(record: Task, revision: Revision | None, store: Store, not_taken: str = "") -> Json:
     """``revision``: the task's. ``not_taken``: the problem with its service's published ports, shown as the error of a running task that has none."""
-    spec: Json = builtins(revision.template) if revision is not None else {}
+    spec: Json = builtins(name_servers.hide_invalid(revision.template)) if revision is not None else {}
     spec.pop("Runtime", None)
     if spec.get("ContainerSpec") is not None:
         spec["ContainerSpec"].setdefault("Isolation", "default")
@@ -406,7 +414,10 @@ def _ingress_attachment(network: Network, node_network: str, address: str) -> Js
                 "Scope": "swarm",
             },
             "DriverState": {"Name": "overlay", "Options": {ROUTED_OPTION: node_network}},
-            "IPAMOptions": {"Driver": {"Name": "default"}, "Configs": [{"Subnet": node_network}]},
+            "IPAMOptions": {
+                "Driver": {"Name": "default"},
+                "Configs": [{"Subnet": _format_cidr(node_network)}],
+            },
         },
         "Addresses": [f"{address}/22"],
     }
@@ -446,6 +457,7 @@ def network(record: Network, by: Carrier | None = None) -> Json:
         "Created": time_text(record.created_at),
         "Scope": "swarm",
         "Driver": spec.driver or "overlay",
+        "EnableIPv4": True,
         "EnableIPv6": bool(ipv6_subnets(record.subnets)),
         "IPAM": {"Driver": "default", "Options": None, "Config": _ipam(record)},
         "Internal": bool(spec.internal),
@@ -522,7 +534,7 @@ def _ipam(record: Network) -> list[Json]:
     for asked in (record.spec.ipam and record.spec.ipam.config) or ():
         shown: Json = (by_ipv6 if ":" in (asked.subnet or "") else by_ipv4).pop(0)
         if asked.ip_range:
-            shown["IPRange"] = asked.ip_range
+            shown["IPRange"] = _format_cidr(asked.ip_range)
         if asked.auxiliary_addresses:
             shown["AuxiliaryAddresses"] = asked.auxiliary_addresses
         out.append(shown)

@@ -5,6 +5,7 @@ Controllers read optional spec fields through these functions instead of writing
 
 from __future__ import annotations
 
+import ipaddress
 from typing import NamedTuple
 
 import msgspec
@@ -149,9 +150,17 @@ def container(template: TaskTemplate) -> ContainerSpec:
 
 
 def name_servers(template: TaskTemplate) -> tuple[str, ...]:
-    """The DNS servers that the spec sets for its containers."""
+    """The DNS servers that the spec sets for its containers, without invalid ones (``objects.name_servers``)."""
     dns = container(template).dns_config
-    return (dns and dns.nameservers) or ()
+    return tuple(filter(_is_address, (dns and dns.nameservers) or ()))
+
+
+def _is_address(text: str) -> bool:
+    try:
+        ipaddress.ip_address(text)
+    except ValueError:
+        return False
+    return True
 
 
 def constraints(template: TaskTemplate) -> tuple[str, ...]:

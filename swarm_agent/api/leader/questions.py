@@ -19,6 +19,7 @@ from swarm_agent.control.findings import Finding
 from swarm_agent.control.plan import PlanStep, forecast
 from swarm_agent.control.transaction import Key, KeyKind
 from swarm_agent.http.server import HttpError, Response, json_response
+from swarm_agent.objects import name_servers
 from swarm_agent.objects.commands import Examine, ExplainService, PlanService, TraceRequest
 from swarm_agent.objects.diff import service_diff
 from swarm_agent.objects.records import Service
@@ -37,8 +38,10 @@ async def plan(backend: Backend, command: PlanService) -> Response:
     await backend.read_barrier()
     store = backend.store
     spec = service_rows.resolved(store, command.spec)
-    service_rows.acceptable(backend, store, spec)
     now = next(iter(store.services.by("name", (spec.name or "").lower())), None)
+    if now is not None:
+        spec = name_servers.keep_stored(spec, now.spec)
+    service_rows.acceptable(backend, store, spec, now.spec if now is not None else None)
     if max(service_rows.size(store, s) for s in (spec, now.spec if now is not None else spec)) > MAX_TASKS:
         raise HttpError(
             400, f"cannot plan more than {MAX_TASKS} tasks: it would block the leader for too long"

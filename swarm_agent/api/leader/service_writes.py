@@ -19,6 +19,7 @@ from swarm_agent.api.resolve import resolve
 from swarm_agent.control.revisions import previous_of
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.http.server import Response, json_response
+from swarm_agent.objects import name_servers
 from swarm_agent.objects.commands import CreateService, RemoveService, RollBackService, UpdateService
 from swarm_agent.objects.errors import AlreadyExists, FailedPrecondition
 from swarm_agent.objects.records import Service
@@ -49,6 +50,7 @@ async def update(backend: Backend, command: UpdateService) -> Response:
     usage = backend.controllers.usage
     service = resolve(backend.store, Service, command.service)
     spec, unknown = with_known_digest(resolved(backend.store, command.spec), service.spec)
+    spec = name_servers.keep_stored(spec, service.spec)
     acceptable(backend, backend.store, spec, service.spec)
 
     def change(now: Service) -> list[Put | Delete]:

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
+
+from swarm_agent.objects import name_servers
 from swarm_agent.objects.diff import service_diff
-from tests.unit.api.backend_double import play
+from tests.unit.api.backend_double import play, replace
 
 WEB = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": "web:1"}}}
 
@@ -54,5 +57,75 @@ def test_relayed_requests_keep_the_clients_version(tmp_path):
         for request in requests:
             await house.ask(*request.split())
         assert house.engine.asked() == requests
+
+    play(tmp_path, scenario)
+
+
+def with_dns(*servers, force=0):
+    container = {"Image": "web:1", "DNSConfig": {"Nameservers": servers}}
+    return WEB | {"TaskTemplate": {"ContainerSpec": container, "ForceUpdate": force}}
+
+
+@pytest.mark.parametrize("server", ["dns.corp", "", "192.0.2.1:53", "192.0.2.01"])
+def test_invalid_name_server_is_rejected(tmp_path, server):
+    async def scenario(house):
+        status, message = await house.refusal("POST", "/services/create", with_dns(server))
+        assert status == 400
+        assert f"invalid name server {server!r}" in message
+
+    play(tmp_path, scenario)
+
+
+def test_stored_invalid_name_server_is_hidden_and_restarts_nothing(tmp_path, monkeypatch):
+    async def scenario(house):
+        stored = with_dns("dns.corp", "2001:DB8::01")
+        with monkeypatch.context() as unchecked:
+            unchecked.setattr(name_servers, "check", lambda *specs: None)
+            await house.ask("POST", "/services/create", stored)
+        for sent in ({}, stored, with_dns("2001:db8::1")):
+            await send_back(house, **sent)
+            assert len(house.backend.store.revisions) == 1
+        for path in ("/services", "/services/web?insertDefaults=1", "/tasks"):
+            shown = str(await house.get(path))
+            assert "2001:DB8::01" in shown
+            assert "dns.corp" not in shown
+        (service,) = house.backend.store.services.all()
+        assert "'dns.corp' is not an IP address" in name_servers.list_warnings(service.spec)[0]
+        await send_back(house, **with_dns("2001:db8::1", force=1))
+        assert "dns.corp" not in str(house.backend.store.services.get(service.id).spec)
+
+    play(tmp_path, scenario)
+
+
+def test_prefixes_are_shown_in_cidr_notation(tmp_path):
+    async def scenario(house):
+        backend = house.backend
+        backend.put(
+            replace(backend.store.cluster, default_addr_pool=("10.0.0.0/255.0.0.0",), pool_given=True)
+        )
+        assert (await house.get("/swarm"))["DefaultAddrPool"] == ["10.0.0.0/8"]
+        ipam = {"Config": [{"Subnet": "10.7.0.0/255.255.0.0", "IPRange": "10.7.0.9"}]}
+        await house.ask("POST", "/networks/create", {"Name": "n", "Driver": "overlay", "IPAM": ipam})
+        backend.settle()
+        (config,) = (await house.get("/networks/n"))["IPAM"]["Config"]
+        assert (config["Subnet"], config["IPRange"]) == ("10.7.0.0/16", "10.7.0.9/32")
+
+    play(tmp_path, scenario)
+
+
+def test_overlays_always_have_ipv4(tmp_path):
+    async def scenario(house):
+        body = {"Name": "n", "Driver": "overlay", "EnableIPv4": False}
+        assert "IPv4 cannot be disabled" in (await house.refusal("POST", "/networks/create", body))[1]
+        assert (await house.get("/networks/ingress"))["EnableIPv4"] is True
+
+    play(tmp_path, scenario)
+
+
+def test_info_omits_address_pools_that_the_engine_lost(tmp_path):
+    async def scenario(house):
+        body = b'{"DefaultAddressPools":[{"Base":"invalid Prefix"},{"Base":"10.8.0.0/16"}]}'
+        house.engine.answers["/info"] = lambda call: call.whole(body)
+        assert (await house.get("/info"))["DefaultAddressPools"] == [{"Base": "10.8.0.0/16"}]
 
     play(tmp_path, scenario)

@@ -21,6 +21,11 @@ log = logging.getLogger(__name__)
 OLDEST_ENGINE = (20, 10)
 _ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 AGAIN_S = 1.0
+_PLUGIN_TYPES = {
+    "docker.volumedriver": "Volume",
+    "docker.networkdriver": "Network",
+    "docker.logdriver": "Log",
+}
 
 
 def other_swarm(info: dict[str, Any]) -> str:
@@ -73,6 +78,7 @@ async def describe(
         for name in names or ()
         if kind in ("Volume", "Network", "Log")
     ]
+    plugins += [plugin for plugin in await _list_managed_plugins(engine) if plugin not in plugins]
     if host_net.tunnel_key:
         plugins.append(EnginePlugin(type=PLUGIN[0], name=PLUGIN[1]))
     labels = dict(label.partition("=")[::2] for label in info.get("Labels") or ())
@@ -102,6 +108,25 @@ async def describe(
     )
 
 
+async def _list_managed_plugins(engine: Engine) -> list[EnginePlugin]:
+    """The enabled plugins from ``docker plugin install``, which ``/info`` leaves out."""
+    try:
+        installed = await engine.call("GET", "/plugins")
+    except EngineError as err:
+        if err.status >= 500:
+            raise
+        log.debug("cannot list the engine's plugins: %s", err)  # an authorization plugin may forbid it
+        return []
+    found = {
+        (kind, plugin["Name"])
+        for plugin in installed or ()
+        if plugin["Enabled"]
+        for interface in plugin["Config"]["Interface"]["Types"] or ()
+        if (kind := _PLUGIN_TYPES.get(interface.partition("/")[0]))
+    }
+    return [EnginePlugin(type=kind, name=name) for kind, name in sorted(found)]
+
+
 async def _volumes(engine: Engine) -> tuple[str, ...]:
     """Names of the local volumes, without anonymous ones."""
     found = await engine.call("GET", "/volumes", query={"filters": '{"driver":["local"]}'})
@@ -110,8 +135,8 @@ async def _volumes(engine: Engine) -> tuple[str, ...]:
 
 
 async def volume_events(engine: Engine) -> AsyncIterator[None]:
-    """Yields each time the host's volumes may have changed. Never ends."""
-    filters = '{"type":["volume"],"event":["create","destroy"]}'
+    """Yields each time the host's volumes or plugins may have changed. Never ends."""
+    filters = '{"type":["volume","plugin"],"event":["create","destroy","enable","disable","remove"]}'
     while True:
         try:
             async with engine.stream("GET", "/events", query={"filters": filters}) as pieces:

@@ -87,8 +87,8 @@ class Images:
             ):
                 async for line in json_lines(pieces):
                     limit.reschedule(loop.time() + PULL_SILENCE_S)
-                    if "error" in line:
-                        raise EngineError(500, str(line["error"]))
+                    if error := (line.get("errorDetail") or {}).get("message") or line.get("error"):
+                        raise EngineError(500, str(error))
         except TimeoutError as err:
             raise EngineError(
                 504, f"the pull made no progress for {PULL_SILENCE_S / 60:g} minutes and was cancelled"

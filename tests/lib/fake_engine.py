@@ -101,6 +101,7 @@ class FakeEngine:
         self.containers: dict[str, Container] = {}  # by name
         self.volumes: dict[str, dict[str, Any]] = {}  # by name, as the engine lists them
         self.api = ApiVersions(newest=(1, 48), oldest=(1, 44))
+        self.plugins: list[dict[str, Any]] = []  # managed ones, as the engine lists them
         self.starts = 0  # of all containers together
         self.generic: list[dict[str, Any]] = []  # GenericResources of /info
         self.on_call: Callable[[str, str], None] = lambda method, path: None
@@ -193,6 +194,8 @@ class FakeEngine:
             return _json(200, self._info())
         if method == "GET" and path == "/version":
             return self.describe_version()
+        if method == "GET" and path == "/plugins":
+            return _json(200, self.plugins)
         if method == "GET" and path == "/containers/json":
             return self._list(query)
         if method == "POST" and path == "/containers/create":
@@ -423,7 +426,7 @@ class FakeEngine:
         if program is None:
             raise EngineError(404, f"pull access denied for {image}")
         if self._happens(self.faults.error):
-            yield msgspec.json.encode({"error": "planted error of the registry"}) + b"\n"
+            yield msgspec.json.encode({"errorDetail": {"message": "planted error of the registry"}}) + b"\n"
             return
         await asyncio.sleep(program.pull_s)
         self.must_be_up()

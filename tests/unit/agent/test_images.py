@@ -83,3 +83,13 @@ def test_the_next_login_is_tried_where_one_is_refused(logins: tuple[str, ...], t
             await Images(Registry("another")).ensure("web:1", logins)
 
     run(story())
+
+
+@pytest.mark.parametrize("line", [b'{"error":"disk full"}', b'{"errorDetail":{"message":"disk full"}}'])
+def test_error_in_the_pull_stream_is_reported(line):
+    class FailingEngine(SlowEngine):
+        async def _lines(self):
+            yield line
+
+    with pytest.raises(EngineError, match="disk full"):
+        run(Images(FailingEngine()).ensure("web:1"))

@@ -119,3 +119,19 @@ def test_a_node_tells_of_its_named_volumes() -> None:
         assert (await describe(client, Certified(b"", b"", ""), GPUS)).generic == GPUS
 
     run(main())
+
+
+def test_enabled_managed_plugins_are_described():
+    engine = FakeEngine("host", random.Random(1))
+    engine.plugins = [
+        {"Name": name, "Enabled": enabled, "Config": {"Interface": {"Types": [f"docker.{kind}/1.0"]}}}
+        for name, kind, enabled in (
+            ("rclone:latest", "volumedriver", True),
+            ("loki:3", "logdriver", True),
+            ("disabled:1", "volumedriver", False),
+            ("policy:1", "authz", True),
+        )
+    ]
+    plugins = run(describe(engine.client(), Certified(b"", b"", ""))).plugins
+    managed = [(plugin.type, plugin.name) for plugin in plugins if ":" in plugin.name]
+    assert managed == [("Log", "loki:3"), ("Volume", "rclone:latest")]

@@ -213,6 +213,8 @@ class ExternalSigner:
     ) -> bytes:
         """``fault``: what is wrong with a certificate, or ""; it may raise ValueError."""
         context = ssl.create_default_context()  # a company's own CA is usually there
+        # Python 3.13 turns this on, which rejects roots from a plain `openssl req -x509`: no key usage.
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         context.load_verify_locations(cadata=used.cert.decode())
         identity = self._identity()
         if identity is not None:

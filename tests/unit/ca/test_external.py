@@ -190,3 +190,20 @@ def test_one_without_a_certificate_is_for_the_present_root() -> None:
     assert found.ca_cert == THEIRS.cert.decode()
     assert given_root(THEIRS.cert.decode(), "", moment(SYSTEM), external=True).key == b""
     assert descended(THEIRS, NEXT, b"").cross_signed == b""
+
+
+def test_verification_is_not_stricter_on_newer_pythons(monkeypatch):
+    default = ssl.create_default_context()
+    default.verify_flags |= ssl.VERIFY_X509_STRICT
+    monkeypatch.setattr(ssl, "create_default_context", lambda: default)
+    used = []
+
+    def post(url, body, context):
+        used.append(
+            (context.verify_flags & ssl.VERIFY_X509_STRICT, context.verify_mode, context.check_hostname)
+        )
+        raise ConnectionRefusedError
+
+    with pytest.raises(Unavailable):
+        asyncio.run(ExternalSigner(lambda: None, post)._ask(THEIRS, (URL,), external._SignRequest(""), str))
+    assert used == [(0, ssl.CERT_REQUIRED, True)]

@@ -27,7 +27,7 @@ from swarm_agent.objects.errors import UNDECODABLE, SwarmError
 from swarm_agent.objects.images import parse_image
 from swarm_agent.objects.normalise import normalise, parse_json
 from swarm_agent.objects.records import Config, Network, Secret, Service, Stack
-from swarm_agent.objects.registries import HUB, HUB_ADDRESS, header, login_for, registry_of, repository
+from swarm_agent.objects.registries import find_config_key, header, login_for
 from swarm_agent.objects.specs import STACK_LABEL, Placement, Platform, ServiceSpec, StackSpec
 from swarm_agent.store import Store
 
@@ -139,9 +139,8 @@ def _architecture(platform: Json) -> str | None:
 
 def _login(image: str, registries: Mapping[str, Json]) -> str:
     """The header X-Registry-Auth for an image; "" if there is no login for its registry."""
-    registry = registry_of(repository(image))
-    login = registries.get(HUB_ADDRESS if registry == HUB else registry)
-    return header(login) if login else ""
+    key = find_config_key(image, registries)
+    return header(registries[key]) if key and registries[key] else ""
 
 
 # --- changes -------------------------------------------------------------------------------------------------------------

@@ -17,6 +17,7 @@ from swarm_agent.cli.progress import wait_for_services
 from swarm_agent.cli.watching import TIMEOUT_S
 from swarm_agent.compose.env_file import parse_env_file
 from swarm_agent.compose.nodes import ComposeError
+from swarm_agent.objects.registries import find_config_key
 
 Json = dict[str, Any]
 DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -31,6 +32,7 @@ def _project(path: str, arguments: argparse.Namespace) -> Json:
         for name in arguments.compose_file or _default_files()
     ]
     warnings: list[str] = []
+    helper_errors: dict[str, Failed] = {}
     body: Json = {
         "Files": [os.path.normpath(file) for file in files],
         "Contents": {os.path.normpath(file): _content(file) for file in files},
@@ -38,10 +40,15 @@ def _project(path: str, arguments: argparse.Namespace) -> Json:
         "Profiles": arguments.profile,
         "Name": arguments.stack or "",
         "Digests": arguments.resolve_image == "always",
-        "Registries": _logins() if arguments.with_registry_auth else {},
+        "Registries": _logins(helper_errors) if arguments.with_registry_auth else {},
     }
     while needed := (answer := call(path, "POST", "/swarm-agent/compose", body)).get("Needed"):
         body["Contents"] |= {name: _content(Path(name)) for name in needed}
+    for service in answer["Spec"].get("Services", ()) if helper_errors else ():
+        image = service["TaskTemplate"]["ContainerSpec"]["Image"]
+        key = find_config_key(image, [*helper_errors, *body["Registries"]])
+        if key in helper_errors:
+            raise helper_errors[key]
     warnings += answer["Warnings"]
     for warning in warnings:
         print(f"warning: {_relative(warning)}", file=sys.stderr)
@@ -97,8 +104,11 @@ def _environment(arguments: argparse.Namespace, folder: Path, warnings: list[str
     return {**found, **os.environ}
 
 
-def _logins() -> Json:
-    """Logins to registries, where ``docker login`` has left them."""
+def _logins(helper_errors: dict[str, Failed]) -> Json:
+    """Logins to registries, where ``docker login`` has left them.
+
+    ``helper_errors`` receives failures by registry: they matter only if the stack uses that registry.
+    """
     folder = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker")
     try:
         config: Json = json.loads((folder / "config.json").read_text())
@@ -122,7 +132,10 @@ def _logins() -> Json:
     )
     for registry, helper in helpers.items():
         if helper:
-            out |= _asked(helper, registry)
+            try:
+                out |= _asked(helper, registry)
+            except Failed as err:
+                helper_errors[registry] = err
     return out
 
 
@@ -141,11 +154,15 @@ def _asked(helper: str, registry: str) -> Json:
         raise Failed(f"cannot ask docker-credential-{helper} for the login to {registry}: {err}") from err
     if done.returncode:
         return {}
-    found = json.loads(done.stdout)
-    if found["Username"] == "<token>":  # the helpers' way to say that the secret is no password
-        login = {"identitytoken": found["Secret"]}
+    try:
+        found = json.loads(done.stdout)
+        user, secret = found["Username"], found["Secret"]
+    except (ValueError, KeyError, TypeError):
+        raise Failed(f"docker-credential-{helper} returned no valid credentials for {registry}") from None
+    if user == "<token>":  # the helpers' way to say that the secret is no password
+        login = {"identitytoken": secret}
     else:
-        login = {"username": found["Username"], "password": found["Secret"]}
+        login = {"username": user, "password": secret}
     return {registry: {**login, "serveraddress": registry}}
 
 

@@ -150,7 +150,7 @@ def container(template: TaskTemplate) -> ContainerSpec:
 
 
 def name_servers(template: TaskTemplate) -> tuple[str, ...]:
-    """The DNS servers that the spec sets for its containers, without invalid ones (``objects.name_servers``)."""
+    """The DNS servers that the spec sets for its containers, without invalid ones."""
     dns = container(template).dns_config
     return tuple(filter(_is_address, (dns and dns.nameservers) or ()))
 

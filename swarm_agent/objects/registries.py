@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import base64
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 
 import msgspec
 
@@ -75,6 +75,15 @@ def scopes(image: str) -> Iterator[str]:
     while scope:
         yield scope
         scope = scope.rpartition("/")[0]
+
+
+def find_config_key(image: str, keys: Collection[str]) -> str | None:
+    """Return the key of Docker's ``config.json`` for an image's registry: its name, or else a URL of it."""
+    registry = registry_of(repository(image))
+    exact, names = (HUB_ADDRESS, _HUB_NAMES) if registry == HUB else (registry, frozenset({registry}))
+    if exact in keys:
+        return exact
+    return next((key for key in keys if registry_of(re.sub("^https?://", "", key.lower())) in names), None)
 
 
 def login_for(image: str, login: Callable[[str], Login | None]) -> str:

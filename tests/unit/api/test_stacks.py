@@ -495,7 +495,41 @@ def test_tokens_of_docker_login_are_sent_as_such(tmp_path: Path, monkeypatch: py
     (tmp_path / "config.json").write_text(json.dumps({"auths": auths, "credHelpers": {"a.example": "safe"}}))
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
-    assert stack_commands._logins() == {
+    assert stack_commands._logins({}) == {
         "a.example": {"identitytoken": "t1", "serveraddress": "a.example"},
         "b.example": {"username": "me", "password": "", "identitytoken": "t2", "serveraddress": "b.example"},
     }
+
+
+@pytest.mark.parametrize("key", ["a.example", "https://a.example", "http://a.example/v1/"])
+def test_only_credentials_of_the_images_registry_matter(tmp_path, monkeypatch, capsys, key):
+    auths = {"https://a.example:5000": {"auth": "bm86bm8="}, key: {"auth": "bWU6cHc="}}  # no:no, me:pw
+    (tmp_path / "config.json").write_text(
+        json.dumps({"auths": auths, "credHelpers": {"b.example": "absent"}})
+    )
+    monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
+    file = tmp_path / "compose.yaml"
+
+    async def deploy(house, image):
+        file.write_text(f"services: {{web: {{image: {image}}}}}")
+        words = [
+            "--socket",
+            house.path,
+            "stack",
+            "deploy",
+            "--detach",
+            "--with-registry-auth",
+            "-c",
+            str(file),
+            "s",
+        ]
+        return await asyncio.to_thread(cli.main, words)
+
+    async def scenario(house):
+        assert await deploy(house, "a.example/web") == 0
+        (service,) = house.backend.store.services.all()
+        assert json.loads(base64.urlsafe_b64decode(service.registry_auth))["username"] == "me"
+        assert await deploy(house, "b.example/web") == 1
+        assert "docker-credential-absent" in capsys.readouterr().err
+
+    play(tmp_path, scenario)

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from swarm_agent.objects.errors import Unavailable
+from swarm_agent.selinux import label_for_containers
 
 FOLDER = Path("/run/swarm-agent/contents")
 _SAFE = re.compile(r"[A-Za-z0-9_-]{1,128}")
@@ -96,6 +97,7 @@ class TmpfsFiles:
                 os.fchown(descriptor, file.uid, file.gid)
                 os.fchmod(descriptor, file.mode)
             partial.rename(path)
+        label_for_containers(path)
         return str(path)
 
     def _wipe(self, task_id: str) -> None:

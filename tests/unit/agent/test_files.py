@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from swarm_agent import selinux
 from swarm_agent.agent import tmpfs_files as files_module
 from swarm_agent.agent.tmpfs_files import File, Files, FilesError, TmpfsFiles
 from tests.lib.fake_files import FakeFiles
@@ -127,3 +128,19 @@ def test_a_full_place_says_so(folder: Path, monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setattr(os, "fchown", full)
     with pytest.raises(FilesError, match=r"No space left on device\. They are kept in memory"):
         asyncio.run(TmpfsFiles(folder).write("t", (a_file(),)))
+
+
+@pytest.mark.parametrize("enabled", [True, False])
+def test_files_are_labelled_on_selinux_hosts(folder, tmp_path, monkeypatch, enabled):
+    labels = []
+    monkeypatch.setattr(selinux, "_ENFORCE", tmp_path if enabled else tmp_path / "absent")
+    monkeypatch.setattr(os, "setxattr", lambda *arguments: labels.append(arguments))
+    (path,) = asyncio.run(TmpfsFiles(folder).write("t1", (a_file(),)))
+    expected = (Path(path), "security.selinux", b"system_u:object_r:container_file_t:s0")
+    assert labels == ([expected] if enabled else [])
+
+
+def test_failure_to_label_is_only_logged(tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(selinux, "_ENFORCE", tmp_path)
+    selinux.label_for_containers(tmp_path / "absent")
+    assert "cannot set the SELinux label" in caplog.text

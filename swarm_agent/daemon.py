@@ -23,7 +23,7 @@ from swarm_agent.agent.attachments import Attachments
 from swarm_agent.agent.engine_client import EngineClient
 from swarm_agent.api.access import TcpAccess
 from swarm_agent.api.backend import RemoteManager
-from swarm_agent.api.events import ClusterEvents
+from swarm_agent.api.cluster_events import ClusterEvents
 from swarm_agent.api.leader.execute import serve
 from swarm_agent.api.router import Api
 from swarm_agent.api_socket import ApiSocket

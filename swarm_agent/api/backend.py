@@ -8,7 +8,7 @@ from typing import NamedTuple, Protocol
 
 from swarm_agent.agent.attachments import Attachments
 from swarm_agent.agent.engine_client import EngineClient
-from swarm_agent.api.events import ClusterEvents
+from swarm_agent.api.cluster_events import ClusterEvents
 from swarm_agent.ca.ca import Source
 from swarm_agent.ca.external import ExternalSigner
 from swarm_agent.control.controllers import Controllers

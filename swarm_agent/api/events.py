@@ -5,37 +5,22 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from contextlib import aclosing, asynccontextmanager
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import NamedTuple
 from urllib.parse import urlencode
 
 import msgspec
 
 from swarm_agent.agent.engine_client import json_lines
+from swarm_agent.api.backend import Backend
+from swarm_agent.api.cluster_events import Event, EventListener
 from swarm_agent.api.filters import Filters, label_matches, parse_filters
 from swarm_agent.api.given_names import given_names
 from swarm_agent.api.other_swarm import is_other_swarms
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.http.server import HttpError, Request, Streamed
-from swarm_agent.objects import defaults
-from swarm_agent.objects.records import Config, Network, Node, Secret, Service, Task
-from swarm_agent.store import Change, Store
 
-if TYPE_CHECKING:
-    from swarm_agent.api.backend import Backend
-
-Event = dict[str, Any]
-REMEMBERED = 256
-BEHIND = 1024
-_KINDS: dict[type[Any], str] = {
-    Node: "node",
-    Service: "service",
-    Network: "network",
-    Secret: "secret",
-    Config: "config",
-}
 _FILTERS = (
     "config",
     "container",
@@ -54,127 +39,7 @@ _FILTERS = (
 )
 _encode = msgspec.json.Encoder().encode
 _TIME = re.compile(r"(\d{1,12})(?:\.(\d{1,9}))?")
-VOLUME_MOVED = "volume-moved"
 log = logging.getLogger(__name__)
-
-
-class EventListener:
-    """What a client is yet to be told of present events, with room for as many as Docker keeps for one."""
-
-    def __init__(self, wants: Callable[[Event], bool]) -> None:
-        self.wants = wants  # whether a cluster event is for this client
-        self.queue: asyncio.Queue[Event | None] = asyncio.Queue(BEHIND)
-        self.lost = False  # there was no room: the client would miss events
-
-    def tell(self, event: Event) -> None:
-        if self.wants(event):
-            try:
-                self.queue.put_nowait(event)
-            except asyncio.QueueFull:
-                self.lost = True
-
-
-class ClusterEvents:
-    """Turns commits into Docker's swarm events and remembers the last ones."""
-
-    def __init__(self, store: Store, now: Any) -> None:
-        self._now = now
-        self.past: deque[Event] = deque(maxlen=REMEMBERED)
-        self.listeners: set[EventListener] = set()
-        self._unwatch = store.watch(self._on_commit, *_KINDS, Task)
-
-    def close(self) -> None:
-        self._unwatch()
-
-    def _on_commit(self, index: int, changes: Sequence[Change]) -> None:  # noqa: ARG002 - the watcher's signature
-        for change in changes:
-            event = self._event(change)
-            if event is not None:
-                self.past.append(event)
-                for listener in self.listeners:
-                    listener.tell(event)
-
-    def _warning(self, task: Task) -> Event:
-        """An event that Docker does not have: a task was placed on a node without its volume, and starts with an empty one. It is about the
-        service, because Docker has no events about tasks."""
-        text = next(r.text for r in task.reasons if r.code == VOLUME_MOVED)
-        attributes = {"name": task.service_name, "task": task.id, "reason": text}
-        return self._made("service", VOLUME_MOVED, task.service_id, attributes)
-
-    def _event(self, change: Change) -> Event | None:
-        if isinstance(change.row, Task):
-            return self._warning(change.row) if _goes_astray(change) else None
-        kind = _KINDS.get(type(change.row))
-        if kind is None:
-            return None
-        action = "create" if change.old is None else "remove" if change.new is None else "update"
-        attributes = {"name": _name(change.row)}
-        if action == "update":
-            what = _differences(change.old, change.new)
-            if not what and not _user_visible(change.old, change.new):
-                return None
-            attributes.update(what)
-        return self._made(kind, action, change.row.id, attributes)
-
-    def _made(self, kind: str, action: str, id_: str, attributes: dict[str, str]) -> Event:
-        now = self._now()
-        return {
-            "Type": kind,
-            "Action": action,
-            "Actor": {"ID": id_, "Attributes": attributes},
-            "scope": "swarm",
-            "time": now // 1_000_000_000,
-            "timeNano": now,
-        }
-
-
-def _goes_astray(change: Change) -> bool:
-    old, new = change.old, change.new
-    return (
-        new is not None
-        and bool(new.reasons)
-        and (old is None or old.reasons != new.reasons)
-        and any(r.code == VOLUME_MOVED for r in new.reasons)
-    )
-
-
-def _name(row: Any) -> str:
-    return row.description.hostname if isinstance(row, Node) else row.spec.name or ""
-
-
-def _user_visible(old: Any, new: Any) -> bool:
-    return bool(old.spec != new.spec)
-
-
-def _differences(old: Any, new: Any) -> dict[str, str]:
-    pairs: dict[str, tuple[str, str]] = {}
-    if isinstance(new, Service):
-        pairs = {
-            "image": (_image(old), _image(new)),
-            "replicas": (str(defaults.replicas(old.spec)), str(defaults.replicas(new.spec))),
-            "updatestate": (_update_state(old), _update_state(new)),
-        }
-    elif isinstance(new, Node):
-        pairs = {
-            "availability": (old.spec.availability, new.spec.availability),
-            "role": (old.spec.role, new.spec.role),
-            "state": (old.status.state.word, new.status.state.word),
-        }
-    out = {}
-    for key, (before, after) in pairs.items():
-        if before != after:
-            if before:
-                out[f"{key}.old"] = before
-            out[f"{key}.new"] = after
-    return out
-
-
-def _image(service: Service) -> str:
-    return defaults.container(service.spec.task_template).image or ""
-
-
-def _update_state(service: Service) -> str:
-    return service.update_status.state if service.update_status is not None else ""
 
 
 class Window(NamedTuple):

@@ -7,10 +7,11 @@ a gateway network, without the engine.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
+from swarm_agent.api.backend import Backend
 from swarm_agent.network.contract import NetworkView, PublishedPort
 from swarm_agent.network.engine_networks import name_of
 from swarm_agent.network.gateway_networks import LEGACY, SHARED, find_endpoint, is_gateway, private_name
@@ -18,9 +19,6 @@ from swarm_agent.objects.errors import UNDECODABLE
 from swarm_agent.objects.local_networks import is_local, name_in_engine
 from swarm_agent.objects.records import Network
 from swarm_agent.objects.specs import NetworkCreate
-
-if TYPE_CHECKING:
-    from swarm_agent.api.backend import Backend
 
 INGRESS = "ingress"
 GATEWAY_BRIDGE = "docker_gwbridge"

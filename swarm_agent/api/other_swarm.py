@@ -8,19 +8,17 @@ from __future__ import annotations
 
 import datetime as dt
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import quote
 
 import msgspec
 
 from swarm_agent.agent.engine_client import EngineError
+from swarm_agent.api.backend import Backend
 from swarm_agent.api.given_names import GATEWAY_BRIDGE
 from swarm_agent.api.prune_filters import is_meant
 from swarm_agent.network.engine_networks import DRIVER
 from swarm_agent.objects.commands import PruneNetworks
-
-if TYPE_CHECKING:
-    from swarm_agent.api.backend import Backend
 
 _UNUSED = {"dangling": ["true"], "scope": ["local"], "type": ["custom"]}
 

@@ -13,7 +13,7 @@ import msgspec
 from swarm_agent.agent.attachments import Attachments
 from swarm_agent.agent.engine_client import Answer, EngineClient
 from swarm_agent.api.backend import RemoteManager
-from swarm_agent.api.events import ClusterEvents
+from swarm_agent.api.cluster_events import ClusterEvents
 from swarm_agent.api.router import Api
 from swarm_agent.api_socket import listening_at
 from swarm_agent.ca.ca import SYSTEM

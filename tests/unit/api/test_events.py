@@ -12,7 +12,7 @@ from urllib.parse import parse_qs, quote, urlsplit
 
 import pytest
 
-from swarm_agent.api import events
+from swarm_agent.api import cluster_events
 from tests.unit.api.backend_double import House, play
 from tests.unit.api.engine_double import Call
 
@@ -224,7 +224,7 @@ def test_nothing_is_left_of_a_client_that_goes(
 
 
 def test_a_client_that_is_too_slow_is_left_behind(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(events, "BEHIND", 3)
+    monkeypatch.setattr(cluster_events, "BEHIND", 3)
 
     async def story(home: House) -> None:
         EngineEvents(home)

@@ -159,10 +159,8 @@ def _asked(helper: str, registry: str) -> Json:
         user, secret = found["Username"], found["Secret"]
     except (ValueError, KeyError, TypeError):
         raise Failed(f"docker-credential-{helper} returned no valid credentials for {registry}") from None
-    if user == "<token>":  # the helpers' way to say that the secret is no password
-        login = {"identitytoken": secret}
-    else:
-        login = {"username": user, "password": secret}
+    is_token = user == "<token>"  # how helpers mark a secret that is not a password
+    login = {"identitytoken": secret} if is_token else {"username": user, "password": secret}
     return {registry: {**login, "serveraddress": registry}}
 
 

@@ -31,6 +31,7 @@ from pathlib import Path
 from typing import Any, ClassVar, Final, Self, TypeVar
 
 from swarm_agent.objects.ipv6 import Subnets6
+from swarm_agent.selinux import label_for_containers
 
 log = logging.getLogger(__name__)
 
@@ -219,6 +220,7 @@ class StateFiles:
         # Written in place, because a container that has it mounted would not see a new file.
         path.write_text(text)
         path.chmod(0o644)
+        label_for_containers(path)
         return path
 
     def drop_mounted(self, kind: str, task_id: str) -> None:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from typing import Any
 
+Json = dict[str, Any]
+
 # Before raising this, check every request and response of the agent against moby's api/docs/CHANGELOG.md.
 NEWEST_KNOWN = (1, 56)
 
@@ -13,18 +15,17 @@ _ENDPOINT_SYSCTLS = "com.docker.network.endpoint.sysctls"
 _MOUNT_OPTIONS = {"VolumeOptions": "volume", "TmpfsOptions": "tmpfs"}
 
 
-def adapt_body(path: str, body: Any, version: tuple[int, ...]) -> Any:
-    """Return a body that means in ``version`` what ``body`` means in 1.41."""
-    if path != "/containers/create" or not isinstance(body, dict) or "HostConfig" not in body:
-        return body
+def adapt_container(body: Json, connect: Json, version: tuple[int, ...]) -> tuple[Json, Json]:
+    """Translate a container from API 1.41 to ``version``.
+
+    ``body``: of the create call. ``connect``: endpoint settings by network, to be connected afterwards.
+    """
     if version >= (1, 42):
         body = _drop_unused_mount_options(body)
-    if version >= (1, 48):
-        body = _move_eth0_sysctls(body)
-    return body
+    return _move_eth0_sysctls(body, connect) if version >= (1, 46) else (body, connect)
 
 
-def _drop_unused_mount_options(body: dict[str, Any]) -> dict[str, Any]:
+def _drop_unused_mount_options(body: Json) -> Json:
     """Options for another type of mount have no effect in 1.41, and are an error later."""
     mounts = [
         {key: value for key, value in mount.items() if _MOUNT_OPTIONS.get(key) in (None, mount["Type"])}
@@ -33,8 +34,8 @@ def _drop_unused_mount_options(body: dict[str, Any]) -> dict[str, Any]:
     return {**body, "HostConfig": {**body["HostConfig"], "Mounts": mounts}}
 
 
-def _move_eth0_sysctls(body: dict[str, Any]) -> dict[str, Any]:
-    """Sysctls of eth0 belong to the first endpoint. Up to 1.47 the engine moves them there itself."""
+def _move_eth0_sysctls(body: Json, connect: Json) -> tuple[Json, Json]:
+    """Sysctls of eth0 become options of the task's first network. From 1.48 on they are an error otherwise."""
     host = body["HostConfig"]
     kept, moved = {}, []
     for name, value in (host.get("Sysctls") or {}).items():
@@ -44,12 +45,15 @@ def _move_eth0_sysctls(body: dict[str, Any]) -> dict[str, Any]:
             kept[name] = value
     network = host.get("NetworkMode") or "default"
     if not moved or network in ("host", "none"):
-        return body
-    endpoints = (body.get("NetworkingConfig") or {}).get("EndpointsConfig") or {}
-    endpoint = endpoints.get(network) or {}
-    options = {**endpoint.get("DriverOpts", {}), _ENDPOINT_SYSCTLS: ",".join(moved)}
-    return {
-        **body,
-        "HostConfig": {**host, "Sysctls": kept},
-        "NetworkingConfig": {"EndpointsConfig": {**endpoints, network: {**endpoint, "DriverOpts": options}}},
-    }
+        return body, connect
+
+    def add_to(endpoints: Json, name: str) -> Json:
+        endpoint = endpoints.get(name) or {}
+        options = {**endpoint.get("DriverOpts", {}), _ENDPOINT_SYSCTLS: ",".join(moved)}
+        return {**endpoints, name: {**endpoint, "DriverOpts": options}}
+
+    body = {**body, "HostConfig": {**host, "Sysctls": kept}}
+    if connect:  # the container is created on the node network, which is eth0 only if it is alone
+        return body, add_to(connect, next(iter(connect)))
+    first = (body.get("NetworkingConfig") or {}).get("EndpointsConfig") or {}
+    return {**body, "NetworkingConfig": {"EndpointsConfig": add_to(first, network)}}, connect

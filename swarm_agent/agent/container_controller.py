@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from swarm_agent.agent.api_changes import adapt_container
 from swarm_agent.agent.container import container_name, create_body, needed_api
 from swarm_agent.agent.container_words import end_of, health_of
 from swarm_agent.agent.content_store import ContentStore
@@ -172,8 +173,10 @@ class ContainerController:
             body = create_body(self.task, revision, wiring, files, self._cluster_id, nano_cpus)
             host_config = body["HostConfig"]
             host_config["Mounts"] = self._socket.redirect(host_config["Mounts"], self.task.service_labels)
-            await self._create(name, shape(body))
-            for network, endpoint in wiring.connect:
+            version = (await self._engine.versions()).negotiate()
+            body, connect = adapt_container(shape(body), dict(wiring.connect), version)
+            await self._create(name, body)
+            for network, endpoint in connect.items():
                 await self._engine.call(
                     "POST",
                     f"/networks/{network}/connect",

@@ -17,7 +17,7 @@ from urllib.parse import urlencode
 import h11
 import msgspec
 
-from swarm_agent.agent.api_changes import NEWEST_KNOWN, adapt_body
+from swarm_agent.agent.api_changes import NEWEST_KNOWN
 from swarm_agent.http.client import EngineConnection, EngineUnreachable
 from swarm_agent.objects.errors import UNDECODABLE, SwarmError
 
@@ -71,6 +71,8 @@ class Engine(Protocol):
         timeout_s: float | None = 60.0,
         api: tuple[int, int] = (0, 0),
     ) -> Any: ...
+
+    async def versions(self) -> ApiVersions: ...
 
     def stream(
         self,
@@ -143,7 +145,7 @@ class EngineClient:
         async def send(*, fresh: bool) -> Answer:
             version = max((await self.versions(fresh=fresh)).negotiate(client_api), api)
             target = _target(version, path, query)
-            return await self._exchange(method, target, adapt_body(path, body, version), headers or {})
+            return await self._exchange(method, target, body, headers or {})
 
         try:
             async with asyncio.timeout(timeout_s):

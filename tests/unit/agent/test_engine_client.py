@@ -217,32 +217,3 @@ def test_rejected_version_is_negotiated_again():
             await client.call("GET", "/info", api=(1, 45))
 
     asyncio.run(scenario())
-
-
-@pytest.mark.parametrize("version", ["1.41", "1.48"])
-def test_container_is_adapted_to_the_negotiated_version(tmp_path, version):
-    mount = {"Type": "volume", "VolumeOptions": {"NoCopy": True}}
-    general = {"net.core.somaxconn": "9"}
-    body = {
-        "HostConfig": {
-            "NetworkMode": "n",
-            "Sysctls": general | {"net.ipv4.conf.eth0.rp_filter": "2"},
-            "Mounts": [mount | {"TmpfsOptions": {}}],
-        },
-        "NetworkingConfig": {"EndpointsConfig": {"n": {"DriverOpts": {"a": "b"}}}},
-    }
-    options = {"a": "b", "com.docker.network.endpoint.sysctls": "net.ipv4.conf.IFNAME.rp_filter=2"}
-    adapted = {
-        "HostConfig": {"NetworkMode": "n", "Sysctls": general, "Mounts": [mount]},
-        "NetworkingConfig": {"EndpointsConfig": {"n": {"DriverOpts": options}}},
-    }
-
-    async def echo(call):
-        await call.whole(await call.body())
-
-    async def scenario(double, client):
-        double.version, double.answers["/containers/create"] = version, echo
-        sent = await client.call("POST", "/containers/create", body=body)
-        assert sent == (body if version == "1.41" else adapted)
-
-    play(tmp_path, scenario)

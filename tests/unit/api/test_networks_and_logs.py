@@ -37,6 +37,7 @@ def test_networks_of_both_worlds(tmp_path: Path) -> None:
             "Created",
             "Scope",
             "Driver",
+            "EnableIPv4",
             "EnableIPv6",
             "IPAM",
             "Internal",

@@ -523,13 +523,14 @@ def test_only_credentials_of_the_images_registry_matter(tmp_path, monkeypatch, c
             str(file),
             "s",
         ]
-        return await asyncio.to_thread(cli.main, words)
+        await asyncio.to_thread(cli.main, words)
 
     async def scenario(house):
-        assert await deploy(house, "a.example/web") == 0
+        await deploy(house, "a.example/web")
         (service,) = house.backend.store.services.all()
         assert json.loads(base64.urlsafe_b64decode(service.registry_auth))["username"] == "me"
-        assert await deploy(house, "b.example/web") == 1
+        with pytest.raises(SystemExit):
+            await deploy(house, "b.example/web")
         assert "docker-credential-absent" in capsys.readouterr().err
 
     play(tmp_path, scenario)

@@ -35,7 +35,7 @@ def _drop_unused_mount_options(body: Json) -> Json:
 
 
 def _move_eth0_sysctls(body: Json, connect: Json) -> tuple[Json, Json]:
-    """Sysctls of eth0 become options of the task's first network. From 1.48 on they are an error otherwise."""
+    """Sysctls of eth0 become options of the task's first network. API 1.48 rejects them elsewhere."""
     host = body["HostConfig"]
     kept, moved = {}, []
     for name, value in (host.get("Sysctls") or {}).items():

@@ -135,7 +135,7 @@ def test_an_engine_that_is_just_starting_is_no_bug(tmp_path: Path) -> None:
 
 def test_a_write_takes_no_connection_the_engine_closed_meanwhile(tmp_path: Path) -> None:
     async def main() -> None:
-        raw = Raw(VERSION, b"HTTP/1.1 204 x\r\n\r\n")
+        raw = Raw(VERSION, VERSION, b"HTTP/1.1 204 x\r\n\r\n")
         server = await asyncio.start_unix_server(raw.serve, tmp_path / "s")
         client = EngineClient(str(tmp_path / "s"))
         await client.versions()

@@ -1,27 +1,26 @@
 """When a scheduled job is due: cron expressions with five fields, in a time zone.
 
 Days match as in cron: if both day of month and day of week are restricted, either is sufficient. A local time that is skipped by a daylight
-saving change is due as if the clock had not changed yet; one that occurs twice is due the first time.
+saving change is due as if the clock had not changed yet. One that occurs twice is due the first time, and
+again the second time if the minute or the hour begins with ``*``.
+
+cronsim finds the local times. The zone is applied here, because cronsim drops or moves skipped times.
 """
 
 from __future__ import annotations
 
 import datetime as dt
 import functools
+import re
 import zoneinfo
 from typing import NamedTuple
 
+from cronsim import CronSim, CronSimError
+
 from swarm_agent.objects.errors import InvalidSpec
 
-_NAMES: dict[str, dict[str, int]] = {
-    "month": {
-        n: i
-        for i, n in enumerate(
-            ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"], 1
-        )
-    },
-    "day of week": {n: i for i, n in enumerate(["sun", "mon", "tue", "wed", "thu", "fri", "sat"])},
-}
+# Excludes cronsim's extensions (L, LW, #), which managers of older releases cannot run.
+_TERM = re.compile(r"(\*|([0-9]+|[a-z]{3})(-([0-9]+|[a-z]{3}))?)(/[0-9]+)?")
 _FIELDS = (
     ("minute", 0, 59),
     ("hour", 0, 23),
@@ -40,8 +39,10 @@ _WORDS = {
 }
 _SECOND = 1_000_000_000
 _MINUTE = 60 * _SECOND
-_LOOK_BACK = dt.timedelta(hours=3)
-_YEARS = 9  # 29 February occurs at least once in any nine years
+_MAX_CLOCK_CHANGE_S = 3 * 3600
+# Fixed, so that all managers accept the same schedules. 29 February occurs in any nine years.
+_CHECK_FROM = dt.datetime(2023, 12, 31, 23, 59, tzinfo=dt.UTC)
+_CHECK_UNTIL = _CHECK_FROM + dt.timedelta(days=9 * 366)
 
 
 class BadTimetable(InvalidSpec):
@@ -49,12 +50,8 @@ class BadTimetable(InvalidSpec):
 
 
 class Timetable(NamedTuple):
-    minutes: tuple[int, ...]
-    hours: tuple[int, ...]
-    days: frozenset[int]
-    months: frozenset[int]
-    weekdays: frozenset[int]  # 0: Sunday
-    either_day: bool  # day of month and day of week are both restricted
+    expression: str
+    is_interval: bool  # keeps running through an hour that occurs twice
     zone: zoneinfo.ZoneInfo
 
     @staticmethod
@@ -72,30 +69,32 @@ class Timetable(NamedTuple):
             raise BadTimetable(
                 f"schedule {cron!r} has {len(parts)} fields, not 5: minute, hour, day of month, month, day of week"
             )
-        sets = [_field(text, *field) for text, field in zip(parts, _FIELDS, strict=True)]
-        weekdays = frozenset(d % 7 for d in sets[4])
-        either = not parts[2].startswith("*") and not parts[4].startswith("*")
-        table = Timetable(
-            tuple(sorted(sets[0])), tuple(sorted(sets[1])), sets[2], sets[3], weekdays, either, zone
-        )
-        if table._search(dt.datetime(2024, 1, 1)) is None:  # noqa: DTZ001 - the zone is applied later
-            raise BadTimetable(f"schedule {cron!r} is never due: no such date exists")
-        return table
+        expression = " ".join(_normalise_field(text, index) for index, text in enumerate(parts))
+        try:
+            first = next(CronSim(expression, _CHECK_FROM))
+        except (CronSimError, StopIteration) as err:
+            raise BadTimetable(f"schedule {cron!r} is never due: no such date exists") from err
+        if first > _CHECK_UNTIL:
+            raise BadTimetable(f"schedule {cron!r} is not due for more than nine years at a time")
+        return Timetable(expression, parts[0].startswith("*") or parts[1].startswith("*"), zone)
 
     def after(self, now: int) -> int:
         """When it is next due after ``now`` (both nanoseconds since the epoch)."""
-        moment = dt.datetime.fromtimestamp(now // _SECOND, dt.UTC).astimezone(self.zone)
-        before = (moment - _LOOK_BACK).utcoffset()
-        local = moment.replace(tzinfo=None, second=0, microsecond=0)
-        if before != moment.utcoffset():
-            local -= _LOOK_BACK  # the clock was just changed: local times that have passed may occur again
-        while True:
-            found = self._search(local)
-            assert found is not None  # parse() has made sure
-            at = int(found.replace(tzinfo=self.zone).timestamp()) * _SECOND
-            if at > now:
-                return at
-            local = found + dt.timedelta(minutes=1)
+        now_s = now // _SECOND
+        # Near a clock change, local times before the present one may still be due.
+        start = min(
+            dt.datetime.fromtimestamp(now_s + shift, self.zone).replace(tzinfo=None)
+            - dt.timedelta(seconds=shift)
+            for shift in (-_MAX_CLOCK_CHANGE_S, 0, _MAX_CLOCK_CHANGE_S)
+        )
+        due: list[int] = []
+        for local in CronSim(self.expression, start):
+            first, second = (int(local.replace(tzinfo=self.zone, fold=fold).timestamp()) for fold in (0, 1))
+            times = (first, second) if self.is_interval and second > first else (first,)
+            due += [at for at in times if at > now_s]
+            if due and min(due) <= min(first, second):  # no later local time can come earlier
+                break
+        return min(due) * _SECOND
 
     def latest(self, since: int, now: int) -> int:
         """When it was last due in ``since`` < time <= ``now``; 0 if never. A binary search: the length of the interval hardly matters."""
@@ -111,48 +110,25 @@ class Timetable(NamedTuple):
                 high = middle
         return self.after(low)
 
-    def _search(self, start: dt.datetime) -> dt.datetime | None:
-        """The first matching local time at or after ``start``."""
-        day = start.date()
-        first = (start.hour, start.minute)
-        for _ in range(_YEARS * 366):
-            if day.month in self.months and self._on(day):
-                for hour in self.hours:
-                    for minute in self.minutes:
-                        if (hour, minute) >= first:
-                            return dt.datetime.combine(day, dt.time(hour, minute))
-            day += dt.timedelta(days=1)
-            first = (0, 0)
-        return None
 
-    def _on(self, day: dt.date) -> bool:
-        by_date, by_week = day.day in self.days, day.isoweekday() % 7 in self.weekdays
-        return (by_date or by_week) if self.either_day else (by_date and by_week)
+def _normalise_field(text: str, index: int) -> str:
+    """Return a field in lower case with ASCII digits. Raises BadTimetable, which names the invalid term."""
+    field = re.sub(r"\d", lambda digit: str(int(digit[0])), text.lower())
+    for term in dict.fromkeys(field.split(",")):
+        if not _is_valid(term, index):
+            name, low, high = _FIELDS[index]
+            raise BadTimetable(
+                f"{name} {term!r} is invalid: use *, a value in the range {low} to {high} or an ascending "
+                "range A-B, optionally with a /STEP greater than 0"
+            )
+    return field
 
 
-def _field(text: str, name: str, low: int, high: int) -> frozenset[int]:
-    out: set[int] = set()
-    for part in text.lower().split(","):
-        span, slash, step_text = part.partition("/")
-        step = int(step_text) if step_text.isdecimal() else 0
-        if slash and not step:
-            raise BadTimetable(f"{name} {part!r}: a step must be a number greater than 0")
-        if span == "*":
-            first, last = low, high
-        else:
-            begin, dash, end = span.partition("-")
-            first = _number(begin, name, low, high, part)
-            last = _number(end, name, low, high, part) if dash else (high if slash else first)
-        if first > last:
-            raise BadTimetable(f"{name} {part!r} is reversed: the first value must not exceed the last")
-        out.update(range(first, last + 1, step or 1))
-    return frozenset(out)
-
-
-def _number(text: str, name: str, low: int, high: int, part: str) -> int:
-    value = _NAMES.get(name, {}).get(text)
-    if value is None:
-        if not text.isdecimal() or not low <= int(text) <= high:
-            raise BadTimetable(f"{name} {part!r}: {text!r} is not in the range {low} to {high}")
-        value = int(text)
-    return value
+def _is_valid(term: str, index: int) -> bool:
+    if not _TERM.fullmatch(term):
+        return False
+    try:
+        CronSim(" ".join(term if i == index else "*" for i in range(len(_FIELDS))), _CHECK_FROM)
+    except (CronSimError, ValueError):  # ValueError: more digits than int() converts
+        return False
+    return True

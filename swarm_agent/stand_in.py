@@ -7,7 +7,7 @@ would make a swarm of its own. The socket outlives the agent, because containers
 Messages between the two, on a socket that keeps their boundaries: :class:`Offer` as JSON, with the listening socket if there is one; the answer is ``kept``, with
 the listening socket of the agent before if the offer had none.
 
-Standard library only, as all of ``swarm-agent-net``.
+Standard library and h11 only, as all of ``swarm-agent-net``.
 """
 
 from __future__ import annotations
@@ -25,7 +25,10 @@ from pathlib import Path
 from typing import Final, NamedTuple
 from urllib.parse import quote, unquote, urlsplit
 
+import h11
+
 from swarm_agent import service_manager
+from swarm_agent.http_connection import ServerConnection
 
 log = logging.getLogger(__name__)
 
@@ -65,6 +68,7 @@ _AGENTS: Final = re.compile(
     r"/(?:swarm|nodes|services|tasks|secrets|configs|swarm-agent|info)(?:/.*)?|/networks/prune"
 )
 _EITHERS: Final = re.compile(r"/networks(?:/.*)?|/containers/create|/events")
+_HOP_HEADERS: Final = (b"connection", b"upgrade", b"http2-settings")
 _TAKES_OVER: Final = re.compile(r"/containers/[^/]+/attach|/exec/[^/]+/start|/session|/grpc")
 """Calls that may make their connection a stream of their own."""
 
@@ -264,24 +268,29 @@ class StandIn:
             self._set_accepting(accepts=True)
 
     async def _serve(self, client: socket.socket) -> None:
-        reader, writer = await asyncio.open_unix_connection(sock=client, limit=MAX_HEAD)
+        reader, writer = await asyncio.open_unix_connection(sock=client)
+        connection = ServerConnection(reader, writer, MAX_HEAD)
         try:
             async with asyncio.timeout(HEAD_S):
-                head = await reader.readuntil(b"\r\n\r\n")
-            path = path_of(head.partition(b" ")[2].partition(b" ")[0].decode("latin-1"))
+                request = await connection.read_head()
+            head = bytes(connection.received)
+            path = path_of(request.target.decode())
             who = whose(path)
             is_back = who is not Whose.ENGINE and await self._agent_is_back()
             self._got_through(asyncio.current_task())
             if is_back:
-                await self._carry(reader, writer, self._offer.path, head)
+                await self._carry(connection, self._offer.path, head)
             elif who is Whose.AGENT:
-                await _refuse(
-                    writer, _AWAY, f"{AWAY_HEADER}: away"
-                )  # our own clients treat it as if nobody answered
+                # our own clients treat it as if nobody answered
+                await _refuse(connection, _AWAY, (AWAY_HEADER, "away"))
             else:
-                carrying = self._carry(reader, writer, self._offer.engine, _for_one_call(head, path))
+                if not _TAKES_OVER.fullmatch(path):
+                    head = _for_one_call(request) + connection.unparsed
+                carrying = self._carry(connection, self._offer.engine, head)
                 await (self._until_back(carrying) if path == "/events" else carrying)
-        except (OSError, EOFError, asyncio.LimitOverrunError) as error:  # TimeoutError is an OSError
+        except h11.ProtocolError:  # its text may quote a header with credentials
+            log.debug("a client sent an invalid request")
+        except (OSError, EOFError) as error:  # TimeoutError is an OSError
             log.debug(f"a client's connection ended: {error}")
         finally:
             writer.close()
@@ -304,24 +313,22 @@ class StandIn:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _carry(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, path: str, head: bytes
-    ) -> None:
+    async def _carry(self, connection: ServerConnection, path: str, head: bytes) -> None:
         """Send the request on to the socket at ``path``, with all that follows in both directions, until the answer ends."""
         try:
             there, onward = await asyncio.open_unix_connection(path)
         except OSError as error:
             await _refuse(
-                writer,
+                connection,
                 f"nobody answers at {path}: {error.strerror}. Is the Docker Engine running (systemctl status docker)?",
             )
             return
         try:
             onward.write(head)
-            up = asyncio.create_task(_copy(reader, onward))
+            up = asyncio.create_task(_copy(connection.reader, onward))
             up.add_done_callback(lambda done: _ended(done, onward))
             try:
-                await _copy(there, writer)
+                await _copy(there, connection.writer)
             finally:
                 up.cancel()
                 await asyncio.gather(up, return_exceptions=True)
@@ -342,28 +349,16 @@ def _ended(up: asyncio.Task[None], onward: asyncio.StreamWriter) -> None:
         onward.close()
 
 
-def _for_one_call(head: bytes, path: str) -> bytes:
-    """The head of a request after whose answer the engine closes the connection, as the next call may be the agent's. A stream that takes the connection
-    over ends it anyway."""
-    if _TAKES_OVER.fullmatch(path):
-        return head
-    lines = head[:-4].split(b"\r\n")
-    kept = [
-        line
-        for line in lines
-        if not line.lower().startswith((b"connection:", b"upgrade:", b"http2-settings:"))
+def _for_one_call(request: h11.Request) -> bytes:
+    """The request's head, changed so that the engine closes afterwards: the next call may be the agent's."""
+    # Not encoded by h11, which sends only HTTP/1.1: the response has to suit the client's version.
+    lines = [
+        b"%s %s HTTP/%s" % (request.method, request.target, request.http_version),
+        *(b"%s: %s" % field for field in request.headers.raw_items() if field[0].lower() not in _HOP_HEADERS),
     ]
-    return b"\r\n".join([*kept, b"Connection: close", b"", b""])
+    return b"\r\n".join([*lines, b"Connection: close", b"", b""])
 
 
-async def _refuse(writer: asyncio.StreamWriter, message: str, *headers: str) -> None:
+async def _refuse(connection: ServerConnection, message: str, *headers: tuple[str, str]) -> None:
     body = json.dumps({"message": message}).encode() + b"\n"
-    lines = (
-        "HTTP/1.1 503 Service Unavailable",
-        "Content-Type: application/json",
-        f"Content-Length: {len(body)}",
-        "Connection: close",
-        *headers,
-    )
-    writer.write("\r\n".join((*lines, "", "")).encode() + body)
-    await writer.drain()
+    await connection.respond(503, "application/json", body, headers)

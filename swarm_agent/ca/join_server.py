@@ -28,6 +28,7 @@ from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.ca.tls import load_pair
 from swarm_agent.ca.tokens import parse_token, root_digest
 from swarm_agent.gate import Gate, Visitor, open_streams, tcp_listener
+from swarm_agent.http_connection import ServerConnection
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import UNDECODABLE, NodeRemoved, SwarmError, Unavailable, UserError
 from swarm_agent.objects.limits import JOIN_BODY, JOIN_PORT
@@ -216,43 +217,20 @@ async def _serve(door: Answering, context: ssl.SSLContext, sock: socket.socket, 
         reader, writer = await open_streams(sock, context)
     try:
         async with asyncio.timeout(CALL_TIMEOUT_S * 2):
-            request, asked = await _read_request(reader)
+            connection = ServerConnection(reader, writer, max_head=JOIN_BODY)
+            request = await connection.read_head()
+            asked = await connection.read_body(JOIN_BODY)
             visitor.proved()
             address = str(writer.get_extra_info("peername")[0])
             status, body = await door.answer(request.method.decode(), request.target.decode(), asked, address)
-            writer.write(
-                b"HTTP/1.1 %d x\r\nContent-Type: application/json\r\nContent-Length: %d\r\nConnection: close\r\n\r\n"
-                % (status, len(body))
-                + body
-            )
-            await writer.drain()
-    except (OSError, TimeoutError, h11.ProtocolError, asyncio.IncompleteReadError) as err:
+            await connection.respond(status, "application/json", body)
+    except (OSError, TimeoutError, h11.ProtocolError, EOFError) as err:
         log.debug("join server: %s", err)
     finally:
         writer.close()
         with contextlib.suppress(OSError, ssl.SSLError, TimeoutError):
             async with asyncio.timeout(CLOSE_TIMEOUT_S):
                 await writer.wait_closed()
-
-
-async def _read_request(reader: asyncio.StreamReader) -> tuple[h11.Request, bytes]:
-    connection = h11.Connection(h11.SERVER)
-    request: h11.Request | None = None
-    body = b""
-    while True:
-        event = connection.next_event()
-        if event is h11.NEED_DATA:
-            connection.receive_data(await reader.read(JOIN_BODY))
-        elif isinstance(event, h11.Request):
-            request = event
-        elif isinstance(event, h11.Data):
-            body += event.data
-            if len(body) > JOIN_BODY:
-                raise h11.RemoteProtocolError("body too large")
-        elif isinstance(event, h11.EndOfMessage) and request is not None:
-            return request, body
-        else:
-            raise h11.RemoteProtocolError("connection closed early")
 
 
 def _refusal(status: int, message: str, *, removed: bool = False) -> tuple[int, bytes]:

@@ -3,7 +3,8 @@ ports (``holds``), and runs what must keep running when the daemon fails: the gu
 meanwhile (``swarm_agent/stand_in.py``).
 
 Owns the plugin socket, the event loop and readiness. It starts before the engine, keeps running while the daemon is down, and answers from the state
-files alone. Since it has no other state, it can be killed and restarted at any time. It makes no decisions and depends only on the standard library.
+files alone. Since it has no other state, it can be killed and restarted at any time.
+It makes no decisions and depends only on the standard library and h11.
 """
 
 from __future__ import annotations
@@ -23,7 +24,10 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import h11
+
 from swarm_agent import guard as guarding
+from swarm_agent.http_connection import ServerConnection
 from swarm_agent.network.dnsserver import Forwarder, NameServer
 from swarm_agent.network.holds import Holds
 from swarm_agent.network.plugin import Plugin
@@ -40,6 +44,7 @@ TICK = 2.0  # seconds between checks for what causes no event: a recreated names
 SWEEP = 60.0  # seconds between checks for leftover links
 GRACE = 60.0  # minimum age of an endpoint, in seconds, before its link can count as a leftover
 LARGEST_BODY = 1 << 20
+_CONTENT_TYPE = "application/vnd.docker.plugins.v1.1+json"
 _IN_MOVED_TO, _IN_DELETE, _IN_NONBLOCK, _IN_CLOEXEC = 0x80, 0x200, 0o4000, 0o2000000
 
 
@@ -59,7 +64,7 @@ class PluginServer:
         listening = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         listening.bind(str(temporary))
         temporary.chmod(0o600)
-        self._server = await asyncio.start_unix_server(self._serve, sock=listening, limit=LARGEST_BODY)
+        self._server = await asyncio.start_unix_server(self._serve, sock=listening)
         temporary.rename(path)  # atomically: there is always a socket, and one that is served
         self._path = path
 
@@ -68,55 +73,25 @@ class PluginServer:
             self._server.close()
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        connection = ServerConnection(reader, writer, max_head=LARGEST_BODY)
         try:
-            with contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):
-                while await self._serve_one(reader, writer):
+            with contextlib.suppress(EOFError, ConnectionError):
+                while await self._serve_one(connection):
                     pass
-        except (ValueError, asyncio.LimitOverrunError) as error:
+        except (ValueError, h11.ProtocolError) as error:
             log.warning(f"invalid request on the plugin socket: {error}")
         finally:
             writer.close()
 
-    async def _serve_one(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> bool:
-        first = await reader.readline()
-        if not first:
-            return False
-        method, path, _ = first.decode("latin-1").split(" ", 2)
-        headers: dict[str, str] = {}
-        while (line := await reader.readline()).strip():
-            name, _, value = line.decode("latin-1").partition(":")
-            headers[name.strip().lower()] = value.strip()
-        if "chunked" in headers.get("transfer-encoding", ""):
-            body = await _read_chunks(reader)
-        else:
-            length = int(headers.get("content-length", "0"))
-            if not 0 <= length <= LARGEST_BODY:
-                raise ValueError(f"a body of {length} bytes is too large")
-            body = await reader.readexactly(length)
-        if method != "POST":
-            status, answer = "405 Method Not Allowed", b'{"Err":"only POST"}'
-        else:
-            loop = asyncio.get_running_loop()
-            status, answer = (
-                "200 OK",
-                await loop.run_in_executor(self._worker, self._plugin.handle, path, body),
-            )
-        head = f"HTTP/1.1 {status}\r\nContent-Type: application/vnd.docker.plugins.v1.1+json\r\nContent-Length: {len(answer)}\r\n\r\n"
-        writer.write(head.encode() + answer)
-        await writer.drain()
-        return headers.get("connection", "").lower() != "close"
-
-
-async def _read_chunks(reader: asyncio.StreamReader) -> bytes:
-    body = b""
-    while True:
-        size = int((await reader.readline()).split(b";")[0], 16)
-        body += await reader.readexactly(size)
-        await reader.readline()
-        if size == 0:
-            return body
-        if len(body) > LARGEST_BODY:
-            raise ValueError("the body is too large")
+    async def _serve_one(self, connection: ServerConnection) -> bool:
+        request = await connection.read_head()
+        body = await connection.read_body(LARGEST_BODY)
+        if request.method != b"POST":
+            return await connection.respond(405, _CONTENT_TYPE, b'{"Err":"only POST"}', keep_alive=True)
+        response = await asyncio.get_running_loop().run_in_executor(
+            self._worker, self._plugin.handle, request.target.decode(), body
+        )
+        return await connection.respond(200, _CONTENT_TYPE, response, keep_alive=True)
 
 
 class Watcher:

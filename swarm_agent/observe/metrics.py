@@ -9,21 +9,23 @@ import re
 from collections.abc import Mapping, Sequence
 from itertools import accumulate
 
+from prometheus_client import PROCESS_COLLECTOR, generate_latest
+from prometheus_client import Metric as Family
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
+
 _NAME = re.compile(r"[a-z][a-z0-9_]*")
-_ESCAPED = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
-_HELP_ESCAPED = str.maketrans({"\\": r"\\", "\n": r"\n"})
 
 METRICS: dict[str, Metric] = {}  # all declared metrics, by name
 
 
 class Metric:
-    """One declared metric. ``text``, ``text_by`` and ``text_of_histogram`` return a whole block: help, type, and all samples.
+    """One declared metric.
 
     Raises:
         ValueError: the name is malformed or already declared, or a counter's name does not end in ``_total``.
     """
 
-    __slots__ = ("_head", "help", "kind", "name")
+    __slots__ = ("help", "kind", "name")
 
     def __init__(self, name: str, kind: str, text: str) -> None:
         if not _NAME.fullmatch(name) or name in METRICS:
@@ -31,32 +33,44 @@ class Metric:
         if kind == "counter" and not name.endswith("_total"):
             raise ValueError(f"the name of the counter {name} does not end in _total")
         self.name, self.kind, self.help = name, kind, text
-        self._head = f"# HELP {name} {text.translate(_HELP_ESCAPED)}\n# TYPE {name} {kind}\n"
         METRICS[name] = self
 
-    def text(self, value: float, **labels: str) -> str:
-        """The metric with a single sample."""
-        if not labels:
-            return f"{self._head}{self.name} {value}\n"
-        inner = ",".join(f'{name}="{said.translate(_ESCAPED)}"' for name, said in labels.items())
-        return f"{self._head}{self.name}{{{inner}}} {value}\n"
+    def sample(self, value: float, **labels: str) -> Family:
+        """Return the metric with a single sample."""
+        family = self._create_family()
+        family.add_sample(self.name, labels, value)
+        return family
 
-    def text_by(self, label: str, values: Mapping[str, float]) -> str:
-        """The metric with one sample for each value of a label, sorted by it; "" if there are no samples."""
-        if not values:
-            return ""
-        name = self.name
-        lines = [
-            f'{name}{{{label}="{said.translate(_ESCAPED)}"}} {n}\n' for said, n in sorted(values.items())
-        ]
-        return self._head + "".join(lines)
+    def sample_by(self, label: str, values: Mapping[str, float]) -> Family:
+        """Return the metric with one sample for each value of a label, sorted by it."""
+        family = self._create_family()
+        for key, value in sorted(values.items()):
+            family.add_sample(self.name, {label: key}, value)
+        return family
 
-    def text_of_histogram(self, bounds: Sequence[float], counts: Sequence[int], total: float) -> str:
+    def sample_histogram(self, bounds: Sequence[float], counts: Sequence[int], total: float) -> Family:
         """``counts``: of values up to each bound, and above the last; ``total``: the sum of all values."""
-        up_to = list(accumulate(counts))
-        limits = (*(f"{bound:g}" for bound in bounds), "+Inf")
-        lines = [f'{self.name}_bucket{{le="{limit}"}} {n}\n' for limit, n in zip(limits, up_to, strict=True)]
-        return f"{self._head}{''.join(lines)}{self.name}_sum {total}\n{self.name}_count {up_to[-1]}\n"
+        limits = (*(f"{bound:g}" for bound in bounds), "+Inf")  # le="1" as Docker has it, not "1.0"
+        buckets = list(zip(limits, accumulate(counts), strict=True))
+        return HistogramMetricFamily(self.name, self.help, buckets=buckets, sum_value=total)
+
+    def _create_family(self) -> Family:
+        return (CounterMetricFamily if self.kind == "counter" else GaugeMetricFamily)(self.name, self.help)
+
+
+class _Scrape:
+    """A collector of samples that have been taken already."""
+
+    def __init__(self, families: Sequence[Family]) -> None:
+        self._families = families
+
+    def collect(self) -> list[Family]:
+        return [family for family in self._families if family.samples]
+
+
+def render(families: Sequence[Family]) -> str:
+    """Return the text of ``/metrics``: the families that have samples, and the standard ``process_*``."""
+    return generate_latest(_Scrape([*families, *PROCESS_COLLECTOR.collect()])).decode()
 
 
 def _gauge(name: str, text: str) -> Metric:

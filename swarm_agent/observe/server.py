@@ -8,8 +8,12 @@ import socket
 from collections import Counter
 from typing import Protocol
 
+import h11
+from prometheus_client import Metric as Family
+
 from swarm_agent import __version__
 from swarm_agent.gate import Gate, Visitor, open_streams, tcp_listener
+from swarm_agent.http_connection import ServerConnection
 from swarm_agent.manager.manager import Manager
 from swarm_agent.node.member import LocalMember
 from swarm_agent.objects.enums import NodeState
@@ -23,6 +27,7 @@ from swarm_agent.store import Store
 log = logging.getLogger(__name__)
 
 LAG_EVERY_S = 0.25
+MAX_HEAD = 64 * 1024
 
 
 class Observed(Protocol):
@@ -85,17 +90,12 @@ class ObserveServer:
     async def _serve(self, sock: socket.socket, visitor: Visitor) -> None:
         reader, writer = await open_streams(sock)
         try:
-            head = await reader.readuntil(b"\r\n\r\n")
+            connection = ServerConnection(reader, writer, MAX_HEAD)
+            request = await connection.read_head()
             visitor.proved()
-            path = head.split(b" ", 2)[1].partition(b"?")[0].decode("latin-1")
-            status, kind, text = self._answer(path)
-            body = text.encode()
-            writer.write(
-                f"HTTP/1.1 {status} x\r\nContent-Type: {kind}\r\nContent-Length: {len(body)}\r\nConnection: close\r\n\r\n".encode()
-                + body
-            )
-            await writer.drain()
-        except (OSError, TimeoutError, EOFError, IndexError, asyncio.LimitOverrunError):
+            status, kind, text = self._answer(request.target.partition(b"?")[0].decode())
+            await connection.respond(status, kind, text.encode())
+        except (OSError, TimeoutError, EOFError, h11.ProtocolError):
             log.debug("bad request on the metrics port")
         finally:
             writer.close()
@@ -107,7 +107,7 @@ class ObserveServer:
             why = self._not_ready()
             return (503, "text/plain", why + "\n") if why else (200, "text/plain", "ok\n")
         if path == "/metrics":
-            return 200, "text/plain; version=0.0.4; charset=utf-8", "".join(self.metrics())
+            return 200, "text/plain; version=0.0.4; charset=utf-8", metrics.render(self.metrics())
         return 404, "text/plain", "page not found\n"
 
     def _not_ready(self) -> str:
@@ -131,15 +131,15 @@ class ObserveServer:
             return "raft has no leader"
         return member.network_trouble
 
-    def metrics(self) -> list[str]:
-        """A block of Prometheus text for each metric that currently has a value."""
+    def metrics(self) -> list[Family]:
+        """The current samples of the metrics that this node serves."""
         observed = self._observed
         out = [
-            metrics.AGENT_INFO.text(1, version=__version__),
-            metrics.LOOP_LAG_WORST.text(round(self.worst_lag_s, 6)),
-            metrics.LOOP_STALLS.text(self.stalls),
-            metrics.NODE_MANAGER.text(int(observed.is_manager)),
-            metrics.MANAGER_LEADER.text(int(observed.is_leader)),
+            metrics.AGENT_INFO.sample(1, version=__version__),
+            metrics.LOOP_LAG_WORST.sample(round(self.worst_lag_s, 6)),
+            metrics.LOOP_STALLS.sample(self.stalls),
+            metrics.NODE_MANAGER.sample(int(observed.is_manager)),
+            metrics.MANAGER_LEADER.sample(int(observed.is_leader)),
         ]
         member = observed.member
         if member is None:
@@ -147,55 +147,55 @@ class ObserveServer:
         ids = member.membership
         states = Counter(r.status.state.word for r in member.worker.runners.values())
         out += [
-            metrics.NODE_INFO.text(1, node_id=ids.node_id, swarm_id=ids.cluster_id),
-            metrics.SESSION_CONNECTED.text(int(member.session.connected.is_set())),
-            metrics.AGENT_TASKS.text_by("state", states),
+            metrics.NODE_INFO.sample(1, node_id=ids.node_id, swarm_id=ids.cluster_id),
+            metrics.SESSION_CONNECTED.sample(int(member.session.connected.is_set())),
+            metrics.AGENT_TASKS.sample_by("state", states),
         ]
         manager = member.manager
         if manager is not None and manager.raft is not None:
             out += self._manager_metrics(manager, manager.raft.latency)
         return out
 
-    def _manager_metrics(self, manager: Manager, latency: LatencyHistogram) -> list[str]:
+    def _manager_metrics(self, manager: Manager, latency: LatencyHistogram) -> list[Family]:
         store, status = manager.store, manager.status
         nodes = {state.word: n for state, n in store.nodes.tallies["state"].items()}
         tasks = {state.word: n for state, n in store.tasks.tallies["state"].items()}
         updates = {state: n for state, n in store.services.tallies["update"].items() if state}
         out = [
-            metrics.RAFT_TERM.text(status.term),
-            metrics.RAFT_COMMIT_INDEX.text(status.commit),
-            metrics.RAFT_APPLIED_INDEX.text(status.applied),
-            metrics.RAFT_MEMBERS.text(len(status.members)),
-            metrics.RAFT_MISSED_TICKS.text(status.missed_ticks),
-            metrics.RAFT_LATENCY.text_of_histogram(BOUNDS_S, latency.counts, round(latency.total_s, 6)),
-            metrics.CLUSTER_FEATURE_LEVEL.text(store.feature_level),
-            metrics.MANAGER_FEATURE_LEVEL.text(store.level),
-            metrics.MANAGER_SERVICES.text(len(store.services)),
-            metrics.MANAGER_NETWORKS.text(len(store.networks)),
-            metrics.MANAGER_SECRETS.text(len(store.secrets)),
-            metrics.MANAGER_CONFIGS.text(len(store.configs)),
-            metrics.MANAGER_NODES.text_by("state", nodes),
-            metrics.MANAGER_TASKS.text_by("state", tasks),
-            metrics.MANAGER_UPDATES.text_by("state", updates),
-            metrics.LAST_BACKUP.text(manager.backed_up_at // 10**9),
+            metrics.RAFT_TERM.sample(status.term),
+            metrics.RAFT_COMMIT_INDEX.sample(status.commit),
+            metrics.RAFT_APPLIED_INDEX.sample(status.applied),
+            metrics.RAFT_MEMBERS.sample(len(status.members)),
+            metrics.RAFT_MISSED_TICKS.sample(status.missed_ticks),
+            metrics.RAFT_LATENCY.sample_histogram(BOUNDS_S, latency.counts, round(latency.total_s, 6)),
+            metrics.CLUSTER_FEATURE_LEVEL.sample(store.feature_level),
+            metrics.MANAGER_FEATURE_LEVEL.sample(store.level),
+            metrics.MANAGER_SERVICES.sample(len(store.services)),
+            metrics.MANAGER_NETWORKS.sample(len(store.networks)),
+            metrics.MANAGER_SECRETS.sample(len(store.secrets)),
+            metrics.MANAGER_CONFIGS.sample(len(store.configs)),
+            metrics.MANAGER_NODES.sample_by("state", nodes),
+            metrics.MANAGER_TASKS.sample_by("state", tasks),
+            metrics.MANAGER_UPDATES.sample_by("state", updates),
+            metrics.LAST_BACKUP.sample(manager.backed_up_at // 10**9),
         ]
         if expiry := first_expiry(store):
-            out.append(metrics.CERTIFICATE_EXPIRY.text(expiry // 10**9))
+            out.append(metrics.CERTIFICATE_EXPIRY.sample(expiry // 10**9))
         if losses := self.losses.count(manager):
             out += [
-                metrics.HOSTS_THAT_MAY_BE_LOST.text(losses.harmless),
-                metrics.HOSTS_UP.text(losses.up),
+                metrics.HOSTS_THAT_MAY_BE_LOST.sample(losses.harmless),
+                metrics.HOSTS_UP.sample(losses.up),
             ]
         if manager.leadership is not None:
             control = manager.leadership.control
             out += [
-                metrics.CONTROL_PASSES.text(control.passes),
-                metrics.CONTROL_REJECTED.text(control.rejected),
-                metrics.CONTROL_FAULTS.text(control.faults),
-                metrics.CONTROL_LAST_PASS.text(round(control.last_pass_s, 6)),
-                metrics.MANAGER_SESSIONS.text(len(manager.leadership.dispatcher.sessions)),
-                metrics.DOCTOR_FINDINGS.text_by("code", manager.leadership.doctor.counts()),
-                metrics.DOCTOR_EXAMINED.text(round(manager.leadership.doctor.examined_at, 3)),
+                metrics.CONTROL_PASSES.sample(control.passes),
+                metrics.CONTROL_REJECTED.sample(control.rejected),
+                metrics.CONTROL_FAULTS.sample(control.faults),
+                metrics.CONTROL_LAST_PASS.sample(round(control.last_pass_s, 6)),
+                metrics.MANAGER_SESSIONS.sample(len(manager.leadership.dispatcher.sessions)),
+                metrics.DOCTOR_FINDINGS.sample_by("code", manager.leadership.doctor.counts()),
+                metrics.DOCTOR_EXAMINED.sample(round(manager.leadership.doctor.examined_at, 3)),
             ]
         return out
 

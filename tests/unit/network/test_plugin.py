@@ -161,7 +161,7 @@ print(*(loaded - sys.stdlib_module_names))"""
     return set(done.stdout.split())
 
 
-def test_netd_needs_the_standard_library_only() -> None:
+def test_netd_needs_the_standard_library_and_h11_only() -> None:
     loaded = _foreign("import swarm_agent.network.netd")
     # an interpreter may load something of its own in any case: a distribution's, a virtual environment's
-    assert loaded - _foreign("") == {"swarm_agent"}
+    assert loaded - _foreign("") == {"swarm_agent", "h11"}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
 import socket
 import subprocess
@@ -10,6 +11,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+
+from swarm_agent.api_socket import ApiSocket
 
 SERVE = """
 import asyncio, os, sys
@@ -23,6 +26,19 @@ async def main():
         return Response(body=sys.argv[2].encode())
     kept = ApiSocket(sys.argv[1], "", Path(sys.argv[1]).parent)
     HttpServer(answer).listen(await kept.open())
+    notify("READY=1")
+    await asyncio.Event().wait()
+
+asyncio.run(main())
+"""
+PLUGIN = """
+import asyncio, sys
+from pathlib import Path
+from swarm_agent.service_manager import notify
+from swarm_agent.stand_in import StandIn
+
+async def main():
+    StandIn(Path(sys.argv[1])).start()
     notify("READY=1")
     await asyncio.Event().wait()
 
@@ -115,3 +131,20 @@ def test_a_socket_that_was_taken_away_is_made_again(tmp_path: Path, systemd: Sys
     systemd.start(sys.executable, "-c", SERVE, path, "second")
     assert answer(asked(path)) == b"second"
     assert len(systemd.kept) == 1
+
+
+def test_socket_survives_a_plugin_restart_while_the_agent_is_stopped(tmp_path, systemd, monkeypatch):
+    monkeypatch.setattr("swarm_agent.api_socket.ANSWER_S", 30)
+
+    async def run_agent():
+        api = ApiSocket(str(tmp_path / "api.sock"), str(tmp_path / "engine.sock"), tmp_path)
+        with await api.open() as listener:
+            await api.close()
+            return os.fstat(listener.fileno()).st_ino
+
+    systemd.start(sys.executable, "-c", PLUGIN, str(tmp_path))
+    first = asyncio.run(run_agent())
+    assert "FDSTORE" in systemd._hear()
+    systemd.kill()
+    systemd.start(sys.executable, "-c", PLUGIN, str(tmp_path))
+    assert asyncio.run(run_agent()) == first

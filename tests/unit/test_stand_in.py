@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import os
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from pathlib import Path
 
@@ -12,7 +13,7 @@ import pytest
 
 from swarm_agent import stand_in
 from swarm_agent.api.routes import ROUTES, Where
-from swarm_agent.api_socket import ApiSocket
+from swarm_agent.api_socket import ApiSocket, read_access
 from swarm_agent.http.server import HttpServer, Request, Response
 from swarm_agent.stand_in import StandIn, Whose, path_of, whose
 from tests.unit.api.engine_double import Call, EngineDouble, engine_double
@@ -294,3 +295,21 @@ def test_no_call_about_the_swarm_reaches_the_engine() -> None:
         Whose.AGENT
     }
     assert {whose(path_of(t)) for t in ("http://[", "/swarms", "/images/json?x=/swarm/")} == {Whose.ENGINE}
+
+
+def test_socket_follows_the_permissions_of_the_engines(tmp_path, monkeypatch):
+    monkeypatch.setattr("swarm_agent.api_socket.ACCESS_POLL_S", 0.01)
+    group = 4242 if os.geteuid() == 0 else os.getegid()
+
+    async def scenario(home):
+        os.chown(home.engine_path, -1, group)
+        home.engine_path.chmod(0o666)
+        agent = await home.agent()
+        assert read_access(str(home.path)) == (group, 0o666)
+        home.engine_path.chmod(0o660)
+        async with asyncio.timeout(30):
+            while read_access(str(home.path)) != (group, 0o660):
+                await asyncio.sleep(0.01)
+        await agent.stop()
+
+    play(tmp_path, scenario)

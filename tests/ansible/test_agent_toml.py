@@ -8,6 +8,7 @@ from typing import Any
 
 import jinja2
 import yaml
+from ansible.module_utils.parsing.convert_bool import boolean
 
 from swarm_agent.config import AgentConfig, load_config
 from swarm_agent.objects.records import Generic
@@ -21,6 +22,7 @@ def written(
     """``moved_to``: the address in the present file; ``address``: that of the member."""
     environment = jinja2.Environment(trim_blocks=True, undefined=jinja2.StrictUndefined)
     environment.filters["to_json"] = json.dumps
+    environment.filters["bool"] = boolean
     values = yaml.safe_load((ROLE / "defaults/main.yml").read_text()) | variables
     values["swarm_agent_keys"] = {"timing": values["swarm_agent_timing"], "rpc_port": 2378}
     values["ansible_facts"] = {"cluster_host": {"moved_to": moved_to, "swarm": {"address": address}}}

@@ -106,8 +106,11 @@ class ApiSocket:
             return
         self._access = access
         group, mode = access
+        engine, own = Path(self._offer.engine).resolve(), Path(self._offer.path).resolve()
         try:
-            Path(self._offer.path).chmod(0o666 if mode & stat.S_IWOTH else 0o660)
+            if any(not up.stat().st_mode & stat.S_IXOTH for up in engine.parents if up not in own.parents):
+                mode = 0  # a private directory protects it, whatever its own mode
+            own.chmod(0o666 if mode & stat.S_IWOTH else 0o660)
             os.chown(self._offer.path, -1, group if group and mode & stat.S_IWGRP else _group_id("docker"))
         except OSError as err:
             log.warning("cannot give %s the permissions of the engine's socket: %s", self._offer.path, err)

@@ -313,3 +313,14 @@ def test_socket_follows_the_permissions_of_the_engines(tmp_path, monkeypatch):
         await agent.stop()
 
     play(tmp_path, scenario)
+
+
+def test_open_engine_socket_in_a_private_directory_grants_nothing(tmp_path):
+    async def scenario(home):
+        (tmp_path / "private").mkdir(mode=0o700)
+        home.engine_path = home.engine_path.rename(tmp_path / "private" / "engine.sock")
+        home.engine_path.chmod(0o666)
+        await (await home.agent()).stop()
+        assert home.path.stat().st_mode & 0o777 == 0o660
+
+    play(tmp_path, scenario)

@@ -7,6 +7,8 @@ import shutil
 
 import pytest
 
+from tests.cluster.swarms import restored
+
 NEEDED = ("dockerd", "docker", "nft", "conntrack", "ip", "unshare", "gcc", "busybox", "openssl")
 
 
@@ -17,3 +19,10 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         for item in items:
             if "tests/cluster" in str(item.path) or "tests/load" in str(item.path):
                 item.add_marker(pytest.mark.skip(reason=why))
+
+
+@pytest.fixture
+def cleanup(lab):
+    """For tests that share a swarm: each leaves it as it found it, even after a failure."""
+    with restored(lab):
+        yield

@@ -190,51 +190,50 @@ def changing(cli: Any) -> None:
     cli(*CREATE, "--name", "changing", *fast, *IDLE)
 
 
-@pytest.mark.parametrize(
-    "flag",
-    [
-        Flag(("--env-add", "B=2"), "Config.Env.0", "B=2"),
-        Flag(("--env-rm", "B", "--env-add", "C=3"), "Config.Env.0", "C=3"),
-        Flag(("--container-label-add", "x=y"), "Config.Labels.x", "y"),
-        Flag(("--label-add", "k=v"), "Spec.Labels", {"k": "v"}),
-        Flag(("--label-rm", "k"), "Spec.Labels", {}),
-        Flag(("--hostname", "other"), "Config.Hostname", "other"),
-        Flag(("--user", "7"), "Config.User", "7"),
-        Flag(("--user", ""), "Config.User", ""),
-        Flag(("--workdir", "/bin"), "Config.WorkingDir", "/bin"),
-        Flag(("--args", "sleep 2000"), "Config.Cmd", ["sleep", "2000"]),
-        Flag(("--limit-memory", "32m"), "HostConfig.Memory", 32 << 20),
-        Flag(("--mount-add", "type=tmpfs,target=/t"), "HostConfig.Mounts.0.Target", "/t"),
-        Flag(("--mount-rm", "/t"), "HostConfig.Mounts", None),
-        Flag(("--cap-add", "SYS_TIME"), "HostConfig.CapAdd", ["CAP_SYS_TIME"]),
-        Flag(("--ulimit-add", "nofile=1000"), "HostConfig.Ulimits", [{"Name": "nofile", "Soft": 1000, "Hard": 1000}]),
-        Flag(("--ulimit-rm", "nofile"), "HostConfig.Ulimits", None),
-        Flag(("--host-add", "a:192.0.2.1"), "HostConfig.ExtraHosts", ["a:192.0.2.1"]),
-        Flag(("--dns-add", "192.0.2.53"), "HostConfig.Dns", ["192.0.2.53"]),
-        Flag(("--dns-rm", "192.0.2.53"), "HostConfig.Dns", None),
-        Flag(("--sysctl-add", "net.core.somaxconn=100"), "HostConfig.Sysctls", {"net.core.somaxconn": "100"}),
-        Flag(("--group-add", "5"), "HostConfig.GroupAdd", ["5"]),
-        Flag(("--constraint-add", "node.role==manager"), f"{TASK}.Placement.Constraints", ["node.role==manager"]),
-        Flag(("--constraint-rm", "node.role==manager"), f"{TASK}.Placement.Constraints", None),
-        Flag(("--image", f"{IMAGE}:1", "--args", "/task serve a 7000"), "Config.Image", f"{IMAGE}:1"),
-        Flag(("--no-healthcheck",), "Config.Healthcheck.Test", ["NONE"]),
-        Flag(("--read-only",), "HostConfig.ReadonlyRootfs", True),
-        Flag(("--force",), f"{TASK}.ForceUpdate", 1),
-        Flag(("--replicas-max-per-node", "3"), f"{TASK}.Placement.MaxReplicas", 3),
-        Flag(("--stop-grace-period", "2s"), f"{TASK}.ContainerSpec.StopGracePeriod", 2 * 10**9),
-    ],
-    ids=lambda flag: " ".join(flag.arguments),
+UPDATED = (
+    Flag(("--env-add", "B=2"), "Config.Env.0", "B=2"),
+    Flag(("--env-rm", "B", "--env-add", "C=3"), "Config.Env.0", "C=3"),
+    Flag(("--container-label-add", "x=y"), "Config.Labels.x", "y"),
+    Flag(("--label-add", "k=v"), "Spec.Labels", {"k": "v"}),
+    Flag(("--label-rm", "k"), "Spec.Labels", {}),
+    Flag(("--hostname", "other"), "Config.Hostname", "other"),
+    Flag(("--user", "7"), "Config.User", "7"),
+    Flag(("--user", ""), "Config.User", ""),
+    Flag(("--workdir", "/bin"), "Config.WorkingDir", "/bin"),
+    Flag(("--args", "sleep 2000"), "Config.Cmd", ["sleep", "2000"]),
+    Flag(("--limit-memory", "32m"), "HostConfig.Memory", 32 << 20),
+    Flag(("--mount-add", "type=tmpfs,target=/t"), "HostConfig.Mounts.0.Target", "/t"),
+    Flag(("--mount-rm", "/t"), "HostConfig.Mounts", None),
+    Flag(("--cap-add", "SYS_TIME"), "HostConfig.CapAdd", ["CAP_SYS_TIME"]),
+    Flag(("--ulimit-add", "nofile=1000"), "HostConfig.Ulimits", [{"Name": "nofile", "Soft": 1000, "Hard": 1000}]),
+    Flag(("--ulimit-rm", "nofile"), "HostConfig.Ulimits", None),
+    Flag(("--host-add", "a:192.0.2.1"), "HostConfig.ExtraHosts", ["a:192.0.2.1"]),
+    Flag(("--dns-add", "192.0.2.53"), "HostConfig.Dns", ["192.0.2.53"]),
+    Flag(("--dns-rm", "192.0.2.53"), "HostConfig.Dns", None),
+    Flag(("--sysctl-add", "net.core.somaxconn=100"), "HostConfig.Sysctls", {"net.core.somaxconn": "100"}),
+    Flag(("--group-add", "5"), "HostConfig.GroupAdd", ["5"]),
+    Flag(("--constraint-add", "node.role==manager"), f"{TASK}.Placement.Constraints", ["node.role==manager"]),
+    Flag(("--constraint-rm", "node.role==manager"), f"{TASK}.Placement.Constraints", None),
+    Flag(("--image", f"{IMAGE}:1", "--args", "/task serve a 7000"), "Config.Image", f"{IMAGE}:1"),
+    Flag(("--no-healthcheck",), "Config.Healthcheck.Test", ["NONE"]),
+    Flag(("--read-only",), "HostConfig.ReadonlyRootfs", True),
+    Flag(("--force",), f"{TASK}.ForceUpdate", 1),
+    Flag(("--replicas-max-per-node", "3"), f"{TASK}.Placement.MaxReplicas", 3),
+    Flag(("--stop-grace-period", "2s"), f"{TASK}.ContainerSpec.StopGracePeriod", 2 * 10**9),
 )  # fmt: skip
-def test_an_update_flag_has_its_effect(lab: Lab, cli: Any, changing: None, flag: Flag) -> None:
-    """One after the other on the same service."""
-    cli(*UPDATE, *flag.arguments, "changing")
 
-    def seen() -> bool:
-        service = lab[1].get("/services/changing")
-        found = dig({**container_of(lab, "changing"), **service}, flag.path)
-        return bool((found or None) == (flag.value or None))
 
-    until(seen, f"the effect of {flag.arguments}: {flag.path} = {flag.value}", 30)
+def test_each_update_flag_has_its_effect(lab, cli, changing):
+    """One sequence, because later flags remove what earlier ones add."""
+    for flag in UPDATED:
+        cli(*UPDATE, *flag.arguments, "changing")
+
+        def seen(flag=flag):
+            service = lab[1].get("/services/changing")
+            found = dig({**container_of(lab, "changing"), **service}, flag.path)
+            return bool((found or None) == (flag.value or None))
+
+        until(seen, f"the effect of {flag.arguments}: {flag.path} = {flag.value}", 30)
 
 
 def test_force_replaces_the_task_and_nothing_else_does(lab: Lab, cli: Any) -> None:
@@ -401,7 +400,7 @@ def test_lists_and_their_filters(lab: Lab, cli: Any) -> None:
 
 
 def test_past_and_present_events(lab: Lab, cli: Any) -> None:
-    begun = str(int(time.time()) - 1)
+    begun = f"{time.time():.9f}"
     cli(*CREATE, "--name", "evented", "--label", "a=b", *IDLE)
     cli(*UPDATE, "--replicas", "2", "evented")
     lab.running(1, "evented", 2)
@@ -608,6 +607,7 @@ def test_sdk_nodes_and_swarm(lab: Lab, sdk: docker.DockerClient) -> None:
     assert node.update({**node.attrs["Spec"], "Labels": {"zone": "a"}})
     assert sdk.nodes.get(node.id).attrs["Spec"]["Labels"] == {"zone": "a"}
     assert [n.id for n in sdk.nodes.list(filters={"node.label": "zone=a"})] == [node.id]
+    lab[1].swarm("node", "update", "--label-rm=zone", node.id)
     sdk.swarm.reload()
     attrs = sdk.swarm.attrs
     assert sdk.swarm.version == attrs["Version"]["Index"]
@@ -622,8 +622,20 @@ def test_sdk_nodes_and_swarm(lab: Lab, sdk: docker.DockerClient) -> None:
         sdk.swarm.leave()
 
 
-def test_sdk_leaves_and_begins_anew(lab: Lab, sdk: docker.DockerClient) -> None:
-    """Last: the swarm of the other tests ends."""
+@pytest.fixture
+def own_swarm(tmp_path_factory):
+    with (
+        swarm_lab(tmp_path_factory.mktemp("leaving"), (1,)) as lab,
+        contextlib.closing(docker.DockerClient(base_url=f"unix://{lab[1].socket}")) as client,
+    ):
+        client.swarm.init(advertise_addr=lab[1].address)
+        lab[1].swarm(*CREATE, "--name=idle", *IDLE)
+        lab.running(1, "idle", 1)
+        yield lab, client
+
+
+def test_sdk_leaves_and_begins_anew(own_swarm):
+    lab, sdk = own_swarm
     assert sdk.swarm.leave(force=True)
     assert sdk.info()["Swarm"]["LocalNodeState"] == "inactive"
     assert sdk.containers.list(all=True) == []

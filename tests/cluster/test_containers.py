@@ -1,4 +1,4 @@
-"""On every engine runs exactly what its node is assigned, whoever meddles. The tests run in order."""
+"""On every engine runs exactly what its node is assigned, whoever meddles."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ BRIEF = ("-d", "--no-resolve-image", "--stop-grace-period=1s")
 STUBBORN = ("sh", "-c", "trap '' TERM; while :; do sleep 1; done")
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     folder: Path = tmp_path_factory.mktemp("containers")
     with swarm_lab(folder, (1, 2)) as found:
@@ -60,11 +60,16 @@ def as_assigned(lab: Lab, service: str) -> bool:
     return len(tasks) == 2 and wanted == running
 
 
-def test_a_container_that_is_restarted_by_hand_ends_and_its_task_is_replaced(lab: Lab) -> None:
-    for name, more in (("plain", ()), ("strict", ("--label", "swarm-agent.singleton=strict"))):
-        kind = ("--mode=global",) if name == "plain" else ("--replicas=1",)
-        lab[1].swarm("service", "create", *BRIEF, "--name", name, *kind, *more, SHELL, *STUBBORN)
+@pytest.fixture
+def plain(lab):
+    lab[1].swarm("service", "create", *BRIEF, "--name=plain", "--mode=global", SHELL, *STUBBORN)
     lab.running(1, "plain", 2)
+
+
+@pytest.mark.usefixtures("plain")
+def test_a_container_that_is_restarted_by_hand_ends_and_its_task_is_replaced(lab: Lab) -> None:
+    strict = ("--name=strict", "--label=swarm-agent.singleton=strict")
+    lab[1].swarm("service", "create", *BRIEF, *strict, SHELL, *STUBBORN)
     (single,) = lab.running(1, "strict", 1)
     before = {t["ID"] for t in lab.tasks(1, "plain")}
     for number, ids in {**lab.containers("plain")}.items():
@@ -84,6 +89,7 @@ def test_a_container_that_is_restarted_by_hand_ends_and_its_task_is_replaced(lab
     lab[1].swarm("service", "rm", "strict")
 
 
+@pytest.mark.usefixtures("plain")
 def test_what_carries_our_label_and_is_nobodys_ends_and_dockers_own_stays(lab: Lab) -> None:
     (known,) = lab[2].docker("ps", "-q", "--filter", "label=com.docker.swarm.service.name=plain").split()
     labels = lab[2].docker("inspect", "-f", "{{range $k, $v := .Config.Labels}}{{$k}}={{$v}}\n{{end}}", known)
@@ -114,6 +120,7 @@ def test_what_carries_our_label_and_is_nobodys_ends_and_dockers_own_stays(lab: L
     until(lambda: as_assigned(lab, "plain"), "one container a node, that of its task", 30)
 
 
+@pytest.mark.usefixtures("plain")
 def test_a_host_that_lost_its_state_has_none_of_its_former_containers(lab: Lab) -> None:
     until(lambda: as_assigned(lab, "plain"), "one container a node, that of its task", 30)
     (former,) = lab.containers("plain")[2]
@@ -147,7 +154,7 @@ def test_leaving_by_force_in_the_middle_of_an_update_leaves_nothing(lab: Lab) ->
         lab[1].swarm("service", "update", "-d", "--force", name)
         until(partial(updating, name), "the update has begun")
         lab[2].swarm("swarm", "leave", "--force")
-        lab.no_containers(2, 5)
+        lab.no_containers(2)
         lab[1].swarm("service", "rm", name)
         join_anew(lab)
 
@@ -165,4 +172,4 @@ def test_a_worker_that_leaves_gives_its_tasks_their_grace_period(lab: Lab) -> No
     lab.running(1, "careful", 1)
     lab[2].swarm("swarm", "leave")
     assert (said / "said").read_text() == "done\n", "it was asked, and waited for"
-    lab.no_containers(2, 2)
+    lab.no_containers(2)

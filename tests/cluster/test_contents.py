@@ -1,4 +1,4 @@
-"""Secrets, configs and templates inside real containers, through the real docker CLI. The tests run in order."""
+"""Secrets, configs and templates inside real containers, through the real docker CLI."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pytest
 from tests.cluster.network.lab import ROOT, run, until
 from tests.cluster.swarm_lab import SHELL, Lab, SwarmHost, swarm_lab
 
-pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow, pytest.mark.usefixtures("contents")]
 
 CREATE = ("service", "create", "--no-resolve-image", "-d", "--stop-grace-period", "0s")
 FOLDER = "/run/swarm-agent/contents"
@@ -57,16 +57,27 @@ def ctl(lab: Lab, *arguments: str, **more: Any) -> str:
     )
 
 
-def test_files_are_as_asked_and_cannot_be_written(lab: Lab) -> None:
+@pytest.fixture
+def contents(lab, cleanup):
+    until(lambda: not kept(lab[1]), "no files of earlier tasks")
     lab[1].swarm("secret", "create", "key", "-", input=HUSH)
     lab[1].swarm("config", "create", "--label", "a=b", "conf", "-", input="setting = 1\n")
-    assert lab[1].swarm("secret", "ls", "--format", "{{.Name}}").split() == ["key"]
-    assert HUSH not in lab[1].swarm("secret", "inspect", "key")
-    assert "setting = 1" in lab[1].swarm("config", "inspect", "--pretty", "conf")
-    name = start(
+
+
+@pytest.fixture
+def files(lab, contents):
+    start(
         lab, "files", "--read-only", "--secret", "key", "--secret", "source=key,target=/abs/key,uid=1000,gid=1001,mode=0400",
         "--config", "source=conf,target=/etc/app/app.conf", "--config", "conf",
     )  # fmt: skip
+
+
+@pytest.mark.usefixtures("files")
+def test_files_are_as_asked_and_cannot_be_written(lab: Lab) -> None:
+    assert lab[1].swarm("secret", "ls", "--format", "{{.Name}}").split() == ["key"]
+    assert HUSH not in lab[1].swarm("secret", "inspect", "key")
+    assert "setting = 1" in lab[1].swarm("config", "inspect", "--pretty", "conf")
+    name = container(lab, "files")
     assert inside(lab, name, "cat", "/run/secrets/key") == HUSH
     assert inside(lab, name, "cat", "/abs/key") == HUSH
     assert inside(lab, name, "cat", "/etc/app/app.conf", "/conf") == "setting = 1\n" * 2
@@ -84,6 +95,7 @@ def test_files_are_as_asked_and_cannot_be_written(lab: Lab) -> None:
     assert "Permission denied" in other.stderr
 
 
+@pytest.mark.usefixtures("files")
 def test_nothing_of_it_is_on_disk(lab: Lab) -> None:
     host = lab[1]
     assert host.space.run("stat", "-c", "%u %a", FOLDER).strip() == "0 700"
@@ -92,6 +104,7 @@ def test_nothing_of_it_is_on_disk(lab: Lab) -> None:
     assert run("grep", "-rlF", HUSH, str(host.folder), check=False) == ""
 
 
+@pytest.mark.usefixtures("files")
 def test_they_are_gone_with_the_task(lab: Lab) -> None:
     with pytest.raises(AssertionError, match="secret 'key' is in use by the following service: files"):
         lab[1].swarm("secret", "rm", "key")
@@ -113,6 +126,7 @@ def test_they_are_there_again_when_memory_was_emptied_before_the_start(lab: Lab)
 
 
 def test_a_daemon_that_was_away_wipes_what_was_removed_meanwhile(lab: Lab) -> None:
+    start(lab, "again", "--secret", "key")
     host = lab[1]
     host.kill_agent()
     host.space.run("mkdir", f"{FOLDER}/{'z' * 25}")
@@ -146,6 +160,7 @@ def test_who_tracks_rolls_and_who_pins_does_not(lab: Lab) -> None:
 
 
 def test_templates_are_done_on_the_node(lab: Lab) -> None:
+    ctl(lab, "secret", "set", "key", input="second")
     host = lab[1]
     host.swarm("node", "update", "--label-add", "zone=z1", lab.node_id(1))
     text = 'slot {{.Task.Slot}} of {{.Service.Name}}: {{env "WHERE"}}, {{secret "pw"}}'

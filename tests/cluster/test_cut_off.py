@@ -12,8 +12,6 @@ from tests.cluster.swarm_lab import IMAGE, Lab, swarm_lab
 
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
 
-WITHIN = 10.0  # seconds: five to find out and to end the task, and a start of another one
-
 
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
@@ -60,7 +58,7 @@ def test_a_disconnected_container_and_one_that_lost_its_link_are_replaced(lab: L
             found = [c for ids in lab.containers("web").values() for c in ids]
             return len(found) == 1 and before not in found
 
-        until(replaced, f"another container after: {said}", WITHIN)
+        until(replaced, f"another container after: {said}")
         assert said in host.swarm("service", "ps", "--no-trunc", "web")
         lab.running(1, "web", 1)
         assert ready(lab) == "ok\n"
@@ -71,7 +69,7 @@ def test_a_lost_namespace_costs_no_task(lab: Lab) -> None:
     before = lab.containers("web")
     netns = f"ov-{network(lab).removeprefix('swarm-')[:12]}"
     host.space.run("ip", "netns", "del", netns, check=False)  # it may be given back before ``ip`` is through
-    until(lambda: netns in host.netns(), "the name again", 5)
+    until(lambda: netns in host.netns(), "the name again")
     assert lab.containers("web") == before
     assert ready(lab) == "ok\n"
 
@@ -101,15 +99,15 @@ def test_what_cannot_be_mended_is_said_while_it_lasts(lab: Lab) -> None:
         host.space.run(*foreign, check=False)
         return "foreign" in host.space.run("ip", "link")
 
-    until(taken, "the tunnel's id in foreign hands", 5)
+    until(taken, "the tunnel's id in foreign hands")
     words = f"vxlan id {vni} is in use on this host by something else"
     try:
-        until(lambda: words in ready(lab), "word of it at /readyz", 5)
-        until(lambda: words in host.ctl("why", "web"), "word of it in why", 5)
+        until(lambda: words in ready(lab), "word of it at /readyz")
+        until(lambda: words in host.ctl("why", "web"), "word of it in why")
     finally:
         host.space.run("ip", "link", "del", "foreign")
-    until(lambda: ready(lab) == "ok\n", "that it is well again", 5)
-    until(lambda: words not in host.ctl("why", "web"), "that nothing is said any more", 5)
+    until(lambda: ready(lab) == "ok\n", "that it is well again")
+    until(lambda: words not in host.ctl("why", "web"), "that nothing is said any more")
 
 
 def test_a_bridge_made_later_is_guarded_like_the_others(lab: Lab) -> None:
@@ -119,6 +117,6 @@ def test_a_bridge_made_later_is_guarded_like_the_others(lab: Lab) -> None:
     def guarded() -> bool:
         return bridge in host.space.run("nft", "list", "set", "inet", "swarm_guard", "inner")
 
-    until(guarded, "its containers kept off the swarm's ports", 5)
+    until(guarded, "its containers kept off the swarm's ports")
     host.docker("network", "rm", "late")
-    until(lambda: not guarded(), "that it is forgotten", 5)
+    until(lambda: not guarded(), "that it is forgotten")

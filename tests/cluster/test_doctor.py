@@ -17,7 +17,7 @@ ROOT = Path(__file__).parents[2]
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     with swarm_lab(tmp_path_factory.mktemp("doctor"), (1, 2, 3)) as found:
         found[1].swarm("swarm", "init", "--advertise-addr", found[1].address)
@@ -25,6 +25,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
         for number in (2, 3):
             found[number].swarm("swarm", "join", "--token", token, f"{found[1].address}:2377")
         until(lambda: len(found.nodes(1)) == 3, "all")
+        until(lambda: codes(found) == {}, "a healthy swarm", 60)
         yield found
 
 
@@ -43,7 +44,6 @@ def codes(lab: Lab) -> dict[str, str]:
 
 
 def test_nothing_is_wrong(lab: Lab) -> None:
-    until(lambda: codes(lab) == {}, "a healthy swarm")
     code, text = said(lab, "doctor")
     assert (code, text) == (0, "no findings; 3 of 3 nodes examined, 6 paths between them measured\n")
     matrix = said(lab, "net", "probe")[1].splitlines()

@@ -1,4 +1,4 @@
-"""Encrypted networks as their users ask for them: one by Docker's option, and all by a label of the swarm. The tests run in order."""
+"""Encrypted networks as their users ask for them: one by Docker's option, and all by a label of the swarm."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ BRIEF = ("-d", "--no-resolve-image", "--stop-grace-period=0s")
 ENCRYPTED = {"swarm-agent.encrypted": "true"}
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     with swarm_lab(tmp_path_factory.mktemp("sealed"), (1, 2)) as found:
         found[1].swarm("swarm", "init", "--advertise-addr", found[1].address)
@@ -62,12 +62,21 @@ def test_hosts_without_wireguard_are_named(lab: Lab) -> None:
     assert f"{names} cannot encrypt and would be cut off" in str(answer)
 
 
-def test_tasks_start_once_it_runs_and_speak_in_secret(lab: Lab) -> None:
+@pytest.fixture
+def wireguard(lab):
+    """WireGuard starts on the hosts while a service is waiting for it."""
+    lab[1].swarm("network", "create", "-d", "overlay", "--opt=encrypted", "safe")
+    serve(lab, "shy", "--network=safe")
+    until(lambda: "has no network plugin wireguard" in lab[1].ctl("why", "shy"), "the service to wait")
     for host in lab.hosts.values():
         host.start_wireguard()
     lab.running(1, "shy", 2)
     serve(lab, "open", f"-p{PORT}:7000")
     lab.running(1, "open", 2)
+
+
+@pytest.mark.usefixtures("wireguard")
+def test_tasks_start_once_it_runs_and_speak_in_secret(lab: Lab) -> None:
     ids = {n: lab.node_id(n) for n in (1, 2)}
     ((container,), _) = lab.containers("shy").values()
     addresses = lab[1].resolve(container, "tasks.shy")
@@ -85,6 +94,7 @@ def test_tasks_start_once_it_runs_and_speak_in_secret(lab: Lab) -> None:
     assert shown["Options"]["com.docker.network.driver.mtu"] == "1390"
 
 
+@pytest.mark.usefixtures("wireguard")
 def test_a_label_of_the_swarm_encrypts_all(lab: Lab) -> None:
     both = {f"open-on-{lab.node_id(n)}" for n in (1, 2)}
     status, answer = label_all(lab, ENCRYPTED)

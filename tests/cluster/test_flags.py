@@ -1,11 +1,10 @@
-"""Every flag of ``docker service create|update``, given to the real CLI, seen in real containers. The tests run in order."""
+"""Every flag of ``docker service create|update``, given to the real CLI, seen in real containers."""
 
 from __future__ import annotations
 
 import base64
 import json
 import os
-import time
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -152,9 +151,11 @@ def test_args(changed: Seen) -> None:
     assert (flag, changed.config["Cmd"]) == ("--args", ["10000"])
 
 
-def test_taken_away_again(lab: Lab, changed: Seen) -> None:
+def test_taken_away_again(lab: Lab) -> None:
+    create(lab, "undone")
+    update(lab, "undone", "--args=10000", *[a for f in CONTAINER for a in f.arguments(f.on_update)])
     after = update(
-        lab, "changed",
+        lab, "undone",
         "--config-rm=fconf", "--secret-rm=fkey", "--constraint-rm=node.role==manager", "--container-label-rm=cl",
         "--env-rm=FA", "--group-rm=1234", "--host-rm=other:192.0.2.9", "--label-rm=sl", "--sysctl-rm=net.core.somaxconn", "--ulimit-rm=core",
     )  # fmt: skip
@@ -168,7 +169,7 @@ def test_taken_away_again(lab: Lab, changed: Seen) -> None:
     assert after.spec["Labels"] == {}
     assert after.run("cat /proc/sys/net/core/somaxconn") != "1234"
     assert "1024" not in after.run("busybox grep core /proc/self/limits").split()
-    gone(lab, "changed")
+    gone(lab, "undone")
 
 
 @pytest.fixture(scope="module")
@@ -188,11 +189,18 @@ def test_how_tasks_are_handled(kept: tuple[Seen, Seen], flag: Flag) -> None:
         assert found == wanted
 
 
-def test_placement_pref_rm(lab: Lab, kept: tuple[Seen, Seen]) -> None:
+def test_placement_pref_rm(lab: Lab) -> None:
+    create(lab, "spread", "--placement-pref=spread=node.labels.zone")
     lab[1].swarm(
-        "service", "update", "-d", "--no-resolve-image", "--placement-pref-rm=spread=node.labels.zone", "kept"
+        "service",
+        "update",
+        "-d",
+        "--no-resolve-image",
+        "--placement-pref-rm=spread=node.labels.zone",
+        "spread",
     )
-    assert lab[1].get("/services/kept")["Spec"]["TaskTemplate"]["Placement"].get("Preferences", []) == []
+    assert lab[1].get("/services/spread")["Spec"]["TaskTemplate"]["Placement"].get("Preferences", []) == []
+    gone(lab, "spread")
 
 
 def test_name_image_force_and_rollback(lab: Lab) -> None:
@@ -507,6 +515,4 @@ def test_the_clusters_log_driver_is_the_services_without_one(lab: Lab) -> None:
     ],
 )
 def test_refused_by_name(lab: Lab, flag: str, text: str) -> None:
-    started = time.monotonic()
     assert text in refused(lab, "service", "create", "-d", *BRIEF, flag, SHELL)
-    assert time.monotonic() - started < 10

@@ -15,7 +15,7 @@ from tests.cluster.swarm_lab import IMAGE, SHELL, Lab, swarm_lab
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     with swarm_lab(tmp_path_factory.mktemp("trouble"), (1,)) as found:
         yield found

@@ -1,4 +1,4 @@
-"""Networks of the hosts themselves for services: tasks with addresses of their hosts' LAN, and the networks that every engine has. The tests run in order."""
+"""Networks of the hosts themselves for services: tasks with addresses of their hosts' LAN, and the networks that every engine has."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ ROUTER = "10.92.0.254"  # of the hosts' LAN
 PARTS = {1: "10.92.0.64/27", 2: "10.92.0.96/27"}  # of the LAN, for each host's tasks
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     with swarm_lab(tmp_path_factory.mktemp("host_networks"), (1, 2)) as found:
         found[1].swarm("swarm", "init", "--advertise-addr", found[1].address)
@@ -74,6 +74,19 @@ def refusal(lab: Lab, *arguments: str) -> str:
     return str(caught.value)
 
 
+def create_web(lab):
+    lab[1].swarm(
+        "service", "create", *BRIEF, "--name=web", "--mode=global", "--restart-delay=1s", "--network=lan", "--network=app", "-p8090:7000", *SERVE
+    )  # fmt: skip
+
+
+@pytest.fixture
+def web(lab):
+    configure(lab, 2)
+    create_web(lab)
+    lab.running(1, "web", 2)
+
+
 def test_it_is_shown_as_the_swarms(lab: Lab) -> None:
     listed = lab[1].swarm("network", "ls", "--format", "{{.Name}} {{.Driver}} {{.Scope}}").splitlines()
     assert {"lan macvlan swarm", "lan-config null local"} <= set(listed)
@@ -86,9 +99,7 @@ def test_it_is_shown_as_the_swarms(lab: Lab) -> None:
 
 
 def test_a_host_without_the_configuration_says_what_it_lacks(lab: Lab) -> None:
-    lab[1].swarm(
-        "service", "create", *BRIEF, "--name=web", "--mode=global", "--restart-delay=1s", "--network=lan", "--network=app", "-p8090:7000", *SERVE
-    )  # fmt: skip
+    create_web(lab)
 
     def rejected() -> list[str]:
         return [t["Status"]["Err"] for t in lab[1].get("/tasks") if t["Status"]["State"] == "rejected"]
@@ -102,6 +113,7 @@ def test_a_host_without_the_configuration_says_what_it_lacks(lab: Lab) -> None:
     lab.running(1, "web", 2)
 
 
+@pytest.mark.usefixtures("web")
 def test_tasks_are_hosts_of_the_lan(lab: Lab) -> None:
     found = addresses(lab)
     assert [int(found[n].rpartition(".")[2]) // 32 for n in (1, 2)] == [2, 3], found
@@ -121,6 +133,7 @@ def test_tasks_are_hosts_of_the_lan(lab: Lab) -> None:
 
 
 @pytest.mark.parametrize("number", [1, 2], ids=["manager", "worker"])
+@pytest.mark.usefixtures("web")
 def test_names_and_ways(lab: Lab, number: int) -> None:
     """The name leads to all tasks, the way out is the LAN's router, and the overlay and published ports work beside it."""
     (container,) = lab.containers("web")[number]
@@ -136,6 +149,7 @@ def test_names_and_ways(lab: Lab, number: int) -> None:
     assert "error" not in probe(lab[number].space.enter, "tcp", "::1", 8090, 1)[0]
 
 
+@pytest.mark.usefixtures("web")
 def test_a_new_agent_leaves_it_alone(lab: Lab) -> None:
     before, found = lab.containers("web"), addresses(lab)
     with lab.patient(1):
@@ -151,7 +165,9 @@ def test_a_new_agent_leaves_it_alone(lab: Lab) -> None:
         assert "by another program" not in said
 
 
+@pytest.mark.usefixtures("web")
 def test_what_nobody_uses_is_removed(lab: Lab) -> None:
+    lab[2].swarm("run", "-d", "--name=plain", "--network=lan", *SERVE)
     assert "is in use by" in refusal(lab, "network", "rm", "lan")
     lab[2].swarm("rm", "-f", "plain")
     lab[1].swarm("service", "rm", "web")

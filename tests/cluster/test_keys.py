@@ -1,4 +1,4 @@
-"""Autolock on a real host: a daemon that is killed comes back locked, and its containers never notice. In order, one after the other."""
+"""Autolock on a real host: a daemon that is killed comes back locked, and its containers never notice."""
 
 from __future__ import annotations
 
@@ -15,11 +15,10 @@ from tests.cluster.swarm_lab import CLIENT, IMAGE, Lab, swarm_lab
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
 
 MARK = "marmalade-in-the-clear"
-founded: dict[str, str] = {}  # the first unlock key: later nobody but us can know it
 NEEDS_UNLOCKING = "Swarm is encrypted and needs to be unlocked before it can be used"
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     with swarm_lab(tmp_path_factory.mktemp("keys"), (1,)) as found:
         yield found
@@ -76,18 +75,24 @@ def settled(lab: Lab, lock_version: int, on: int = 1) -> None:
     until(lambda: "certificate renewed" in log.read_text().partition(said)[2], "the new certificate")
 
 
-def test_init_with_autolock_prints_the_key(lab: Lab) -> None:
+@pytest.fixture
+def autolock(lab):
+    """A swarm with autolock and a service. Returns the output of its creation."""
     out = lab[1].swarm("swarm", "init", "--autolock", "--advertise-addr", lab[1].address)
-    assert "SWMKEY-1-" in out
-    founded["key"] = key_of(lab)
-    assert founded["key"] in out
-    assert "Autolock Managers: true" in lab[1].swarm("info")
     command = ("--name", "web", "-p", "8080:7000", "--env", f"MARK={MARK}", f"{IMAGE}:1")
     lab[1].swarm("service", "create", "--no-resolve-image", "-d", *command, "/task", "serve", "web", "7000")
     lab.running(1, "web", 1)
     assert until(lambda: lab.greeting(1, 8080)[:2] == ["web", CLIENT], "an answer")
+    return out
 
 
+def test_init_with_autolock_prints_the_key(lab, autolock):
+    assert key_of(lab).startswith("SWMKEY-1-")
+    assert key_of(lab) in autolock
+    assert "Autolock Managers: true" in lab[1].swarm("info")
+
+
+@pytest.mark.usefixtures("autolock")
 def test_nothing_secret_is_readable_under_the_state_directory_or_in_the_log(lab: Lab) -> None:
     folder = state_folder(lab)
     key = key_of(lab)
@@ -100,6 +105,7 @@ def test_nothing_secret_is_readable_under_the_state_directory_or_in_the_log(lab:
         assert secrets[2] not in str(lab[1].get(path))
 
 
+@pytest.mark.usefixtures("autolock")
 def test_a_killed_daemon_comes_back_locked_and_its_container_answers(lab: Lab) -> None:
     (container,) = lab[1].docker("ps", "-q").split()
     restart(lab)
@@ -120,14 +126,16 @@ def test_a_killed_daemon_comes_back_locked_and_its_container_answers(lab: Lab) -
         assert "open" not in done
 
 
+@pytest.mark.usefixtures("autolock")
 def test_a_wrong_key_is_refused_and_the_right_one_unlocks(lab: Lab) -> None:
+    key = key_of(lab)
+    restart(lab)
     wrong = "SWMKEY-1-" + "A" * 43
     for _ in range(2):
         refused = cli(lab, "swarm", "unlock", typed=wrong + "\n")
         assert refused.returncode != 0
         assert "swarm could not be unlocked: invalid key provided" in refused.stderr
     assert state(lab) == "locked"
-    key = founded["key"]
     done = cli(lab, "swarm", "unlock", typed=key + "\n")
     assert done.returncode == 0, done.stderr
     assert state(lab) == "active"
@@ -137,6 +145,7 @@ def test_a_wrong_key_is_refused_and_the_right_one_unlocks(lab: Lab) -> None:
     assert again == (409, {"message": "swarm is not locked"})
 
 
+@pytest.mark.usefixtures("autolock")
 def test_a_rotated_key_replaces_the_old_one(lab: Lab) -> None:
     (container,) = lab[1].docker("ps", "-q").split()
     old = key_of(lab)
@@ -157,9 +166,10 @@ def test_a_rotated_key_replaces_the_old_one(lab: Lab) -> None:
     )
 
 
+@pytest.mark.usefixtures("autolock")
 def test_without_autolock_a_restarted_daemon_serves_at_once(lab: Lab) -> None:
     lab[1].swarm("swarm", "update", "--autolock=false")
-    settled(lab, 3)
+    settled(lab, 2)
     assert "no unlock key is set" in cli(lab, "swarm", "unlock-key").stderr
     restart(lab)
     until(lambda: state(lab) == "active", "the manager")
@@ -167,10 +177,13 @@ def test_without_autolock_a_restarted_daemon_serves_at_once(lab: Lab) -> None:
     assert holding(state_folder(lab) / "raft", MARK) == []
 
 
+@pytest.mark.usefixtures("autolock")
 def test_autolock_turned_on_later_prints_its_key_and_a_locked_manager_leaves_by_force(lab: Lab) -> None:
+    lab[1].swarm("swarm", "update", "--autolock=false")
+    settled(lab, 2)
     out = lab[1].swarm("swarm", "update", "--autolock=true")
     assert key_of(lab) in out
-    settled(lab, 4)
+    settled(lab, 3)
     restart(lab)
     assert state(lab) == "locked"
     assert NEEDS_UNLOCKING in cli(lab, "swarm", "leave").stderr

@@ -10,6 +10,7 @@ import pytest
 
 from tests.cluster.network.lab import probe, until
 from tests.cluster.swarm_lab import IMAGE, Lab, swarm_lab
+from tests.cluster.swarms import wait_until_ready
 
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
 
@@ -18,7 +19,7 @@ CLIENT, PORT = "10.0.0.100", 8080
 NODES, VXLAN_PORT = "10.224.0.0/12", 8472
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     """Hosts with a second address in the LAN, in which the router stands for a client. Host 1 has one in 10.240.0.0/12, too, host 2 a smaller MTU
     and a route to a far place, and host 3 joins no swarm yet."""
@@ -34,7 +35,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
         )
         token = found[1].swarm("swarm", "join-token", "-q", "manager").strip()
         found[2].swarm("swarm", "join", "--token", token, f"{found[1].address}:2377")
-        until(lambda: len(found.nodes(1)) == 2, "both")
+        wait_until_ready(found)
         yield found
 
 
@@ -57,13 +58,18 @@ def test_a_stated_subnet_that_a_host_uses_is_refused_by_name(lab: Lab) -> None:
     assert refusal("10.7.0.0/24") == ""
 
 
-def test_clients_of_that_lan_reach_published_ports(lab: Lab) -> None:
+@pytest.fixture
+def web(lab):
     lab[1].swarm("network", "create", "-d", "overlay", "first")
     lab[1].swarm(
         *("service", "create", "--no-resolve-image", "-d", "--name", "web", "--network", "first"),
         *("--publish", f"{PORT}:7000", "--replicas", "2", f"{IMAGE}:1", "/task", "serve", "web", "7000"),
     )
     lab.running(1, "web", 2)
+
+
+@pytest.mark.usefixtures("web")
+def test_clients_of_that_lan_reach_published_ports(lab: Lab) -> None:
     (config,) = lab[1].get("/networks/first")["IPAM"]["Config"]
     chosen = ipaddress.IPv4Network(config["Subnet"])
     assert not chosen.overlaps(LAN)
@@ -77,6 +83,7 @@ def test_clients_of_that_lan_reach_published_ports(lab: Lab) -> None:
         until(answered, f"host {number} to answer the LAN, with the client's own address")
 
 
+@pytest.mark.usefixtures("web")
 def test_the_node_network_and_the_tunnels_port_are_the_chosen_ones(lab: Lab) -> None:
     (ingress,) = lab[2].get('/networks?filters={"name":["ingress"]}')
     assert ingress["Options"]["swarm-agent.routed"] == NODES
@@ -96,6 +103,7 @@ def _publishing(port: int) -> dict[str, object]:
     }
 
 
+@pytest.mark.usefixtures("web")
 def test_networks_follow_the_smallest_link_between_hosts(lab: Lab) -> None:
     """Also those of containers that run already."""
 
@@ -115,6 +123,7 @@ def test_networks_follow_the_smallest_link_between_hosts(lab: Lab) -> None:
     assert before == (lab[1].docker("ps", "-q", "--no-trunc"), lab[2].docker("ps", "-q", "--no-trunc"))
 
 
+@pytest.mark.usefixtures("web")
 def test_a_host_that_uses_the_swarms_subnets_is_told_when_it_joins(lab: Lab) -> None:
     body = {
         "ListenAddr": "0.0.0.0:2377",

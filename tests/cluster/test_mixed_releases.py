@@ -1,4 +1,4 @@
-"""Managers of this release, upgraded one by one to one that knows a level more, and one taken back: real daemons, told by ``docker info``. In order."""
+"""Managers of this release, upgraded one by one to one that knows a level more, and one taken back: real daemons, told by ``docker info``."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import pytest
 from swarm_agent.objects import features
 from tests.cluster.network.lab import until
 from tests.cluster.swarm_lab import IMAGE, Lab, swarm_lab
+from tests.cluster.swarms import join_managers
 from tests.lib import next_level
 
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
@@ -19,7 +20,7 @@ LATER = "tests.lib.next_level"
 HELD = "feature_level = 1\n"
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     with swarm_lab(tmp_path_factory.mktemp("levels")) as found:
         yield found
@@ -43,11 +44,9 @@ def has_web(lab: Lab, on: int) -> bool:
     return status == 200 and "web" in [s["Spec"]["Name"] for s in services]
 
 
-def test_a_swarm_at_the_first_level(lab: Lab) -> None:
-    lab[1].swarm("swarm", "init", "--advertise-addr", lab[1].address)
-    token = lab[1].swarm("swarm", "join-token", "-q", "manager").strip()
-    for number in (2, 3):
-        lab[number].swarm("swarm", "join", "--token", token, f"{lab[1].address}:2377")
+@pytest.fixture(autouse=True)
+def swarm_at_first_level(lab):
+    join_managers(lab)
     lab[1].swarm("service", "create", "-d", "--name", "web", "--replicas", "3", f"{IMAGE}:1", "/task", "serve", "web", "7000")  # fmt: skip
     lab.running(1, "web", 3)
     assert level(lab, 1) == features.FIRST

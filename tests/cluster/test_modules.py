@@ -1,4 +1,4 @@
-"""The collection's modules against a real agent and engine. The tests run in order."""
+"""The collection's modules against a real agent and engine."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ IDLE = ["sleep", "1000"]
 JOB = {"image": SHELL, "resolve_image": "never", "mode": "replicated-job", "replicas": 2, "wait_timeout": 60}
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     with swarm_lab(tmp_path_factory.mktemp("modules"), (1, 2)) as made:
         yield made
@@ -38,16 +38,21 @@ def run(lab: Lab, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.Monkey
     return functools.partial(run_module, capsys, lab[1].socket)
 
 
-def test_a_swarm(lab: Lab, run: Run) -> None:
+@pytest.fixture(autouse=True)
+def swarm(lab, run):
     assert run("swarm_member", advertise_addr=lab[1].address)["action"] == "init"
+
+
+def test_settings(run):
     assert run("swarm_settings", task_history_retention_limit=2)["changed"]
 
 
-def test_a_service_with_network_secret_and_config(run: Run) -> None:
+@pytest.fixture
+def web_options(run, swarm):
     assert run("swarm_network", name="front", attachable=True)["network"]["Attachable"]
     assert run("swarm_secret", name="password", data="hush")["version"] == 1
     assert run("swarm_config", name="greeting", data="hello")["version"] == 1
-    web = {
+    return {
         "name": "web",
         "image": SHELL,
         "resolve_image": "never",
@@ -59,15 +64,24 @@ def test_a_service_with_network_secret_and_config(run: Run) -> None:
         "labels": {"swarm-agent.configs": "track"},
         "stop_grace_period": "0s",
     }
-    told = run("swarm_service", check=True, **web)
-    done = run("swarm_service", **web)
+
+
+@pytest.fixture
+def web(lab, run, web_options):
+    assert run("swarm_service", **web_options)["changed"]
+    lab[1].ctl("exec", "--allow")
+
+
+def test_a_service_with_network_secret_and_config(run, web_options):
+    told = run("swarm_service", check=True, **web_options)
+    done = run("swarm_service", **web_options)
     assert (told["changed"], done["state_text"]) == (True, "1 of 1 tasks run"), done
-    assert not run("swarm_service", **web)["changed"]
+    assert not run("swarm_service", **web_options)["changed"]
     assert [v["Name"] for v in run("swarm_volume_info")["volumes"]] == ["data"]
 
 
+@pytest.mark.usefixtures("web")
 def test_commands_in_its_task(lab: Lab, run: Run) -> None:
-    lab[1].ctl("exec", "--allow")
     read = run(
         "swarm_exec", task="web.1", argv=["cat", "/run/secrets/password", "/etc/greeting", "-"], stdin="!"
     )
@@ -76,6 +90,7 @@ def test_commands_in_its_task(lab: Lab, run: Run) -> None:
     assert (failed["rc"], failed["msg"]) == (7, "swarm_exec web: the command ended with 7: because")
 
 
+@pytest.mark.usefixtures("web")
 def test_new_content_reaches_a_service_that_follows_it(run: Run) -> None:
     assert run("swarm_config", name="greeting", data="goodbye")["version"] == 2
     read: dict[str, Any] = {"task": "web", "argv": ["cat", "/etc/greeting"]}
@@ -101,6 +116,7 @@ def test_a_stack(lab: Lab, run: Run) -> None:
     assert not run("swarm_stack_info")["exists"]
 
 
+@pytest.mark.usefixtures("web")
 def test_a_backup_is_recovered_on_another_host(
     lab: Lab, run: Run, capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:

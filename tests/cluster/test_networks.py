@@ -1,4 +1,4 @@
-"""Networks as their users see them, and what becomes of connections when tasks are replaced. The tests run in order."""
+"""Networks as their users see them, and what becomes of connections when tasks are replaced."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from swarm_agent.objects.ipv6 import ipv6_of
 from tests.cluster.network.lab import CLIENT, Held, Listener, probe, until
 from tests.cluster.swarm_lab import IMAGE, SHELL, Lab, swarm_lab
 
-pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow, pytest.mark.usefixtures("cleanup")]
 
 PORT = 8090
 HASTY = ["env", "PROBE_TIMEOUT=0.7"]  # for answers that must not come
@@ -308,11 +308,13 @@ def test_a_plain_container_on_an_attachable_network(lab: Lab, attachable: str, n
 
 
 @pytest.mark.parametrize("before", ["", "an engine restart"])
-def test_a_container_is_connected_and_disconnected(lab: Lab, attachable: str, before: str) -> None:
+def test_a_container_is_connected_and_disconnected(lab: Lab, attachable: str, before: str, request) -> None:
     """It began on a network of the engine's own, which stays its way out."""
     host = lab[2]
     # the engine asks a resolver on the host's loopback itself, and any other from within the container
-    (host.folder / "resolv.conf").write_text("nameserver 192.0.2.53\n")
+    resolv = host.folder / "resolv.conf"
+    request.addfinalizer(partial(resolv.write_text, resolv.read_text()))
+    resolv.write_text("nameserver 192.0.2.53\n")
     run(lab, 2, "late")
     if before:
         host.stop_engine()
@@ -363,3 +365,6 @@ def test_they_start_again_with_their_host(lab: Lab, attachable: str) -> None:
     assert resolves(lab, 2, "kept", "api")[0].startswith("10.66.0.")
     assert host.docker("inspect", "-f", states, "stopped").strip() == "exited"
     host.swarm("rm", "-f", "kept", "stopped")
+    for service, count in (("web", 2), ("api", 1)):  # other tests use them
+        until(lambda s=service, n=count: sum(lab.spread(s).values()) == n, f"containers of {service}", 60)
+        lab.running(1, service, count)

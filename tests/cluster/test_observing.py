@@ -1,7 +1,4 @@
-"""What clients see of services at work: logs, events and reasons, through the real docker command, on three real daemons and engines.
-
-The tests run in order: the last ones of the logs end an agent for a while.
-"""
+"""What clients see of services at work: logs, events and reasons, through the real docker command, on three real daemons and engines."""
 
 from __future__ import annotations
 
@@ -18,7 +15,7 @@ import pytest
 from tests.cluster.network.lab import until
 from tests.cluster.swarm_lab import IMAGE, SHELL, Lab, SwarmHost, swarm_lab
 
-pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow, pytest.mark.usefixtures("cleanup")]
 
 CREATE = ("service", "create", "-d", "--no-resolve-image", "--stop-grace-period=0s", "--restart-delay=100ms")
 UPDATE = ("service", "update", "-d", "--no-resolve-image")

@@ -1,7 +1,4 @@
-"""Modes, updates, rollback, storage, drain and reasons on three real daemons with real engines, through the real docker CLI.
-
-The tests run in order and build on each other.
-"""
+"""Modes, updates, rollback, storage, drain and reasons on three real daemons with real engines, through the real docker CLI."""
 
 from __future__ import annotations
 
@@ -17,7 +14,7 @@ import pytest
 from tests.cluster.network.lab import until
 from tests.cluster.swarm_lab import IMAGE, SHELL, Lab, SwarmHost, swarm_lab
 
-pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow, pytest.mark.usefixtures("cleanup")]
 
 CREATE = ("service", "create", "--no-resolve-image")
 SERVE = ("/task", "serve", "x", "7000")
@@ -122,12 +119,17 @@ def test_a_schedule(lab: Lab) -> None:
     lab[1].swarm("service", "rm", "tick")
 
 
-def test_a_failing_image_rolls_back_by_itself(lab: Lab) -> None:
-    """Ten replicas; the new image starts and fails."""
+@pytest.fixture
+def web(lab, cleanup):
     lab[1].swarm(
         *CREATE, "--name", "web", "--replicas", "10", "--update-failure-action", "rollback", "--update-parallelism", "2",
         "--update-monitor", "2s", "--rollback-parallelism", "0", "--rollback-monitor", "1s", f"{IMAGE}:1", *SERVE,
     )  # fmt: skip
+
+
+@pytest.mark.usefixtures("web")
+def test_a_failing_image_rolls_back_by_itself(lab: Lab) -> None:
+    """Ten replicas; the new image starts and fails."""
     before = {t["ID"] for t in lab.running(1, "web", 10)}
     done = subprocess.run(
         ["docker", "-H", f"unix://{lab[2].socket}", "service", "update", "--no-resolve-image", "--image", SHELL, "web"],
@@ -148,6 +150,7 @@ def test_a_failing_image_rolls_back_by_itself(lab: Lab) -> None:
     assert len({t["ID"] for t in lab.tasks(1, "web")} & before) >= 6, "only what was updated is replaced"
 
 
+@pytest.mark.usefixtures("web")
 def test_an_image_that_does_not_exist_costs_no_task(lab: Lab) -> None:
     before = {t["ID"] for t in lab.running(1, "web", 10)}
     lab[1].swarm(
@@ -170,6 +173,7 @@ def test_an_image_that_does_not_exist_costs_no_task(lab: Lab) -> None:
     assert {t["ID"] for t in lab.running(1, "web", 10)} == before
 
 
+@pytest.mark.usefixtures("web")
 def test_revisions_and_stories(lab: Lab) -> None:
     lab[1].swarm(
         "service",
@@ -192,6 +196,7 @@ def test_revisions_and_stories(lab: Lab) -> None:
     assert "created by an update" in swarmctl(lab[1], "history", task)
 
 
+@pytest.mark.usefixtures("web")
 def test_a_plan_is_what_happens(lab: Lab) -> None:
     planned = json.loads(swarmctl(lab[2], "plan", "web", "--replicas", "4", "--json"))
     assert planned["Tasks"] == {"keep": 4, "remove": 6}
@@ -203,7 +208,6 @@ def test_a_plan_is_what_happens(lab: Lab) -> None:
 
 def test_a_drain_never_runs_fewer(lab: Lab) -> None:
     """Start-first, as several replicas without volumes move: at no moment that the API shows are there fewer than declared."""
-    lab[1].swarm("service", "rm", "web")
     lab[1].swarm(*CREATE, "-d", "--name", "calm", "--replicas", "4", f"{IMAGE}:1", *SERVE)
     lab.running(1, "calm", 4)
     lab[1].swarm("node", "update", "--availability", "drain", lab.node_id(2))
@@ -320,8 +324,3 @@ def test_evening_out(lab: Lab) -> None:
     swarmctl(lab[2], "rebalance", "even", "--apply", "--parallel", "2")
     until(lambda: sorted(Counter(hosts(lab, "even")).values()) == [2, 2, 2], "an even spread", 60)
     lab[1].swarm("service", "rm", "even")
-
-
-def test_nothing_is_left(lab: Lab) -> None:
-    for number in lab.hosts:
-        lab.no_containers(number, 60)

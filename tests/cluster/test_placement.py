@@ -1,8 +1,5 @@
 """Where tasks go, move and stay: preferences, packing, neighbours, limits, back-off, evening out, timetables, with real engines on
 four hosts and through the real ``docker`` and ``swarmctl``. What is asserted is what the engines run.
-
-The tests run in order. What needs time (delays that grow, half a minute's patience, the next full minute) begins in the first
-and is looked at in the last ones.
 """
 
 from __future__ import annotations
@@ -18,7 +15,7 @@ import pytest
 from tests.cluster.network.lab import until
 from tests.cluster.swarm_lab import SHELL, Event, Lab, swarm_lab
 
-pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow, pytest.mark.usefixtures("cleanup")]
 
 SLEEP = ("sleep", "100000")
 QUIET = "--constraint=node.labels.rack!=1"  # on hosts nobody drains
@@ -97,7 +94,8 @@ def says(lab: Lab, words: str, *question: str) -> str:
     return found
 
 
-def test_what_takes_its_time_begins(lab: Lab) -> None:
+@pytest.fixture
+def unbalanced(lab, cleanup):
     label(lab, 4, "--availability", "pause")
     for name, policy in (("joins", "on-join"), ("flows", "never"), ("stays", "never")):
         create(
@@ -117,6 +115,10 @@ def test_what_takes_its_time_begins(lab: Lab) -> None:
         "--label-add=swarm-agent.rebalance=continuous",
         "flows",
     )
+
+
+@pytest.fixture
+def scheduled_jobs(lab, cleanup):
     for overlap in ("forbid", "replace"):
         create(
             lab, f"tick-{overlap}", "--mode=replicated-job", QUIET, "--label=swarm-agent.schedule=* * * * *",
@@ -124,6 +126,10 @@ def test_what_takes_its_time_begins(lab: Lab) -> None:
         )  # fmt: skip
         lab[2].ctl("run", f"tick-{overlap}")
         count(lab, f"tick-{overlap}", 1)
+
+
+@pytest.fixture
+def crash_loop(lab, cleanup):
     create(
         lab, "crashes", QUIET, f"--restart-delay={FIRST_DELAY}s", f"--label=swarm-agent.restart.max-delay={LONGEST_DELAY}s",
         command=("sh", "-c", "exit 3"),
@@ -136,21 +142,28 @@ PREFERENCES = ("--placement-pref=spread=node.labels.zone", "--placement-pref=spr
 
 def test_two_levels_of_preferences(lab: Lab) -> None:
     """Half of the tasks in each zone, and in zone a half in each rack."""
-    create(lab, "wide", "--replicas=8", *PREFERENCES)
-    engines(lab, "wide", {1: 1, 2: 1, 3: 2, 4: 4})
+    create(lab, "halves", "--replicas=8", *PREFERENCES)
+    engines(lab, "halves", {1: 1, 2: 1, 3: 2, 4: 4})
 
 
 def test_a_drain_keeps_to_the_preferences(lab: Lab, ids: dict[int, str]) -> None:
     """A rolling move: never fewer than declared, and what leaves stays in its zone and rack."""
+    create(lab, "drained", "--replicas=8", *PREFERENCES)
+    engines(lab, "drained", {1: 1, 2: 1, 3: 2, 4: 4})
     label(lab, 2, "--availability", "drain")
-    engines(lab, "wide", {1: 2, 3: 2, 4: 4})
-    assert fewest(lab, "wide", 8) == 8
+    engines(lab, "drained", {1: 2, 3: 2, 4: 4})
+    assert fewest(lab, "drained", 8) == 8
     says(lab, "0 tasks left", "drain", ids[2])
     label(lab, 2, "--availability", "active")
 
 
 def test_a_label_changes_under_running_tasks(lab: Lab) -> None:
     """Nothing moves by itself; the advice names the label; what it advises is done within its budget."""
+    label(lab, 2, "--availability", "pause")
+    create(lab, "wide", "--replicas=8", *PREFERENCES)
+    engines(lab, "wide", {1: 2, 3: 2, 4: 4})
+    lab.running(1, "wide", 8)
+    label(lab, 2, "--availability", "active")
     before = lab.containers("wide")
     service = lab[1].get("/services/wide")["ID"]
     label(lab, 3, "--label-add", "zone=b")
@@ -307,7 +320,8 @@ def test_what_waits_for_a_job_to_complete(lab: Lab) -> None:
     lab[1].swarm("service", "rm", "app", "migrate")
 
 
-# --- what took its time ------------------------------------------------------------------------------------------------------------
+# --- what takes time ---------------------------------------------------------------------------------------------------------------
+@pytest.mark.usefixtures("unbalanced")
 def test_a_node_that_joined_gets_its_share_only_where_asked_for(lab: Lab) -> None:
     """Half a minute after host 4 came back, and after the other's policy changed; the successor first."""
     for name in ("joins", "flows"):
@@ -332,6 +346,7 @@ def fewest(lab: Lab, service: str, wanted: int) -> int:
     return least
 
 
+@pytest.mark.usefixtures("crash_loop")
 def test_a_crash_loop_slows_down_whoever_leads(lab: Lab) -> None:
     """Each rest is twice the one before, up to the longest; a new leader counts on. Rests are seen a little shorter than they are,
     where an engine is late to tell of an end: half of each is enough to tell it from the first."""
@@ -356,6 +371,7 @@ def job(lab: Lab, name: str) -> dict[str, Any]:
     return found
 
 
+@pytest.mark.usefixtures("scheduled_jobs")
 def test_a_run_that_is_due_while_the_last_goes_on(lab: Lab) -> None:
     """Skipped, or in its place. The run that was asked for may have come at a full minute, beside one that was due."""
     says(lab, "skipped because the previous one was still running", "why", "tick-forbid")
@@ -371,9 +387,3 @@ def test_a_run_that_is_due_while_the_last_goes_on(lab: Lab) -> None:
     until(in_its_place, "the latest run alone to go on", LIMIT)
     assert lab.events("tick-replace", "die")
     lab[1].swarm("service", "rm", "tick-forbid", "tick-replace")
-
-
-def test_nothing_is_left(lab: Lab) -> None:
-    assert lab[1].swarm("service", "ls", "-q") == ""
-    for number in lab.hosts:
-        lab.no_containers(number, 60)

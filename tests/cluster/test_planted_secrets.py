@@ -18,7 +18,7 @@ SECRET = "planted-" + "7f3a9c" * 4
 MANAGER, WITH, WITHOUT = 1, 2, 3
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     """One manager, a worker with a task that has the secret, and one without."""
     with swarm_lab(tmp_path_factory.mktemp("planted")) as found:

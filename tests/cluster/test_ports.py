@@ -1,4 +1,4 @@
-"""Published ports against the programs of real hosts, in both directions. The tests run in order."""
+"""Published ports against the programs of real hosts, in both directions."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from swarm_agent.network.sockets import PATIENCE_S
 from tests.cluster.network.lab import until
 from tests.cluster.swarm_lab import IMAGE, SHELL, Lab, SwarmHost, swarm_lab
 
-pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow, pytest.mark.usefixtures("cleanup")]
 
 BRIEF = ("-d", "--no-resolve-image", "--stop-grace-period=0s")
 PROGRAM = """

@@ -1,4 +1,4 @@
-"""What docs/recovery.md promises, typed on real hosts: lost majorities, damaged logs, backups. In order, one after the other."""
+"""What docs/recovery.md promises, typed on real hosts: lost majorities, damaged logs, backups."""
 
 from __future__ import annotations
 
@@ -16,11 +16,12 @@ import pytest
 
 from tests.cluster.network.lab import ROOT, until
 from tests.cluster.swarm_lab import IMAGE, Lab, swarm_lab
+from tests.cluster.swarms import join_managers
 
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     with swarm_lab(tmp_path_factory.mktemp("rescue"), checked=True) as found:
         yield found
@@ -56,11 +57,9 @@ def three_managers(lab: Lab, on: int) -> None:
     until(lambda: managers(lab, on) == ["reachable"] * 3, "three managers that answer", 60)
 
 
-def test_three_managers_run_a_service(lab: Lab) -> None:
-    lab[1].swarm("swarm", "init", "--advertise-addr", lab[1].address)
-    token = lab[1].swarm("swarm", "join-token", "-q", "manager").strip()
-    for number in (2, 3):
-        lab[number].swarm("swarm", "join", "--token", token, f"{lab[1].address}:2377")
+@pytest.fixture(autouse=True)
+def swarm(lab):
+    join_managers(lab)
     three_managers(lab, 1)
     lab[1].swarm(
         "service",
@@ -113,11 +112,19 @@ def test_what_was_acknowledged_survives_the_death_of_all_managers_at_once(lab: L
     three_managers(lab, 1)
 
 
-def test_a_backup_is_taken_from_a_follower(lab: Lab) -> None:
+@pytest.fixture
+def backup(lab, swarm):
+    """The follower that took a backup, and the folder with it and its key."""
+    lab[1].swarm("service", "create", "-d", "--name=kept-1", "--replicas=0", f"{IMAGE}:1")
     on = next(n for n in (1, 2, 3) if n != lab.leader())
     folder = lab[1].folder.parent
     done = swarmctl(lab, on, "backup", "--key-file", str(folder / "key"), str(folder / "backup"))
     assert done.returncode == 0, done.stderr
+    return on, folder
+
+
+def test_a_backup_is_taken_from_a_follower(lab, backup):
+    on, folder = backup
     assert (folder / "key").stat().st_mode & 0o777 == 0o600
     assert (folder / "backup").stat().st_mode & 0o777 == 0o600
     assert b"kept-1" not in (folder / "backup").read_bytes()
@@ -153,6 +160,7 @@ def test_one_manager_goes_on_when_the_majority_is_gone(lab: Lab) -> None:
     lab.running(3, "web", 3)
 
 
+@pytest.mark.usefixtures("backup")
 def test_the_swarm_begins_anew_from_the_backup_at_another_address(lab: Lab) -> None:
     before = swarm_info(lab, 3)["Cluster"]["ID"]
     for number in (1, 2, 3):
@@ -183,6 +191,8 @@ def test_the_swarm_begins_anew_from_the_backup_at_another_address(lab: Lab) -> N
 def test_a_manager_moves_to_another_address(lab: Lab, tmp_path: Path) -> None:
     """It keeps its name and its place; the other learns where it stands."""
     mover, other, new = 1, 2, "10.92.0.201"
+    lab[other].swarm("node", "demote", lab.node_id(3))  # no majority without the one that moves
+    until(lambda: managers(lab, other) == ["reachable"] * 2, "two managers", 60)
     node = lab.node_id(mover)
     lab[mover].kill_agent(signal.SIGTERM)
     lab[mover].space.run("ip", "addr", "del", f"{lab[mover].address}/24", "dev", "eth0")

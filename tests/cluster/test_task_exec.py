@@ -1,7 +1,8 @@
-"""``swarmctl exec`` and ``swarmctl logs`` about tasks on other hosts. The tests run in order."""
+"""``swarmctl exec`` and ``swarmctl logs`` about tasks on other hosts."""
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import os
 import pty
@@ -23,8 +24,8 @@ pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
 SIZE = 5_000_000
 
 
-@pytest.fixture(scope="module")
-def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
+@contextlib.contextmanager
+def start_swarm(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     """Two managers and a worker, which runs the service web."""
     with swarm_lab(tmp_path_factory.mktemp("lab")) as made:
         made[1].swarm("swarm", "init", "--advertise-addr", made[1].address)
@@ -40,23 +41,30 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
         yield made
 
 
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    with start_swarm(tmp_path_factory) as made:
+        made[1].ctl("exec", "--allow")
+        yield made
+
+
 def ctl(host: SwarmHost, *words: str, data: bytes = b"") -> subprocess.CompletedProcess[bytes]:
     command = (sys.executable, "-m", "swarm_agent.cli", "--socket", host.socket, *words)
     environment = {**os.environ, "PYTHONPATH": str(ROOT)}
     return subprocess.run(command, input=data, capture_output=True, timeout=60, check=False, env=environment)
 
 
-@pytest.mark.parametrize("number", [1, 2])
-def test_it_is_forbidden_at_first(lab: Lab, number: int) -> None:
-    done = ctl(lab[number], "exec", "web.1", "--", "echo", "in")
-    assert (done.returncode, done.stdout) == (2, b"")
-    assert b"not allowed in this swarm; swarmctl exec --allow changes that" in done.stderr
+def test_it_is_forbidden_at_first(tmp_path_factory):
+    with start_swarm(tmp_path_factory) as lab:
+        for number in (1, 2):
+            done = ctl(lab[number], "exec", "web.1", "--", "echo", "in")
+            assert (done.returncode, done.stdout) == (2, b"")
+            assert b"not allowed in this swarm; swarmctl exec --allow changes that" in done.stderr
 
 
 @pytest.mark.parametrize("number", [1, 2])
 def test_a_command_with_input_both_outputs_and_its_exit_code(lab: Lab, number: int) -> None:
     """From the leader, and from a manager that has to ask the leader."""
-    lab[1].ctl("exec", "--allow")
     script = "cat; echo $WHY >&2; exit 7"
     sent = b"x" * SIZE
     done = ctl(lab[number], "exec", "-e", "WHY=because", "web.2", "--", "sh", "-c", script, data=sent)

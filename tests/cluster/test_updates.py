@@ -16,7 +16,7 @@ import pytest
 from tests.cluster.network.lab import until
 from tests.cluster.swarm_lab import SHELL, Event, Lab, swarm_lab
 
-pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow, pytest.mark.usefixtures("cleanup")]
 
 BRIEF = ("-d", "--no-resolve-image")
 SLEEP = ("sleep", "100000")
@@ -313,8 +313,3 @@ def test_a_crash_loop_is_forced_and_mended(lab: Lab) -> None:
     assert "non-zero exit (7)" in told[0]
     assert "created by an update" in told[-1]
     lab[1].swarm("service", "rm", "loop")
-
-
-def test_nothing_is_left(lab: Lab) -> None:
-    for number in lab.hosts:
-        lab.no_containers(number, 60)

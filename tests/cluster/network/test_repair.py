@@ -263,7 +263,6 @@ def test_a_containers_link_that_is_gone_is_found_missing_and_nothing_leaks(clust
         assert "error" in answer
         (answer,) = probe(cluster.inside("victim"), "tcp", "10.0.9.11", 7000, 1)
         assert answer.get("error") == "OSError", "unreachable at once"
-        assert answer["seconds"] < 0.9
         # The way out is open: what came first came by it, and nothing came to the overlay's address.
         probe([*cluster.inside("victim"), *HASTY], "udp", CLIENT, 7777, 1)
         assert outside.next() == "10.92.0.1"

@@ -1,0 +1,69 @@
+"""Set-up and clean-up of the swarm on a lab's hosts."""
+
+import contextlib
+
+from tests.cluster.network.lab import until
+
+KINDS = ("service", "secret", "config")  # in the order of removal
+SERVICE_ID = '{{.Label "com.docker.swarm.service.id"}}'
+
+
+def join_managers(lab):
+    """Create a swarm in which every host is a manager."""
+    first, *others = lab.hosts.values()
+    first.swarm("swarm", "init", "--advertise-addr", first.address)
+    token = first.swarm("swarm", "join-token", "-q", "manager").strip()
+    for host in others:
+        host.swarm("swarm", "join", "--token", token, f"{first.address}:2377")
+    wait_until_ready(lab)
+
+
+def wait_until_ready(lab):
+    def is_ready():
+        status, nodes = lab[1].call_api("GET", "/nodes")
+        return status == 200 and all(
+            node["Status"]["State"] == "ready"
+            and node.get("ManagerStatus", {}).get("Reachability", "reachable") == "reachable"
+            for node in nodes
+        )
+
+    until(is_ready, "all nodes to be ready", 60)
+
+
+@contextlib.contextmanager
+def restored(lab):
+    """Undo the block's new services, secrets and configs, changed node specs and stopped agents.
+
+    Fails if a container of a removed service is left behind. Host 1 must be a manager.
+    """
+    manager = lab[1]
+
+    def list_ids(kind):
+        return {item["ID"] for item in manager.get(f"/{kind}s")}
+
+    def restore_nodes():
+        changed = [node for node in manager.get("/nodes") if node["Spec"] != specs[node["ID"]]]
+        for node in changed:
+            path = f"/nodes/{node['ID']}/update?version={node['Version']['Index']}"
+            manager.call_api("POST", path, specs[node["ID"]])
+        return not changed
+
+    def is_clean():
+        return all(
+            set(host.docker("ps", "-a", "--format", SERVICE_ID).split()) <= before["service"]
+            for host in lab.hosts.values()
+        )
+
+    before = {kind: list_ids(kind) for kind in KINDS}
+    specs = {node["ID"]: node["Spec"] for node in manager.get("/nodes")}
+    yield
+    for host in lab.hosts.values():
+        lab.mend(host.number)
+        if host.agent is None:
+            host.start_agent()
+    wait_until_ready(lab)
+    for kind in KINDS:
+        if created := list_ids(kind) - before[kind]:
+            manager.swarm(kind, "rm", *created)
+    until(restore_nodes, "the original node specs")
+    until(is_clean, "the containers of removed services to be removed", 60)

@@ -69,7 +69,7 @@ def _inotify(user: int) -> tuple[int, int]:
             if process.stat().st_uid != user:
                 continue
             for link in (process / "fd").iterdir():
-                if link.readlink().name == "anon_inode:inotify":
+                if link.is_symlink() and link.readlink().name == "anon_inode:inotify":
                     instances += 1
                     watches += (process / "fdinfo" / link.name).read_text().count("inotify wd:")
         except OSError:  # it has ended

@@ -77,10 +77,24 @@ def die_before(act: int) -> None:
     nft._Library.run = counted(nft._Library.run)  # type: ignore[method-assign]  # as above
 
 
+def record_messages():
+    """Return a list that collects every netlink change that this process sends."""
+    sent, send = [], Netlink.send
+
+    def recording(self, messages):
+        batch = list(messages)
+        sent.extend(batch)
+        return send(self, batch)
+
+    Netlink.send = recording
+    return sent
+
+
 async def main(engine: str, state: str, library: str, cut: str) -> None:
     loaders = Loaders(library=library == "library")
     network = HostNetwork(UnixEngine(engine), StateFiles(Path(state)), loaders, control_ports=CONTROL_PORTS)
     loop = asyncio.get_running_loop()
+    sent = record_messages()
     while line := await loop.run_in_executor(None, sys.stdin.readline):
         call, argument = json.loads(line)
         begun = loop.time()
@@ -95,6 +109,9 @@ async def main(engine: str, state: str, library: str, cut: str) -> None:
             elif call == "watch":  # whether it looks after the host by itself
                 repairs = network._repair_loop
                 await (repairs.start(network._s.news.fileno()) if argument else repairs.stop())
+            elif call == "count_messages":  # since the last such call
+                result = len(sent)
+                sent.clear()
             elif call == "trouble":
                 result = network.trouble()
             elif call == "missing":

@@ -77,6 +77,8 @@ def connect(host: str, port: int, sport: int) -> socket.socket:
 def tcp(host: str, port: int, sport: int) -> dict[str, object]:
     with connect(host, port, sport) as sock:
         answer = line_of(sock)
+        info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 104)
+        (answer["retransmits"],) = struct.unpack_from("I", info, 100)  # tcpi_total_retrans
         if sport:  # leave no TIME_WAIT behind
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         return answer

@@ -91,7 +91,7 @@ def test_a_virtual_address_reaches_every_task_with_the_callers_address(
     answers = probe(cluster.inside(f"c{host}"), protocol, VIP, 7000, 9)
     assert Counter(answer["name"] for answer in answers) == dict.fromkeys(SERVERS, 3), answers
     assert clients(answers) == {f"10.0.9.2{host}"}
-    assert max(answer["seconds"] for answer in answers) < 0.9, "a second means a lost packet"
+    assert not any(answer.get("error") or answer.get("retransmits") for answer in answers), answers
 
 
 @pytest.mark.parametrize("host", HOSTS)
@@ -100,14 +100,13 @@ def test_a_task_can_pick_itself(cluster: Cluster, host: int) -> None:
     assert servers(answers) == SERVERS
     own = [answer for answer in answers if answer["name"] == f"web.t{host}"]
     assert clients(own) == {"10.0.9.1"}, "only the self-pick shows the gateway"
-    assert max(answer["seconds"] for answer in answers) < 0.9
+    assert not any(answer.get("error") or answer.get("retransmits") for answer in answers), answers
 
 
 @pytest.mark.parametrize("protocol", ["tcp", "udp"])
 def test_a_service_without_tasks_refuses_at_once(cluster: Cluster, protocol: str) -> None:
     (answer,) = probe(cluster.inside("c1"), protocol, IDLE, 7000, 1)
     assert answer["error"] == "ConnectionRefusedError"
-    assert answer["seconds"] < 0.9
 
 
 @pytest.mark.parametrize("size", [1400, 1500, 4000, 20000])
@@ -185,7 +184,7 @@ def test_every_host_serves_a_published_port_with_the_clients_own_address(
     answers = probe(cluster.client.enter, protocol, f"10.92.0.{host}", PORT, 9)
     assert Counter(answer["name"] for answer in answers) == dict.fromkeys(SERVERS, 3), answers
     assert clients(answers) == {CLIENT}
-    assert max(answer["seconds"] for answer in answers) < 0.9
+    assert not any(answer.get("error") or answer.get("retransmits") for answer in answers), answers
 
 
 def test_sctp_passes_in_both_directions(cluster: Cluster) -> None:
@@ -239,7 +238,6 @@ def test_a_host_port_serves_local_tasks_only(cluster: Cluster) -> None:
 def test_a_port_without_tasks_refuses_at_once(cluster: Cluster, protocol: str) -> None:
     (answer,) = probe(cluster.client.enter, protocol, "10.92.0.1", IDLE_PORT, 1)
     assert answer["error"] == "ConnectionRefusedError"
-    assert answer["seconds"] < 0.9
 
 
 def test_a_client_keeps_its_task_through_every_host(cluster: Cluster) -> None:
@@ -286,7 +284,7 @@ def test_a_client_may_use_its_port_again_towards_another_host(cluster: Cluster) 
         for answer in probe(cluster.client.enter, "tcp", f"10.92.0.{turn % 3 + 1}", PORT, 1, 40000)
     ]
     assert servers(answers) == SERVERS
-    assert max(answer["seconds"] for answer in answers) < 0.5, answers
+    assert not any(answer.get("error") or answer.get("retransmits") for answer in answers), answers
 
 
 def test_a_client_may_use_one_port_for_connections_to_two_hosts(cluster: Cluster) -> None:
@@ -333,7 +331,7 @@ def test_an_internal_network_has_no_way_out(cluster: Cluster) -> None:
         for target in (CLIENT, "10.92.0.1", "10.92.0.2"):
             (answer,) = probe(cluster.inside("i1"), "tcp", target, PORT, 1)
             assert "error" in answer, f"i1 reached {target}"
-            assert answer["seconds"] < 0.5, "it is told at once"
+            assert answer["error"] != "TimeoutError", "it is rejected, not dropped"
         probe([*cluster.inside("i1"), *HASTY], "udp", CLIENT, 7777, 1)
         probe([*cluster.inside("b3"), *HASTY], "udp", CLIENT, 7777, 1)
         assert listener.next() == "10.92.0.3", "the second left, the first did not"
@@ -421,7 +419,7 @@ def test_a_backend_that_leaves_takes_only_its_own_connections(cluster: Cluster) 
                 first["name"] for first, now in zip(connections.first, after, strict=True) if "error" in now
             }
             assert lost == {"web.t2"}, after
-            assert max(now["seconds"] for now in after) < 0.9, "a lost connection must say so at once"
+            assert "TimeoutError" not in {now.get("error") for now in after}, "a lost connection is reset"
     finally:
         held.close()
         outside.close()

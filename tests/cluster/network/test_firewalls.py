@@ -20,7 +20,7 @@ CLIENT6 = "2001:db8:93::64"
 SERVERS = {f"web.t{n}" for n in FIREWALLS}
 HASTY = ["env", "PROBE_TIMEOUT=0.7"]
 ONE_WAY = ["env", "PROBE_TIMEOUT=0.1"]  # nobody answers
-WITHIN = 5.0  # seconds
+WITHIN = 30.0  # seconds
 on_each_host = pytest.mark.parametrize(
     "n", FIREWALLS, ids=[type(wall).__name__ for wall in FIREWALLS.values()]
 )

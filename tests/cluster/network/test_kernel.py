@@ -350,18 +350,17 @@ def test_a_thousand_tasks_elsewhere_cost_little(host: Host) -> None:
         vips,
     )
     more = Endpoint("app", "more", "web.more", "s1", "s1", "n2", "10.0.14.1", (), False)
-    took = {}
+    sent = {}
     for what, one in (
         ("first", big),
         ("same", big),
         ("one more", msgspec.structs.replace(big, endpoints=(*endpoints, more))),
     ):
         host.call("apply", one)
-        took[what] = host.seconds
-    print(took)
-    assert took["first"] < 5
-    assert took["same"] < 0.5
-    assert took["one more"] < 0.5
+        sent[what] = host.call("count_messages")
+    assert 1000 < sent["first"] < 3000
+    assert sent["same"] == 0
+    assert sent["one more"] == 2, "a neighbour and a forwarding entry"
     assert len(host.space.run("bridge", "-n", "ov-app", "fdb").split(" dst ")) > 1000
 
 

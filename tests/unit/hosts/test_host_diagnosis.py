@@ -55,7 +55,11 @@ def test_all_of_it_is_said_and_at_once(failure: str) -> None:
     )
 
 
-def test_limits_are_measured_as_they_are(tmp_path: Path) -> None:
+def test_limits_are_measured_as_they_are(tmp_path: Path, monkeypatch) -> None:
+    for name in (str(os.getpid()), "sys", "meminfo", "loadavg"):  # a /proc without other processes
+        (tmp_path / name).symlink_to(limits.PROC / name)
+    monkeypatch.setattr(limits, "PROC", tmp_path)
+
     def instances() -> Any:
         return next(m for m in limits.measure(tmp_path) if m.name == "fs.inotify.max_user_instances")
 
@@ -64,8 +68,7 @@ def test_limits_are_measured_as_they_are(tmp_path: Path) -> None:
     opened = [libc.inotify_init1(0) for _ in range(5)]
     try:
         assert all(number >= 0 for number in opened)
-        # Others on this machine come and go.
-        assert abs(instances().used - before - 5) <= 3
+        assert instances().used == before + 5
     finally:
         for number in opened:
             os.close(number)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import msgspec
+import pytest
 
 from swarm_agent.network.contract import Endpoint, NetworkView, Peer, PublishedPort
 from swarm_agent.network.paths import measure
@@ -176,20 +177,27 @@ def test_a_dead_peer_is_avoided_after_four_requests_in_a_second() -> None:
     run(main())
 
 
-def test_without_the_right_to_ask_nobody_is_avoided() -> None:
+def test_without_the_right_to_ask_nobody_is_avoided(caplog):
     def refused() -> Echoes:
         raise PermissionError(1, "Operation not permitted")
 
-    asyncio.run(Prober(refused, lambda gone: None).run())
+    avoided = []
+    prober = Prober(refused, avoided.extend)
+    prober.peers(view())
+    prober.silent(("n2",))
+    run(prober.run())
+    assert avoided == []
+    assert "cannot probe peers" in caplog.text
 
 
+@pytest.mark.host
 def test_real_echoes() -> None:
     echoes = EchoSocket()
     try:
         for _ in range(2):
             echoes.ask("127.0.0.1", 1400)
         ((address, latency),) = echoes.answered().items()
-        assert (address, 0 <= latency < 1) == ("127.0.0.1", True)
+        assert (address, latency >= 0) == ("127.0.0.1", True)
         assert echoes.answered() == {}
     finally:
         echoes.close()

@@ -4,6 +4,7 @@ request to another host and any finding of axe fails."""
 from __future__ import annotations
 
 import asyncio
+import shutil
 import webbrowser
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -25,7 +26,8 @@ from tests.unit.api.backend_double import BackendDouble, House, a_node, play, re
 from tests.unit.api.test_dashboard import door_to
 from tests.unit.api.test_swarmctl_calls import SPEC, create, image, update, with_nodes
 
-CHROMIUM = "/usr/lib/chromium/chromium-headless-shell"
+CHROMIUM = shutil.which("chromium-headless-shell")
+expect.set_options(timeout=30_000)
 HOSTILE = "<img src=x onerror=alert(1)>\u202e\x1b[31m" + "x" * 300
 HOUSE_PAGES = (
     "", "nodes", "services", "services/web", "logs/web", "stacks", "network", "managers", "what-if", "time",

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from tests.cluster import programs
 from tests.unit.observe.test_expressions import RULES, dashboard_expressions
 
 STEP = "10m"
@@ -42,15 +43,8 @@ ILL = {
 
 
 @pytest.fixture(scope="module")
-def promtool(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """From Debian's package, which is not installed: that would start a server."""
-    if found := shutil.which("promtool"):
-        return found
-    folder = tmp_path_factory.mktemp("prometheus")
-    subprocess.run(["apt-get", "download", "prometheus"], cwd=folder, check=True, capture_output=True)
-    (package,) = folder.glob("*.deb")
-    subprocess.run(["dpkg-deb", "--extract", package, folder], check=True)
-    return str(folder / "usr/bin/promtool")
+def promtool():
+    return shutil.which("promtool") or str(programs.require("prometheus") / "usr/bin/promtool")
 
 
 def _series(values: dict[str, str]) -> list[dict[str, str]]:

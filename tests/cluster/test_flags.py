@@ -391,7 +391,7 @@ def rejection(lab: Lab, name: str, container: dict[str, Any]) -> str:
 def test_what_this_engine_is_too_old_for(lab: Lab) -> None:
     """Debian's engine speaks 1.41: nothing of what it would leave out is accepted and forgotten."""
     if tuple(map(int, lab[1].get("/version")["ApiVersion"].split("."))) >= (1, 44):
-        pytest.skip("this engine knows it all")
+        pytest.skip("not applicable: this engine supports API 1.44")
     for flag, given in (("--health-start-interval", "1s"), ("--oom-score-adj", "100")):
         text = refused(lab, "service", "create", "-d", *BRIEF, f"{flag}={given}", SHELL)
         assert f'"{flag}" requires API version' in text

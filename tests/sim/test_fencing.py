@@ -423,6 +423,7 @@ async def a_storm(c: SimCluster) -> None:
         await asyncio.sleep(rng.choice([0.1, 1, 5]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_storms(seed: int) -> None:
     play(a_storm, seed=seed)

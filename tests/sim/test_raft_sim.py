@@ -1,7 +1,7 @@
 """Whole clusters on virtual time under seeded faults: 3, 5 and 7 members, a minute and five hundred operations each.
 
 SWARM_SIM_SEEDS=1000 runs more stories, SWARM_SIM_FIRST=1000 begins elsewhere, SWARM_SIM_QUICK=1 makes them short. A failure says how to replay
-it; ``python -m tests.sim.soak --raft SEED`` makes it small. Stories that failed once are in ``once_failed.toml`` and run always.
+it; ``python -m tests.sim.soak --raft SEED`` makes it small. Stories that failed once are in ``once_failed.toml``.
 """
 
 from __future__ import annotations
@@ -14,7 +14,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from tests.lib.raft_chaos import ChaosPlan, ChaosResult, Totals, chaos, plan_of
+from tests.lib.raft_chaos import ChaosPlan, ChaosResult, chaos, plan_of
+from tests.tiers import split_seeds
 
 SEEDS = int(os.environ.get("SWARM_SIM_SEEDS", "20"))
 FIRST = int(os.environ.get("SWARM_SIM_FIRST", "1"))
@@ -39,6 +40,7 @@ MUST_HAPPEN = (
 class OnceFailed(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     seed: int
     found: str
+    scripted: str = ""
     plan: ChaosPlan | None = None
 
 
@@ -53,7 +55,7 @@ def story(seed: int) -> ChaosResult:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(FIRST, FIRST + SEEDS))
+@pytest.mark.parametrize("seed", split_seeds(range(FIRST, FIRST + SEEDS), "sim-raft"))
 def test_every_promise_is_kept(seed: int) -> None:
     totals, plan = story(seed).totals, plan_of(seed, quick=QUICK)
     assert totals.seconds >= plan.seconds
@@ -62,13 +64,12 @@ def test_every_promise_is_kept(seed: int) -> None:
 
 
 @pytest.mark.slow
-def test_every_kind_of_trouble_came(capsys: pytest.CaptureFixture[str]) -> None:
+def test_every_kind_of_trouble_came() -> None:
     """Stories in which nothing happens prove nothing."""
-    totals = sum((story(seed).totals for seed in range(FIRST, FIRST + SEEDS)), start=Totals())
-    with capsys.disabled():
-        print(f"\n{SEEDS} stories of raft clusters: {totals}")
-    missing = [name for name in MUST_HAPPEN if not getattr(totals, name)]
-    assert not missing, f"in {SEEDS} stories there was never any of: {', '.join(missing)}"
+    missing = MUST_HAPPEN
+    for seed in range(FIRST, FIRST + 50):  # however few seeds the other tests use
+        missing = [name for name in missing if not getattr(story(seed).totals, name)]
+    assert not missing
 
 
 @pytest.mark.slow

@@ -67,6 +67,7 @@ async def rotated(c: SimCluster, *names: str, patience_s: float = 60.0) -> bytes
     return root
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(max(2, SEEDS // 10)))
 def test_roots_change_while_everything_else_goes_wrong(seed: int) -> None:
     chaos(seed, SimPlan(roots=True))

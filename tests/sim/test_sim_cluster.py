@@ -25,12 +25,10 @@ from tests.lib.sim_chaos import SimPlan, chaos
 from tests.lib.sim_checks import ClusterChecks, unsettled
 from tests.lib.sim_cluster import SimCluster, simulation
 from tests.lib.sim_host import ApiError
+from tests.tiers import split_seeds
 
 SEEDS = int(os.environ.get("SWARM_SIM_SEEDS", "12"))
-ONCE_FAILED = [
-    entry["seed"]
-    for entry in tomllib.loads((Path(__file__).parent / "once_failed.toml").read_text())["cluster"]
-]
+ONCE_FAILED = tomllib.loads((Path(__file__).parent / "once_failed.toml").read_text())["cluster"]
 
 Story = Callable[[SimCluster], Awaitable[None]]
 
@@ -428,11 +426,17 @@ def test_clocks_of_leaders_differ() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", sorted({*range(100, 100 + SEEDS), *ONCE_FAILED}))
+@pytest.mark.parametrize("seed", split_seeds(range(100, 100 + SEEDS), "sim-cluster", quick=2))
 def test_chaos(seed: int) -> None:
     result = chaos(seed)
     assert result.acknowledged
     assert result.deeds
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("entry", ONCE_FAILED, ids=lambda entry: str(entry["seed"]))
+def test_seed_that_failed_once(entry):
+    assert chaos(entry["seed"], SimPlan(**entry.get("plan", {}))).acknowledged, entry["found"]
 
 
 @pytest.mark.slow

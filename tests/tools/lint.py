@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import concurrent.futures
 import os
+import shutil
 import subprocess
 import sys
 import time
@@ -84,6 +85,11 @@ def main(names: list[str]) -> int:
         return 64
     chosen = {name: argv for name, argv in known.items() if not names or name in names}
     failed = []
+    if "shellcheck" in chosen and not shutil.which("shellcheck"):  # the only one that needs root to install
+        del chosen["shellcheck"]
+        print("shellcheck: skipped, it is not installed")
+        if os.environ.get("CI", "").lower() in ("true", "1"):
+            failed.append("shellcheck")
     with concurrent.futures.ThreadPoolExecutor(2) as pool:
         waiting = [pool.submit(_run, name, argv) for name, argv in chosen.items()]
         for future in concurrent.futures.as_completed(waiting):

@@ -42,7 +42,7 @@ def main() -> int:
             if source.is_file():
                 target.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy(source, target)
-        words = ["--venv", "--python", f"{sys.version_info[0]}.{sys.version_info[1]}", "--color", "no"]
+        words = ["--local", "--python", f"{sys.version_info[0]}.{sys.version_info[1]}", "--color", "no"]
         for name in SKIPPED:
             words += ["--skip-test", name]
         done = subprocess.run(

@@ -19,19 +19,15 @@ from pathlib import Path
 SILENCE_S = 4.0  # a line at least every five seconds
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--log", type=Path)
-    parser.add_argument("label")
-    parser.add_argument("command", nargs="+")
-    args = parser.parse_args()
+def run(label, command, log_file=None, env=None):
+    """Return the exit code of the command. An interrupt ends it, and this process."""
     start = time.monotonic()
-    print(f"== {args.label}", flush=True)
-    environment = dict(os.environ)
+    print(f"== {label}", flush=True)
+    environment = dict(env or os.environ)
     if sys.stdout.isatty():
         environment.setdefault("ANSIBLE_FORCE_COLOR", "1")
     process = subprocess.Popen(
-        args.command,
+        command,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
@@ -45,15 +41,20 @@ def main() -> int:
         assert process.stdout is not None
         for line in process.stdout:
             lines.put(line)
+        process.stdout.close()
         lines.put(None)
 
+    def terminate(*_):
+        process.terminate()
+        sys.exit(128 + signal.SIGTERM)
+
     threading.Thread(target=pump, daemon=True).start()
-    signal.signal(signal.SIGTERM, lambda *_: process.terminate())
+    previous = signal.signal(signal.SIGTERM, terminate)
     tail: collections.deque[str] = collections.deque(maxlen=60)
     log = None
-    if args.log is not None:
-        args.log.parent.mkdir(parents=True, exist_ok=True)
-        log = args.log.open("w")
+    if log_file is not None:
+        log_file.parent.mkdir(parents=True, exist_ok=True)
+        log = log_file.open("w")
     try:
         spoken = time.monotonic()
         while True:
@@ -70,23 +71,33 @@ def main() -> int:
                 print(line, end="", flush=True)
                 spoken = time.monotonic()
             if time.monotonic() - spoken >= SILENCE_S:
-                print(f"   ... {args.label}: {time.monotonic() - start:.0f} s", flush=True)
+                print(f"   ... {label}: {time.monotonic() - start:.0f} s", flush=True)
                 spoken = time.monotonic()
         code = process.wait()
     except KeyboardInterrupt:
         process.send_signal(signal.SIGINT)
-        code = process.wait() or 130
+        sys.exit(process.wait() or 130)
     finally:
+        signal.signal(signal.SIGTERM, previous)
         if log is not None:
             log.close()
     if code != 0:
         sys.stdout.writelines(tail)
     took = time.monotonic() - start
     print(
-        f"== {args.label}: {'done' if code == 0 else f'FAILED with exit code {code}'} in {took:.1f} s",
+        f"== {label}: {'done' if code == 0 else f'FAILED with exit code {code}'} in {took:.1f} s",
         flush=True,
     )
     return code if code >= 0 else 128 - code
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--log", type=Path)
+    parser.add_argument("label")
+    parser.add_argument("command", nargs="+")
+    args = parser.parse_args()
+    return run(args.label, args.command, args.log)
 
 
 if __name__ == "__main__":

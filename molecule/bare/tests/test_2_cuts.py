@@ -170,6 +170,7 @@ def test_a_cut(world: World, name: str) -> None:
 @pytest.mark.skipif(
     "SWARM_CUT_ALL" not in os.environ, reason="a cut after every task takes half an hour: SWARM_CUT_ALL=1"
 )
+@pytest.mark.timeout(5400)
 def test_a_cut_after_every_task(world: World) -> None:
     """Everything differs at once: settings, configuration, unit, version, membership."""
     limit = ("--limit", world.swarm.hosts.name(WORKER))
@@ -197,6 +198,8 @@ def test_a_cut_after_every_task(world: World) -> None:
     assert whole.code == 0, whole.said
     assert wrong() == []
     for number, name in enumerate(names := tasks(whole.said), 1):
+        if os.environ["SWARM_CUT_ALL"] == ("even" if number % 2 else "odd"):
+            continue  # the other half is another part of test-all
         spoil()
         stopped = cut(world.inventory, *words, at=name)
         finished = play(world.inventory, *words)

@@ -1,31 +1,12 @@
 from __future__ import annotations
 
-import os
 import shutil
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-sys.path.insert(0, str(Path(__file__).parents[3]))
-
 from tests.cluster.network.lab import Cluster, lab
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    for item in items:
-        if "cluster/network" in str(item.path):
-            item.add_marker("host")
-            item.add_marker("slow")
-
-
-@pytest.fixture(scope="session", autouse=True)
-def able() -> None:
-    needed = ("nft", "conntrack", "iptables", "unshare", "gcc", "wireguard-go")
-    missing = [name for name in needed if not shutil.which(name)]
-    if os.geteuid() != 0 or missing:
-        pytest.skip(f"needs root and {', '.join(missing) or 'nothing else'}")
 
 
 @pytest.fixture(scope="session")

@@ -6,61 +6,17 @@ ufw and firewalld are the real programs. Installing them would change this machi
 
 from __future__ import annotations
 
-import contextlib
-import fcntl
-import os
-from collections.abc import Iterator
-from pathlib import Path
-
 from tests.cluster.network.lab import Host, run, until
+from tests.cluster.programs import require
 
-CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "swarm-agent" / "firewalls"
-_UFW = ("ufw",)
-_FIREWALLD = (
-    *("firewalld", "python3-firewall", "python3-nftables", "python3-cap-ng", "python3-dbus", "python3-gi"),
-    *("gir1.2-glib-2.0", "libgirepository-1.0-1", "libglib2.0-0", "libffi8"),
-    *("dbus-daemon", "libdbus-1-3", "libapparmor1", "libexpat1", "libcap-ng0"),
-)
 _BUS = """<busconfig>
   <type>system</type><listen>unix:path=/run/dbus/system_bus_socket</listen><auth>EXTERNAL</auth>
   <policy context="default"><allow user="*"/><allow own="*"/><allow send_destination="*"/><allow receive_sender="*"/></policy>
 </busconfig>"""
 
 
-@contextlib.contextmanager
-def _alone() -> Iterator[None]:
-    CACHE.mkdir(parents=True, exist_ok=True)
-    with (CACHE / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        yield
-
-
-def _unpacked(name: str, packages: tuple[str, ...]) -> Path:
-    """A folder with the files of Debian packages."""
-    root = CACHE / name
-    with _alone():
-        if (root / "usr").exists():
-            return root
-        debs, rough = CACHE / f"{name}.debs", CACHE / f"{name}.new"
-        run("rm", "-rf", str(debs), str(rough))
-        debs.mkdir()
-        try:
-            run("apt-get", "download", *packages, cwd=debs)
-        except AssertionError:  # this machine may never have asked what there is
-            run("apt-get", "update", "-q")
-            run("apt-get", "download", *packages, cwd=debs)
-        for deb in debs.iterdir():
-            run("dpkg-deb", "-x", str(deb), str(rough))
-        if (rough / "lib").exists():  # /lib is a link to usr/lib
-            run("cp", "-a", f"{rough}/lib/.", f"{rough}/usr/lib")
-            run("rm", "-r", f"{rough}/lib")
-        rough.rename(root)
-        run("rm", "-r", str(debs))
-    return root
-
-
-def _install(host: Host, name: str, packages: tuple[str, ...]) -> None:
-    root = _unpacked(name, packages)
+def _install(host: Host, name: str) -> None:
+    root = require(name)
     host.space.run(
         "sh",
         "-euc",
@@ -91,7 +47,7 @@ class Firewall:
 
 class Ufw(Firewall):
     def begin(self, host: Host) -> None:
-        _install(host, "ufw", _UFW)
+        _install(host, "ufw")
         # as the package's script does
         host.space.run("sh", "-ec", "cp /usr/share/ufw/ufw.conf /usr/share/ufw/iptables/*.rules /etc/ufw")
         host.space.run("ufw", "--force", "enable")
@@ -106,7 +62,7 @@ class Ufw(Firewall):
 
 class Firewalld(Firewall):
     def begin(self, host: Host) -> None:
-        _install(host, "firewalld", _FIREWALLD)
+        _install(host, "firewalld")
         host.space.run("mkdir", "-p", "/run/dbus")
         host.space.run("sh", "-c", "cat >/run/bus.conf", input=_BUS)
         host.helpers.append(

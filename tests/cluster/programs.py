@@ -1,0 +1,44 @@
+"""Debian packages that tests use unpacked, because installing them would change this machine.
+
+Run this module to download them.
+"""
+
+from functools import partial
+
+import pytest
+
+from tests.hosts.packages import CACHE, build_once, unpack_debian
+from tests.hosts.prepare import prepare
+from tests.hosts.shell import run
+
+PACKAGES = {
+    "prometheus": "prometheus",
+    "ufw": "ufw",
+    "firewalld": "firewalld python3-firewall python3-nftables python3-cap-ng python3-dbus python3-gi "
+    "gir1.2-glib-2.0 libgirepository-1.0-1 libglib2.0-0 libffi8 "
+    "dbus-daemon libdbus-1-3 libapparmor1 libexpat1 libcap-ng0",
+}
+
+
+def require(name):
+    """Return the root of the unpacked files, or skip the test."""
+    root = CACHE / "programs" / name
+    if not root.exists():
+        pytest.skip(f"needs {name}: run python -m tests.cluster.programs")
+    return root
+
+
+def _unpack(name, root):
+    unpack_debian("bookworm", PACKAGES[name].split(), root)
+    if (root / "lib").exists():  # on the host, /lib is a link to usr/lib
+        run(["cp", "-a", f"{root}/lib/.", f"{root}/usr/lib"])
+
+
+def download():
+    for name in PACKAGES:
+        build_once(f"programs/{name}", partial(_unpack, name))
+
+
+if __name__ == "__main__":
+    prepare()
+    download()

@@ -1,0 +1,117 @@
+"""Which tests a command runs, and how it reports those that fail or cannot run."""
+
+import os
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from tests.tiers import PLACES
+from tests.tools import runner
+from tests.tools.parts import PARTS, Part
+
+PASSING = "def test_it(): pass"
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch, pytestconfig):
+    """Write test files into a project with our configuration."""
+    shutil.copy(pytestconfig.inipath, tmp_path)
+    monkeypatch.chdir(tmp_path)
+    for name in ("CI", "PYTEST_ADDOPTS", "PYTEST_TIMEOUT"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    monkeypatch.setenv("PYTEST_PLUGINS", "pytest_timeout,xdist.plugin,tests.tiers")
+    monkeypatch.setenv("PYTHONPATH", str(pytestconfig.rootpath))
+
+    def write(**sources):
+        for directory, source in sources.items():
+            (tmp_path / "tests" / directory).mkdir(parents=True)
+            (tmp_path / "tests" / directory / "test_new.py").write_text(f"import pytest\n{source}\n")
+
+    return write
+
+
+def run_pytest(*arguments, **env):
+    command = [sys.executable, "-m", "pytest", "-q", *arguments]
+    return subprocess.run(command, env=os.environ | env, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        ((), {"other"}),
+        (("-m", "integration"), {"cluster", "unit"}),
+        (("-m", "long"), {"sim", "ansible"}),
+        (("--part=load",), {"ansible"}),
+        (("tests/sim",), {"sim"}),
+    ],
+)
+def test_new_files_get_one_tier(project, arguments, expected):
+    project(
+        other=PASSING,
+        cluster=PASSING,
+        unit=f"@pytest.mark.host\n{PASSING}",
+        sim=f"@pytest.mark.slow\n{PASSING}",
+        ansible=f"@pytest.mark.part('load')\n{PASSING}",
+    )
+    lines = run_pytest("--collect-only", *arguments).stdout.splitlines()
+    assert {line.split("/")[1] for line in lines if "::" in line} == expected
+
+
+@pytest.mark.parametrize(
+    ("marker", "error"), [("long", "tiers follow from parts"), ("part('sanity')", "not a pytest part")]
+)
+def test_misplaced_test_is_rejected(project, marker, error):
+    project(unit=f"@pytest.mark.{marker}\n{PASSING}")
+    assert error in run_pytest().stderr
+
+
+@pytest.mark.parametrize(("ci", "code"), [("", 0), ("true", 1)])
+def test_missing_program_fails_only_in_ci(project, ci, code):
+    project(browser=PASSING)
+    result = run_pytest("tests/browser", CI=ci, PATH="")
+    assert result.returncode == code
+    assert "needs chromium" in result.stdout
+
+
+@pytest.mark.parametrize(
+    ("ci", "total"), [("", "1 passed, 3 failed, 2 skipped"), ("true", "1 passed, 5 failed, 0 skipped")]
+)
+def test_runner_counts_every_outcome(project, monkeypatch, capsys, ci, total):
+    project(a=PASSING, b="def test_it(): assert False", c="def test_it(): pytest.skip('no tape')")
+    parts = [
+        Part("crash", "quick", 1, command="no_such_module"),
+        Part("unprepared", "quick", 1, setup="no_such_module"),
+        Part("unavailable", "quick", 1, needs="no-such-program"),
+        PARTS["unit"],
+    ]
+    monkeypatch.setattr(runner, "PARTS", {part.name: part for part in parts})
+    monkeypatch.setenv("CI", ci)
+    assert runner.main("check", "-n0") == 1
+    output = capsys.readouterr().out
+    assert output.splitlines()[-1] == total
+    assert "no tape" in output
+    assert "needs no-such-program" in output
+
+
+@pytest.mark.parametrize(
+    ("command", "word", "expected"),
+    [
+        ("check", "sim", ["sim-quick"]),
+        ("test", "real processes and engines", ["cluster-core"]),
+        ("test", "molecule reset", ["molecule-reset"]),
+        *[("test-all", name, [name]) for name in PARTS],
+    ],
+)
+def test_parts_are_selected_by_name(command, word, expected):
+    assert [part.name for part in runner.select_parts(command, [word])] == expected
+
+
+def test_tables_match_the_tree(pytestconfig):
+    root = pytestconfig.rootpath
+    assert [place for place in PLACES if not (root / place.partition("::")[0]).exists()] == []
+    scenarios = {part.command.split()[-1] for part in PARTS.values() if part.name.startswith("molecule")}
+    assert scenarios == {path.parent.name for path in root.glob("molecule/*/molecule.yml")}
+    assert [name for name in PARTS if f"`{name}`" not in (root / "CONTRIBUTING.md").read_text()] == []

@@ -33,7 +33,8 @@ class ServerConnection:
         """The bytes that were received after the last head or body."""
         return self._http.trailing_data[0]
 
-    async def read_head(self) -> h11.Request:
+    async def read_head(self, *, require_host: bool = True) -> h11.Request:
+        """Without ``require_host`` the request counts as HTTP/1.0, in which that header is optional."""
         self.received = bytearray(self.unparsed)
         while (event := self._http.next_event()) is h11.NEED_DATA:
             # h11 limits only an incomplete head, so never read past the limit.
@@ -42,7 +43,7 @@ class ServerConnection:
                 raise h11.RemoteProtocolError(f"the head is larger than {self._max_head} bytes")
             data = await self.reader.read(min(left, _CHUNK))
             self.received += data
-            self._http.receive_data(data)
+            self._http.receive_data(data if require_host else data.replace(b" HTTP/1.1", b" HTTP/1.0", 1))
         if not isinstance(event, h11.Request):
             raise EOFError("the client closed the connection")  # noqa: TRY004 - not a caller's mistake
         self._request = event

@@ -91,7 +91,7 @@ class ObserveServer:
         reader, writer = await open_streams(sock)
         try:
             connection = ServerConnection(reader, writer, MAX_HEAD)
-            request = await connection.read_head()
+            request = await connection.read_head(require_host=False)  # hand-written probes omit it
             visitor.proved()
             status, kind, text = self._answer(request.target.partition(b"?")[0].decode())
             await connection.respond(status, kind, text.encode())

@@ -13,7 +13,7 @@ CHUNKED = POST + b"Transfer-Encoding: chunked\r\n\r\n"
 OK = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 4\r\n"
 
 
-def echo(data):
+def echo(data, **options):
     """Return the responses of a server that takes heads of 100 bytes and bodies of 4."""
     sent = []
 
@@ -24,7 +24,7 @@ def echo(data):
         writer = SimpleNamespace(write=sent.append, drain=lambda: asyncio.sleep(0))
         connection = ServerConnection(reader, writer, max_head=100)
         while True:
-            await connection.read_head()
+            await connection.read_head(**options)
             if not await connection.respond(
                 200, "text/plain", await connection.read_body(4), keep_alive=True
             ):
@@ -42,6 +42,11 @@ def test_connection_is_reused_until_the_client_asks_to_close():
 
 def test_response_to_head_has_no_body():
     assert echo(b"HEAD / HTTP/1.0\r\nContent-Length: 4\r\n\r\nabcd") == [OK + b"Connection: close\r\n\r\n"]
+
+
+def test_host_header_can_be_optional():
+    request = b"GET / HTTP/1.1\r\nContent-Length: 4\r\n\r\nabcd"
+    assert echo(request, require_host=False) == [OK + b"Connection: close\r\n\r\nabcd"]
 
 
 def test_close_between_requests_is_not_a_protocol_error():

@@ -5,6 +5,7 @@ from __future__ import annotations
 import fcntl
 import hashlib
 import os
+import platform
 import shutil
 import tempfile
 import urllib.request
@@ -90,8 +91,8 @@ def unpack_debian(suite: str, names: Sequence[str], root: Path) -> None:
 
 def unpack_conda(name: str, sha256: str, root: Path) -> None:
     """Unpack the conda-forge package ``NAME-VERSION-BUILD`` into ``root``, without its dependencies."""
-    if os.uname().machine != "x86_64":
-        raise Failure(f"{name} is pinned for x86_64, but this machine is {os.uname().machine}")
+    if platform.machine() != "x86_64":
+        raise Failure(f"{name} is pinned for x86_64, but this machine is {platform.machine()}")
     url = f"{CONDA_FORGE}/linux-64/{name}.conda"
     with tempfile.TemporaryDirectory() as scratch, tempfile.TemporaryFile() as download:
         try:

@@ -24,7 +24,7 @@ _TRAEFIK = ("traefik-3.7.1-h1266ff2_0", "3b807f754028a8c3df7e3f3abc88c441b33dc6d
 # The host image has curl and the other libraries.
 _DEBIAN = "busybox nginx prometheus postgresql-15 postgresql-client-15 libpq5 libxml2 libicu72 tzdata"
 _POSTGRES = "/usr/lib/postgresql/15"
-_APPLETS = ("sh", "cat", "chown", "hostname", "mkdir", "nslookup", "sleep", "su")
+_APPLETS = ("sh", "cat", "chown", "hostname", "mkdir", "nslookup", "sleep")
 _ACCOUNTS = {
     "/etc/passwd": "root:x:0:0::/:/bin/sh\npostgres:x:999:999::/:/bin/sh\nnobody:x:65534:65534::/:/bin/sh\n",
     "/etc/group": "root:x:0:\npostgres:x:999:\nnogroup:x:65534:\n",
@@ -37,15 +37,16 @@ http {
     server { listen 80; return 200 "nginx on $hostname"; }
 }
 """
-_POSTGRES_START = f"""\
+_POSTGRES_START = """\
+as_postgres="/usr/bin/setpriv --reuid=postgres --regid=postgres --clear-groups"
 export PGDATA=/var/lib/postgresql/data
 mkdir -p $PGDATA /var/run/postgresql
 chown postgres $PGDATA /var/run/postgresql
 if [ ! -s $PGDATA/PG_VERSION ]; then
-    su postgres -c "{_POSTGRES}/bin/initdb --no-sync --pwfile=$POSTGRES_PASSWORD_FILE"
+    $as_postgres initdb --no-sync --pwfile="$POSTGRES_PASSWORD_FILE"
     echo 'host all all all scram-sha-256' >>$PGDATA/pg_hba.conf
 fi
-exec su postgres -c "exec {_POSTGRES}/bin/postgres -h '*' -c jit=off"
+exec $as_postgres postgres -h '*' -c jit=off
 """
 
 
@@ -68,7 +69,10 @@ _RECIPES = {
     ),
     "postgres:15": _Recipe(
         {"Cmd": ["sh", "-ec", _POSTGRES_START], "StopSignal": "SIGINT"},
-        tuple(f"{_POSTGRES}/bin/{name}" for name in ("postgres", "initdb", "pg_isready", "psql")),
+        (
+            "/usr/bin/setpriv",
+            *(f"{_POSTGRES}/bin/{name}" for name in ("postgres", "initdb", "pg_isready", "psql")),
+        ),
         data=(
             f"{_POSTGRES}/lib/plpgsql.so",
             f"{_POSTGRES}/lib/dict_snowball.so",

@@ -1,0 +1,69 @@
+"""A new user's controller: an empty home directory, Debian's own Python, and the commands of the docs."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.hosts.hosts import ROOT
+from tests.hosts.shell import Failure, run
+
+# How this machine reaches the package index. Nothing else is inherited.
+_INHERITED = re.compile(
+    r"PIP_(INDEX_URL|CERT|DEFAULT_TIMEOUT)|SSL_CERT_(FILE|DIR)|REQUESTS_CA_BUNDLE|(HTTPS?|NO)_PROXY",
+    re.IGNORECASE,
+)
+
+
+def extract_commands(page: Path, heading: str) -> list[str]:
+    """Return the ``sh`` code blocks of a Markdown page's second-level section."""
+    section = page.read_text().partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
+    blocks = re.findall(r"^```sh\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
+    if not blocks:
+        raise Failure(f"{page} has no sh code block under the heading {heading!r}")
+    return blocks
+
+
+def snapshot_repository(destination: Path) -> None:
+    """Commit the working tree to a new repository, so that a clone of it includes uncommitted changes."""
+    listed = run(["git", "-C", str(ROOT), "ls-files", "-z", "--cached", "--others", "--exclude-standard"])
+    for name in filter(None, listed.stdout.split("\0")):
+        if os.path.lexists(ROOT / name):
+            (destination / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, destination / name, follow_symlinks=False)
+    identity = ["-c", "user.name=test", "-c", "user.email=test@example.org"]
+    for words in (["init"], ["add", "--all"], ["commit", "--message=snapshot"]):
+        run(["git", "-C", str(destination), *identity, *words], env={"PATH": os.environ["PATH"]})
+
+
+@dataclass(frozen=True)
+class Terminal:
+    """A shell session. Its working directory and exported variables last from one call to the next."""
+
+    home: Path
+
+    def run(self, commands: str, *, timeout: float = 1200) -> str:
+        """Return the output of ``commands``, stopping with an error at the first that fails."""
+        script = f"""
+            if [ -e ~/.session ]; then . ~/.session; fi
+            {commands}
+            {{ export -p; printf 'cd %q\\n' "$PWD"; }} >~/.session
+        """
+        inherited = {name: value for name, value in os.environ.items() if _INHERITED.fullmatch(name)}
+        done = subprocess.run(
+            ["bash", "-ec", script],
+            cwd=self.home,
+            env={**inherited, "HOME": str(self.home), "PATH": "/usr/bin:/bin", "LANG": "C.UTF-8"},
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=timeout,
+            check=False,
+        )
+        if done.returncode != 0:
+            raise Failure(f"{commands}\nexited with {done.returncode}:\n{done.stdout}{done.stderr}")
+        return done.stdout

@@ -1,0 +1,74 @@
+"""Install a swarm on three test hosts with the README's commands, for Molecule's ``readme`` scenario."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+import shlex
+import shutil
+from pathlib import Path
+
+import yaml
+
+from tests.hosts import engine, registry
+from tests.hosts.controller import Terminal, extract_commands, snapshot_repository
+from tests.hosts.hosts import REGISTRY_NAME, ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
+from tests.hosts.images import tutorial
+
+HOSTS = (1, 2, 3)
+REGISTRY = f"{REGISTRY_NAME}:{registry.OPEN_PORT}"
+# What the docs require of a host: the example inventory's sudo user, and open ports.
+_PROVISION = """set -e
+id admin || useradd --create-home admin
+install -D --owner=admin /root/.ssh/authorized_keys /home/admin/.ssh/authorized_keys
+echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin
+if command -v ufw; then ufw allow 2377,2378,7946/tcp; ufw allow 4789/udp; fi
+"""
+
+
+def open_terminal(hosts: HostSet) -> Terminal:
+    return Terminal(hosts.directory / "home")
+
+
+def _edit_inventory(directory: Path, hosts: HostSet) -> None:
+    inventory = yaml.safe_load((directory / "hosts.yml").read_text())
+    groups = inventory["all"]["children"]["swarm"]["children"]
+    groups["managers"]["hosts"] = {hosts.name(n): {"ansible_host": hosts.address(n)} for n in HOSTS}
+    groups["managers"]["hosts"][hosts.name(3)]["swarm_node_labels"] = {"db": "true"}
+    groups["workers"]["hosts"] = {}
+    (directory / "hosts.yml").write_text(yaml.safe_dump(inventory))
+    added = {
+        # OpenSSH finds ~/.ssh by /etc/passwd, not by $HOME.
+        "ansible_ssh_common_args": f"-F {hosts.directory}/ssh/config",
+        "swarm_engine_registries": [{"name": REGISTRY, "ca": str(hosts.ca)}],
+    }
+    with (directory / "group_vars" / "swarm.yml").open("a") as variables:
+        yaml.safe_dump(added, variables)
+
+
+def install(hosts: HostSet) -> None:
+    for number in HOSTS:
+        hosts.ssh(number, _PROVISION)
+    registry.fill(hosts.registry_address, hosts.ca, tutorial.build())
+    terminal = open_terminal(hosts)
+    if terminal.home.exists():
+        shutil.rmtree(terminal.home)
+    shutil.copytree(hosts.directory / "ssh", terminal.home / ".ssh")
+    snapshot_repository(terminal.home / "origin")
+    # A socket below this home could exceed the limit on the length of its path.
+    terminal.run(f"export REPO=~/origin ANSIBLE_SSH_CONTROL_PATH_DIR=/run/{shlex.quote(hosts.prefix)}-ssh")
+    set_up, deploy = extract_commands(ROOT / "README.md", "Install")
+    print(terminal.run(set_up))
+    _edit_inventory(Path(terminal.run("pwd").strip()) / "inventories" / "mine", hosts)
+    print(terminal.run(deploy))
+    # Only now, so that the playbook has run with nothing but ansible-core.
+    (extras,) = re.findall(r"`(pip install [^`]*paramiko[^`]*)`", (ROOT / "docs" / "install.md").read_text())
+    print(terminal.run(extras))
+
+
+if __name__ == "__main__":
+    install(
+        HostSet(
+            engine.start(), TEST_PREFIX, ipaddress.IPv4Network(TEST_SUBNET), ROOT / ".cache" / TEST_PREFIX
+        )
+    )

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from pathlib import Path
 from typing import Any
 
@@ -14,13 +13,12 @@ from tests.hosts.swarm import Play, Swarm, play
 REGISTRY = f"{REGISTRY_NAME}:{OPEN_PORT}"
 
 
-def declare(inventory: Path, tmp_path: Path, **options: Any) -> tuple[Play, float]:
-    """The module as a playbook of one task, and how long it took."""
+def declare(inventory: Path, tmp_path: Path, **options: Any) -> Play:
+    """The module as a playbook of one task."""
     book = tmp_path / "book.yml"
     task = {"name": "Have it", "swarm.cluster.swarm_service": options}
     book.write_text(json.dumps([{"hosts": "managers[0]", "gather_facts": False, "tasks": [task]}]))
-    started = time.monotonic()
-    return play(inventory, playbook=str(book)), time.monotonic() - started
+    return play(inventory, playbook=str(book))
 
 
 def words(done: Play) -> str:
@@ -28,7 +26,7 @@ def words(done: Play) -> str:
 
 
 def test_an_image_that_is_not_there(swarm: Swarm, inventory: Path, tmp_path: Path) -> None:
-    done, took = declare(
+    done = declare(
         inventory, tmp_path, name="lost", image=f"{REGISTRY}/nothing:v1", replicas=2, resolve_image="never"
     )
     swarm.docker(1, "service", "rm", "lost")
@@ -36,19 +34,17 @@ def test_an_image_that_is_not_there(swarm: Swarm, inventory: Path, tmp_path: Pat
     assert "new tasks would be rejected again" in words(done), done.said
     # Once in the line that Ansible shows as the error, once in the result's own "msg".
     assert words(done).count("No such image") <= 2, done.said
-    assert took < 60, done.said
-    print(f"told after {took:.0f} s")
+    assert "(wait_timeout)" not in words(done), done.said
 
 
 def test_a_task_that_none_follows(swarm: Swarm, inventory: Path, tmp_path: Path) -> None:
-    done, took = declare(
+    done = declare(
         inventory, tmp_path, name="once", image=f"{REGISTRY}/crash:latest", restart_config={"condition": "none"}
     )  # fmt: skip
     swarm.docker(1, "service", "rm", "once")
     assert done.code == 2, done.said
     assert "the restart policy does not allow another task" in words(done), done.said
-    assert took < 30, done.said
-    print(f"told after {took:.0f} s")
+    assert "(wait_timeout)" not in words(done), done.said
 
 
 def test_zero_takes_limits_and_reservations_away(swarm: Swarm, inventory: Path, tmp_path: Path) -> None:
@@ -58,14 +54,14 @@ def test_zero_takes_limits_and_reservations_away(swarm: Swarm, inventory: Path, 
 
     service = {"name": "bounded", "image": f"{REGISTRY}/echo:latest", "wait": False}
     both = {"memory": "64M", "cpus": 0.25}
-    made, _took = declare(inventory, tmp_path, **service, limits=both, reservations=both)
+    made = declare(inventory, tmp_path, **service, limits=both, reservations=both)
     assert made.code == 0, made.said
     bounds = {"MemoryBytes": 64 << 20, "NanoCPUs": 250_000_000}
     assert resources() == {"Limits": bounds, "Reservations": bounds}
     none = {"memory": "0", "cpus": 0}
-    freed, _took = declare(inventory, tmp_path, **service, limits=none, reservations={"memory": "0"})
+    freed = declare(inventory, tmp_path, **service, limits=none, reservations={"memory": "0"})
     assert (freed.code, len(freed.changed)) == (0, 1), freed.said
     assert {kind: of for kind, of in resources().items() if of} == {"Reservations": {"NanoCPUs": 250_000_000}}
-    again, _took = declare(inventory, tmp_path, **service, limits=none, reservations={"memory": "0"})
+    again = declare(inventory, tmp_path, **service, limits=none, reservations={"memory": "0"})
     swarm.docker(1, "service", "rm", "bounded")
     assert (again.code, again.changed) == (0, set()), again.said

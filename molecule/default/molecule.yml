@@ -1,5 +1,5 @@
 ---
-# Four hosts over SSH, one of them with a newer Debian, from nothing to a swarm that bears losing any of them.
+# Four hosts over SSH, with engines 20.10, 26 and 28, from nothing to a swarm that bears losing any of them.
 prerun: false
 driver:
   name: default
@@ -9,7 +9,7 @@ ansible:
       ansible_playbook:
         - --inventory=${MOLECULE_PROJECT_DIRECTORY}/.cache/${SWARM_TEST_PREFIX:-swarm-test}/inventory
   env:
-    HOSTS: 1 2 3 4@trixie --managers 3
+    HOSTS: 1 2@engine28 3@engine28-containerd-api144 4@trixie --managers 3
     ANSIBLE_CONFIG: ${MOLECULE_PROJECT_DIRECTORY}/ansible.cfg
   playbooks:
     create: ../shared/create.yml

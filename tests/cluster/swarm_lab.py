@@ -22,6 +22,7 @@ from tests.cluster.network.lab import ROOT, Host, Space, _wire, build_image, run
 IMAGE = "swarm-test-task"
 SHELL = "swarm-test-shell:1"
 CLIENT = "10.93.0.100"
+MIXED_ENGINES = {2: "28", 3: "26"}  # the other hosts run the system's 20.10
 
 
 class SwarmHost(Host):
@@ -280,8 +281,11 @@ def swarm_lab(
 ) -> Iterator[Lab]:
     """Hosts with engine, netd and agent running, in no swarm yet. ``checked``: see ``SwarmHost``. ``measured``: log little, as in production.
 
-    ``engines``: the engine release by host number, from ``releases.ENGINES``.
+    ``engines``: the engine release by host number, from ``releases.ENGINES``. The default is a mix, except in
+    measured labs, whose figures must be comparable. ``SWARM_TEST_ENGINE`` replaces the default for all hosts.
     """
+    if engines is None:
+        engines = {} if measured or "SWARM_TEST_ENGINE" in os.environ else MIXED_ENGINES
     with contextlib.ExitStack() as stack:
         router, client = Space("router"), Space("client")
         stack.callback(router.close)
@@ -298,7 +302,7 @@ def swarm_lab(
         for number in numbers:
             host = lab.hosts[number] = SwarmHost(number, folder / f"host{number}")
             host.checked = checked
-            host.engine_release = (engines or {}).get(number, host.engine_release)
+            host.engine_release = engines.get(number, host.engine_release)
             host.log_level = "info" if measured else host.log_level
             # no resolver: looking a registry up must fail at once, not after a time-out
             options = (

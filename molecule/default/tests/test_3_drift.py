@@ -19,6 +19,7 @@ EXPECTED = {
     ("Start the network plugin and the agent", 2),
     ("Write the engine's settings and the registries' certificates", 3),
     ("Reload the engine", 3),
+    ("Restart the engine", 3),  # a reload corrupts Engine 28's address pools
     (UNITS, 4),
     (RESTART, 4),
     (NODE, 4),

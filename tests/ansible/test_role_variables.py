@@ -15,7 +15,7 @@ POOLS = ["172.30.0.0/16"]
 def list_booleans():
     groups = list(yaml.safe_load((COLLECTION / "meta/options.yml").read_text()).values())
     for path in COLLECTION.glob("roles/*/meta/argument_specs.yml"):
-        groups.append(yaml.safe_load(path.read_text())["argument_specs"]["main"]["options"])
+        groups += [entry["options"] for entry in yaml.safe_load(path.read_text())["argument_specs"].values()]
     return sorted({name for group in groups for name, spec in group.items() if spec["type"] == "bool"})
 
 

@@ -191,7 +191,8 @@ class UnitModule:
                 if time.monotonic() > deadline:
                     return (
                         "the reload did not turn live-restore on, so a restart would stop all containers. "
-                        "The engine's last log lines:\n%s" % _process.last_words(name)
+                        "Correct the cause, or restart the engine when they may stop. Its last log lines:\n%s"
+                        % _process.last_words(name)
                     )
                 time.sleep(0.2)
         except _client.ApiError as error:

@@ -11,6 +11,7 @@ swarm_agent_wheels: ""
 #   context  by default, through DOCKER_HOST in /etc/environment and a docker context named swarm
 #   replace  by default, for tools that know only /var/run/docker.sock: the agent's socket takes this path, and the engine's own moves
 #            to /run/docker-engine.sock. This restarts the engine once, and once more when it is undone.
+# With own, tasks that mount /var/run/docker.sock get the engine, except with swarm_engine_guest.
 swarm_agent_socket: context
 
 # An IP address and a port, usually 0.0.0.0:2376, at which the Docker API is also served over TLS; empty for the socket alone. Whoever has a

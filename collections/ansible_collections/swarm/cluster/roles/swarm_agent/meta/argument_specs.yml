@@ -19,6 +19,7 @@ argument_specs:
         description: >-
           How the docker command on the host reaches the swarm: context, by DOCKER_HOST; replace, as the agent answers at
           /var/run/docker.sock; own, not at all.
+          With own, tasks that mount /var/run/docker.sock get the engine, except with swarm_engine_guest.
         type: str
         choices: [own, context, replace]
         default: context

@@ -189,7 +189,8 @@ add element FAMILY docker-bridges filter-forward-out-jumps { "docker0" : jump fi
 class Nftables(Firewall):
     """No iptables for the agent, an engine that uses nftables, and a ``/etc/nftables.conf`` of the user's."""
 
-    ports = ""
+    def __init__(self) -> None:
+        self.ports: dict[Host, str] = {}
 
     def begin(self, host: Host) -> None:
         host.engine_options = {"iptables": False}
@@ -202,9 +203,9 @@ class Nftables(Firewall):
         self.reload(host)
 
     def open_ports(self, host: Host) -> None:
-        self.ports = "tcp dport { 2377, 2378, 7946 } accept; udp dport 4789 accept;"
+        self.ports[host] = "tcp dport { 2377, 2378, 7946 } accept; udp dport 4789 accept;"
         self.reload(host)
 
     def reload(self, host: Host) -> None:
         docker = "".join(_DOCKER_BRIDGES.replace("FAMILY", family) for family in ("ip", "ip6"))
-        host.space.run("nft", "-f", "-", input=_NFTABLES.replace("PORTS", self.ports) + docker)
+        host.space.run("nft", "-f", "-", input=_NFTABLES.replace("PORTS", self.ports.get(host, "")) + docker)

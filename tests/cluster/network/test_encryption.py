@@ -30,7 +30,7 @@ SAFE_VNI, CLEAR_VNI = 4096, 4097
 HASTY = ["env", "PROBE_TIMEOUT=0.7"]
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cluster(engine_needed: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """On each of two hosts a task ``hidden`` on an encrypted network, and a task ``plain`` on one that is not."""
     with lab(tmp_path_factory.mktemp("sealed"), (1, 2), prepare=Host.start_wireguard) as two:
@@ -43,6 +43,7 @@ def cluster(engine_needed: None, tmp_path_factory: pytest.TempPathFactory) -> It
         two.apply()
         for task in two.tasks.values():
             two.start(task)
+        until(lambda: answers(two, "h1", "10.0.9.12"), "the WireGuard handshake")
         yield two
 
 
@@ -118,13 +119,13 @@ def test_keys_change_while_connections_are_open(cluster: Cluster) -> None:
     assert answers(cluster, "h2", "10.0.9.11"), "nobody knows the new key yet"
     one.tunnel_key = new
     cluster.apply()
-    until(lambda: answers(cluster, "h2", "10.0.9.11"), "an answer with the new key", 3)
+    until(lambda: answers(cluster, "h2", "10.0.9.11"), "an answer with the new key")
     one.tunnel_key = before  # a thief of the old key is no peer any more
     one.call("use_key", before.hex())
     cluster.apply(1)
     assert not answers(cluster, "h2", "10.0.9.11")
     cluster.apply()
-    until(lambda: answers(cluster, "h2", "10.0.9.11"), "an answer with the first key", 3)
+    until(lambda: answers(cluster, "h2", "10.0.9.11"), "an answer with the first key")
 
 
 def test_published_ports_are_encrypted_with_the_node_network(cluster: Cluster) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import subprocess
 from collections.abc import Iterator
 from typing import Any
@@ -37,8 +38,8 @@ def prepare(host: Host) -> None:
     FIREWALLS[host.number].begin(host)
 
 
-@pytest.fixture(scope="module")
-def cluster(engine_needed: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+@contextlib.contextmanager
+def start_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """Service web with a task on each host."""
     with lab(tmp_path_factory.mktemp("walls"), tuple(FIREWALLS), prepare=prepare) as made:
         made.router.run("sysctl", "-qw", "net.ipv6.conf.all.forwarding=1")
@@ -59,18 +60,20 @@ def cluster(engine_needed: None, tmp_path_factory: pytest.TempPathFactory) -> It
         yield made
 
 
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with start_cluster(tmp_path_factory) as made:
+        for n, firewall in FIREWALLS.items():
+            firewall.open_ports(made.hosts[n])
+        for n in FIREWALLS:
+            hasty = [*made.inside(f"t{n}"), *HASTY]
+            until(lambda hasty=hasty: servers(hasty, VIP, 7000) == SERVERS, "open tunnels", WITHIN)
+        yield made
+
+
 def servers(enter: list[str], address: str, port: int = PORT) -> set[Any]:
     answers = probe(enter, "tcp", address, port, len(FIREWALLS))
     return {answer.get("name", answer.get("error")) for answer in answers}
-
-
-@on_each_host
-def test_tunnels_need_an_open_port(cluster: Cluster, n: int) -> None:
-    """Nobody but the user may decide that. Once it is open, the hosts reach each other."""
-    other = next(other for other in FIREWALLS if other != n)
-    (answer,) = probe([*cluster.inside(f"t{other}"), *HASTY], "tcp", f"10.0.9.1{n}", 7000, 1)
-    assert "error" in answer
-    FIREWALLS[n].open_ports(cluster.hosts[n])
 
 
 @on_each_host
@@ -158,10 +161,17 @@ def test_a_firewall_that_cannot_be_opened_is_told(cluster: Cluster) -> None:
     assert "inet owned out" not in str(host.call("examine"))
 
 
-@on_each_host
-def test_leaving_leaves_nothing(cluster: Cluster, n: int) -> None:
-    host = cluster.hosts[n]
-    cluster.remove(cluster.tasks[f"t{n}"])
-    assert "swarm" in FIREWALLS[n].traces(host)
-    host.call("leave")
-    assert "swarm" not in FIREWALLS[n].traces(host)
+def test_tunnels_need_an_open_port_and_leaving_leaves_nothing(tmp_path_factory):
+    """Only the user may open the port."""
+    with start_cluster(tmp_path_factory) as cluster:
+        for n, firewall in FIREWALLS.items():
+            other = next(other for other in FIREWALLS if other != n)
+            (answer,) = probe([*cluster.inside(f"t{other}"), *HASTY], "tcp", f"10.0.9.1{n}", 7000, 1)
+            assert "error" in answer, firewall
+            firewall.open_ports(cluster.hosts[n])
+        for n, firewall in FIREWALLS.items():
+            host = cluster.hosts[n]
+            cluster.remove(cluster.tasks[f"t{n}"])
+            assert "swarm" in firewall.traces(host), firewall
+            host.call("leave")
+            assert "swarm" not in firewall.traces(host), firewall

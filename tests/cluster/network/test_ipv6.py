@@ -291,13 +291,24 @@ def test_what_others_remove_comes_back(cluster: Cluster) -> None:
     def answers(enter: list[str], address: str, port: int) -> bool:
         return {answer.get("name") for answer in ask(enter, "tcp", address, port)} == SERVERS
 
-    until(partial(answers, cluster.client.enter, host_address(1), PORT), "published ports", 5)
-    until(partial(answers, cluster.inside("c1"), VIP, 7000), "the virtual address", 5)
+    until(partial(answers, cluster.client.enter, host_address(1), PORT), "published ports")
+    until(partial(answers, cluster.inside("c1"), VIP, 7000), "the virtual address")
 
 
-def test_nothing_is_left_of_it(cluster: Cluster) -> None:
+def test_nothing_is_left_of_it(cluster: Cluster, request) -> None:
     host = cluster.hosts[3]
-    for task in [task for task in cluster.tasks.values() if task.host == 3]:
+    tasks = {key: task for key, task in cluster.tasks.items() if task.host == 3}
+
+    def rejoin():
+        cluster.tasks.update(tasks)
+        host.kill_daemon()
+        host.start_daemon()
+        cluster.apply()
+        for task in tasks.values():
+            cluster.start(task)
+
+    request.addfinalizer(rejoin)
+    for task in tasks.values():
         cluster.remove(task)
     host.call("leave")
     assert host.space.run("cat", "/proc/sys/net/ipv6/conf/all/forwarding").strip() == "0"

@@ -209,6 +209,7 @@ def test_connections_live_through_a_lost_name(cluster: Cluster) -> None:
 
 
 def test_what_cannot_be_mended_is_told(cluster: Cluster) -> None:
+    cluster.hosts[1].call("watch", False)  # or the repair could win the race for the id
     host = cluster.hosts[1]
     host.space.run("ip", "-n", "ov-app", "link", "del", "vx0")
     taken = (
@@ -225,7 +226,8 @@ def test_what_cannot_be_mended_is_told(cluster: Cluster) -> None:
         "local",
         "10.92.0.1",
     )
-    until(lambda: host.space.run(*taken) == "", "the id, before it is made again", WITHIN)
+    host.space.run(*taken)
+    host.call("watch", True)
     try:
         until(lambda: "vxlan id 4096 is in use" in host.call("trouble"), "word of it", WITHIN)
     finally:

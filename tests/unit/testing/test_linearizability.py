@@ -141,20 +141,32 @@ def test_reads_without_an_answer_tell_nothing() -> None:
     assert history.operations() == []
 
 
+def limit_steps(monkeypatch, limit):
+    steps = itertools.count()
+
+    def count_step(state, operation):
+        assert next(steps) < limit, "the search takes too many steps"
+        return step(state, operation)
+
+    monkeypatch.setattr("tests.lib.linearizability.step", count_step)
+
+
+def test_dead_ends_are_searched_once(monkeypatch):
+    """Ten concurrent writes have 3.6 million orders, but only 1,024 subsets."""
+    ops = [*(op("write", i, 20 + i, i) for i in range(1, 11)), op("read", 50, 51, answer=99)]
+    limit_steps(monkeypatch, 10 * 10 * 1024)
+    with pytest.raises(NotLinearizable):
+        check(ops)
+
+
 def test_a_long_history_with_many_unknown_outcomes_is_quick(monkeypatch):
-    """Each unknown write may be anywhere: without memory this would be two to the power of thirty."""
+    """Each unknown write may be anywhere: trying them first would be two to the power of thirty."""
     ops = [op("write", i, NEVER, -i) for i in range(1, 31)]
     for i in range(1, 301):
         at = 100 + 10 * i
         late = i % 10 == 0  # an unknown write comes through after all
         ops += [op("write", at, at + 1, i), op("read", at + 2, at + 3, answer=-(i // 10) if late else i)]
-    steps = itertools.count()
-
-    def count_step(state, operation):
-        assert next(steps) < 100 * len(ops), "the search is no longer linear"
-        return step(state, operation)
-
-    monkeypatch.setattr("tests.lib.linearizability.step", count_step)
+    limit_steps(monkeypatch, 100 * len(ops))
     check(ops)
 
 

@@ -30,6 +30,7 @@ def test_job_receives_its_secret():
         await cluster.create("job", Container=await create_secret(cluster), Mode={"ReplicatedJob": {}})
         await cluster.until("the job runs", lambda: "" if host.engine.running() else "no container")
         assert read_secrets(host) == [b"hush"]
+        assert len(cluster.tasks("job")) == 1, "the first attempt was rejected"
         await cluster.remove("job")
 
     play(scenario, managers=1, workers=0)

@@ -13,6 +13,8 @@ from swarm_agent.network.host import HostNetwork
 from swarm_agent.network.state_files import StateFiles
 from swarm_agent.objects.errors import SwarmError
 
+pytestmark = pytest.mark.host  # subscribes to nftables events
+
 
 class Away:
     """An engine that is down, as the daemon's client says it."""

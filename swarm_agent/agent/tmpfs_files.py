@@ -94,6 +94,7 @@ class TmpfsFiles:
             descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600)
             with open(descriptor, "wb") as out:
                 out.write(file.data)
+                out.flush()  # a later write would clear setuid bits
                 os.fchown(descriptor, file.uid, file.gid)
                 os.fchmod(descriptor, file.mode)
             partial.rename(path)

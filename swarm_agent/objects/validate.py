@@ -16,6 +16,7 @@ from swarm_agent.objects import (
     contents,
     defaults,
     encryption,
+    go_types,
     ipv6,
     local_networks,
     templates,
@@ -416,6 +417,7 @@ def cluster(spec: ClusterSpec) -> None:
     ):
         if (count or 0) < 0:
             raise InvalidSpec(f"Raft.{name} {count} is negative", f"Raft.{name}")
+    go_types.check(spec)
 
 
 def network(spec: NetworkCreate) -> None:

@@ -15,7 +15,7 @@ from swarm_agent.control.references import dealt_with, must_be_kept, resolve_con
 from swarm_agent.control.revisions import next_number, revise, revision_of
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.http.server import HttpError
-from swarm_agent.objects import defaults, features, name_servers, ports, validate, without_effect
+from swarm_agent.objects import defaults, features, go_types, name_servers, ports, validate, without_effect
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, Unimplemented
 from swarm_agent.objects.images import known_digest_kept
 from swarm_agent.objects.options import PREFIX, options
@@ -148,6 +148,7 @@ def acceptable(backend: Backend, view: View, spec: ServiceSpec, before: ServiceS
     """Raise if the spec is invalid, or needs what this cluster does not support yet. ``before``: the spec that an update replaces."""
     validate.service(spec)
     name_servers.check(spec, before)
+    go_types.check(spec, before)
     must_not_be_the_swarms(spec, backend.own_ports, before)
     if defaults.publishes_on_ingress(spec.endpoint_spec) and ingress_network(view.networks) is None:
         raise FailedPrecondition(

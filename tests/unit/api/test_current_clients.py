@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from swarm_agent.objects import name_servers
+from swarm_agent.objects import go_types, name_servers
 from swarm_agent.objects.diff import service_diff
 from tests.unit.api.backend_double import play, replace
 
@@ -127,5 +127,66 @@ def test_info_omits_address_pools_that_the_engine_lost(tmp_path):
         body = b'{"DefaultAddressPools":[{"Base":"invalid Prefix"},{"Base":"10.8.0.0/16"}]}'
         house.engine.answers["/info"] = lambda call: call.whole(body)
         assert (await house.get("/info"))["DefaultAddressPools"] == [{"Base": "10.8.0.0/16"}]
+
+    play(tmp_path, scenario)
+
+
+def with_template(template, **container):
+    return WEB | {"TaskTemplate": {"ContainerSpec": {"Image": "web:1", **container}, **template}}
+
+
+@pytest.mark.parametrize(
+    ("template", "container", "field"),
+    [
+        ({"RestartPolicy": {"MaxAttempts": -1}}, {}, "RestartPolicy.MaxAttempts"),
+        ({"ForceUpdate": -1}, {}, "ForceUpdate"),
+        ({"Resources": {"Limits": {"Pids": 1 << 63}}}, {}, "Limits.Pids"),
+        ({}, {"Ulimits": [{"Name": "core", "Hard": (1 << 64) - 1}]}, "Ulimits[0].Hard"),
+        ({}, {"Mounts": [{"Type": "tmpfs", "Target": "/t", "TmpfsOptions": {"Mode": 1 << 32}}]}, "Mode"),
+        ({}, {"Privileges": {"Seccomp": {"Profile": "{}"}}}, "Seccomp.Profile"),
+        ({}, {"Privileges": {"AppArmor": {"mode": False}}}, "AppArmor.mode"),
+    ],
+)
+def test_value_that_go_cannot_decode_is_rejected(tmp_path, template, container, field):
+    async def scenario(house):
+        spec = with_template(template, **container)
+        status, message = await house.refusal("POST", "/services/create", spec)
+        assert status == 400
+        assert f"{field}: " in message
+
+    play(tmp_path, scenario)
+
+
+def test_values_at_the_limits_of_go_types_are_accepted(tmp_path):
+    async def scenario(house):
+        spec = with_template(
+            {"ForceUpdate": (1 << 64) - 1},
+            Ulimits=[{"Name": "core", "Soft": -1, "Hard": -1}],
+            Privileges={"Seccomp": {"Mode": "custom", "Profile": "e30="}},
+        )
+        status, response = await house.ask("POST", "/services/create", spec)
+        assert status == 201, response
+
+    play(tmp_path, scenario)
+
+
+def test_service_with_a_stored_undecodable_value_can_be_updated(tmp_path, monkeypatch):
+    async def scenario(house):
+        with monkeypatch.context() as earlier_release:
+            earlier_release.setattr(go_types, "check", lambda *_: None)
+            await house.ask("POST", "/services/create", with_template({"ForceUpdate": -1}))
+        await send_back(house, Labels={"a": "b"})
+        assert (await house.get("/services/web"))["Spec"]["Labels"] == {"a": "b"}
+
+    play(tmp_path, scenario)
+
+
+def test_negative_force_rotate_is_rejected(tmp_path):
+    async def scenario(house):
+        status, message = await house.refusal(
+            "POST", "/swarm/update?version=1", {"CAConfig": {"ForceRotate": -1}}
+        )
+        assert status == 400
+        assert "CAConfig.ForceRotate: -1" in message
 
     play(tmp_path, scenario)

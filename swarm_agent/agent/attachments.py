@@ -14,7 +14,7 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.agent.engine_client import Engine
+from swarm_agent.agent.engine_client import Engine, EngineError
 from swarm_agent.network.contract import (
     AttachRequest,
     ContainerNetwork,
@@ -189,18 +189,24 @@ class Attachments:
             "GET", "/containers/json", query={"all": "1", "filters": filters}
         )
         used = {_configured(find_endpoint(c["NetworkSettings"]["Networks"])) for c in listed or ()}
+        errors = []
         for container in listed or ():
             if container["State"] not in ("created", "exited"):
                 continue
-            if LEGACY in container["NetworkSettings"]["Networks"]:
-                await self._migrate(container["Id"])
-            if container["Id"] not in self._settled:
-                await self._start_late(container["Id"])
+            try:
+                if LEGACY in container["NetworkSettings"]["Networks"]:
+                    await self._migrate(container["Id"])
+                if container["Id"] not in self._settled:
+                    await self._start_late(container["Id"])
+            except EngineError as err:  # one container must not keep the others from starting
+                errors.append(err)
         missing = {id_ for address, id_ in known.items() if address not in used} - self._beginning
         gone, self._missing = missing & self._missing, missing
         for id_ in sorted(gone):
             await self.detach(id_)
             self._missing.discard(id_)
+        if errors:
+            raise errors[0]
 
     async def _migrate(self, container: str) -> None:
         """Move a stopped container off the legacy gateway network if this engine cannot start it there."""

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from swarm_agent.agent.attachments import Attachments
+from swarm_agent.agent.engine_client import EngineError
 from swarm_agent.api.leader.execute import serve
 from swarm_agent.network.contract import NetworkView
 from swarm_agent.objects.commands import AttachContainer, DetachContainer
@@ -251,3 +252,28 @@ def test_on_a_local_network_the_engine_gives_the_address(tmp_path: Path) -> None
         assert (await a.home.refusal("DELETE", "/networks/lan"))[1].endswith("is in use by container plain")
 
     story(tmp_path, tell)
+
+
+def test_failed_migration_does_not_block_other_containers(tmp_path):
+    async def scenario(a):
+        await a.run({})
+        a.listed = [
+            {"Id": id_, "State": "exited", "NetworkSettings": {"Networks": {network: {}}}}
+            for id_, network in (("broken", "swarm_node"), ("c1", "swarm_gateway"))
+        ]
+        waiting = {
+            "Name": "/plain",
+            "HostConfig": {"RestartPolicy": {"Name": "always"}},
+            "State": {"Error": "network open does not exist on this host yet"},
+        }
+        engine = a.home.engine
+        engine.version = "1.51"
+        engine.answers["/containers/broken/json"] = lambda call: call.whole(
+            b'{"message":"no layer"}', "500 Error"
+        )
+        engine.answers["/containers/c1/json"] = lambda call: call.whole(json.dumps(waiting).encode())
+        with pytest.raises(EngineError, match="no layer"):
+            await a.home.backend.attachments.look()
+        assert ("/containers/c1/start", None) in a.told
+
+    story(tmp_path, scenario)

@@ -1,0 +1,56 @@
+"""Clean controllers and a fresh host for each test. Only fixtures download."""
+
+import ipaddress
+import sys
+
+import pytest
+
+from tests.hosts import engine, image
+from tests.hosts.hosts import TEST_PREFIX, TEST_SUBNET, HostSet
+from tests.hosts.shell import run
+from tests.lib.distribution import ROOT, UserShell, snapshot_repository
+
+
+@pytest.fixture(scope="session")
+def repository(tmp_path_factory):
+    return snapshot_repository(tmp_path_factory.mktemp("repository"))
+
+
+@pytest.fixture(scope="session")
+def wheels(tmp_path_factory):
+    """The agent's dependencies for Debian 12 and 13 hosts, fetched with the command in docs/install.md."""
+    directory = tmp_path_factory.mktemp("offline")
+    (directory / "requirements.lock").symlink_to(ROOT / "requirements.lock")
+    section = (ROOT / "docs/install.md").read_text().split("## Offline")[1]
+    command = section.split("```")[1].removeprefix("sh")
+    for python in ("3.11", "3.13"):
+        UserShell(directory, sys.prefix, ROOT).run(command.replace("3.11", python))
+    return directory / "wheels"
+
+
+@pytest.fixture(scope="session")
+def ansible_venv(tmp_path_factory):
+    venv = tmp_path_factory.mktemp("ansible")
+    run([sys.executable, "-m", "venv", str(venv)])
+    run([f"{venv}/bin/pip", "install", "ansible-core==2.19.*"])
+    return venv
+
+
+@pytest.fixture
+def controller(tmp_path, ansible_venv, repository, wheels):
+    shell = UserShell(tmp_path, ansible_venv, repository)
+    shell.environment |= {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(wheels)}
+    return shell
+
+
+@pytest.fixture
+def hosts(request):
+    """A set with the single host 1. Parametrize indirectly with a Debian release."""
+    subnet = ipaddress.IPv4Network(TEST_SUBNET)
+    hosts = HostSet(engine.start(), TEST_PREFIX, subnet, ROOT / ".cache" / TEST_PREFIX)
+    hosts.down()
+    try:
+        hosts.up([1], kinds={1: image.Kind(getattr(request, "param", "bookworm"))}, with_registry=False)
+        yield hosts
+    finally:
+        hosts.down()

@@ -18,28 +18,24 @@ tags:
   - containers
 dependencies: {}
 repository: "" # the project has no public URL
-build_ignore:
-  - ".*"
-  - "*.egg-info"
-  - "*.tar.gz"
-  - "*/galaxy.yml"
-  - "*/tests"
-  - "*/tools"
-  - ansible.cfg
-  - build
-  - dist
-  - docs/pictures
-  - molecule
-  - requirements-dev.lock
-  - run
-  - tests
-  - tools
-  - venv
-  # An operator's clone may hold secrets in these.
-  - "*.backup"
-  - "*.key"
-  - "*.pem"
-  - backups
-  - group_vars
-  - host_vars
-  - "inventor*"
+# An operator's clone may hold secrets, so this is an allow-list written as exclusions ("manifest" would need
+# distlib on the controller). Each row excludes the names that resemble an allowed one.
+build_ignore: [
+  "[!CLRcmprs]*", "?", "??", "???",
+  "C[!H]*", "CH[!A]*", "CHANGELOG.md?*",
+  "L[!I]*", "LI[!C]*", "LICENSE?*",
+  "R[!E]*", "RE[!A]*", "README.md?*",
+  "c[!o]*", "co[!l]*", "col[!l]*", "coll[!e]*", "collect[!i]*", "collections[!/]*",
+  "m[!e]*", "me[!t]*", "met[!a]*", "meta[!/]*",
+  "p[!ly]*", "pl[!au]*", "pla[!y]*", "play", "play[!b]*", "playbook[!s]*", "playbooks[!/]*",
+  "plu[!g]*", "plugin[!s]*", "plugins[!/]*",
+  "py[!p]*", "pyp[!r]*", "pyproject.toml?*",
+  "r[!eo]*", "re[!q]*", "req[!u]*", "requ[!i]*", "requirements[!.]*", "requirements.[!l]*",
+  "ro[!l]*", "rol[!e]*", "role[!s]*", "roles[!/]*",
+  "s[!w]*", "sw[!a]*", "swa[!r]*", "swarm", "swarm[!_]*", "swarm_[!a]*", "swarm_a[!g]*", "swarm_agent[!/]*",
+  # Other collections that were installed into the clone.
+  "collections/[!a]*", "collections/ansible_collections/[!s]*", "collections/ansible_collections/s[!w]*",
+  # Inside the allowed directories.
+  "*/.*", "*.backup", "*.key", "*.pem", "*/backups", "*/group_vars", "*/host_vars",
+  "*/cluster/galaxy.yml", "*/cluster/tests", "*/cluster/tools",
+]

@@ -54,13 +54,24 @@ def test_subdirectory_install_needs_a_source(shell, repository):
     assert Source(repository).name in preview_install(shell, f"-e swarm_agent_source={repository}")
 
 
-def test_tarball_omits_operator_files(shell):
-    shell.run("""
-        git clone "$REPO" clone && cd clone && mkdir backups inventories/mine .cache
-        touch backups/private inventories/mine/private .cache/private .private private.key
-        ansible-galaxy collection build --output-path ..""")
+def test_tarball_holds_only_the_collection_and_the_agent(shell):
+    shell.run('git clone "$REPO" clone')
+    expected = shell.run(f"""cd clone; git ls-files CHANGELOG.md LICENSE README.md pyproject.toml \
+        requirements.lock meta playbooks plugins roles swarm_agent collections \
+        :!{COLLECTION}/galaxy.yml :!{COLLECTION}/tests :!{COLLECTION}/tools""")
+    private = """vault_pass.txt id_ed25519 hosts.ini secrets/db.txt production/group_vars/all.yml
+        backups/swarm.key inventories/mine/hosts .cache/key devtools/x.py compose.yml playbook.yml swarm.yml
+        swarm/hosts pw root_password requirements.yml registry/auth metadata.json swarm_agent.toml
+        examples/.env
+        playbooks/group_vars/all.yml roles/.env collections/ansible_collections/community/docker/x.py"""
+    for name in private.split():
+        path = shell.home / "clone" / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.touch()
+    shell.run("cd clone; ansible-galaxy collection build --output-path ..")
     with tarfile.open(next(shell.home.glob("*.tar.gz"))) as tarball:
-        assert [name for name in tarball.getnames() if "private" in name] == []
+        packed = {member.name for member in tarball if not member.isdir()}
+    assert packed == {"MANIFEST.json", "FILES.json", *expected.split()}
 
 
 def test_wheel_matches_the_one_from_setuptools(shell, repository):

@@ -307,29 +307,37 @@ def test_a_plain_container_on_an_attachable_network(lab: Lab, attachable: str, n
     until(lambda: address not in resolves(lab, home, task, name), "its name to be gone", 30)
 
 
+@pytest.mark.parametrize("number", [1, 2])
 @pytest.mark.parametrize("before", ["", "an engine restart"])
-def test_a_container_is_connected_and_disconnected(lab: Lab, attachable: str, before: str, request) -> None:
+def test_a_container_is_connected_and_disconnected(
+    lab: Lab, attachable: str, before: str, number: int, request
+) -> None:
     """It began on a network of the engine's own, which stays its way out."""
-    host = lab[2]
+    host = lab[number]
     # the engine asks a resolver on the host's loopback itself, and any other from within the container
     resolv = host.folder / "resolv.conf"
     request.addfinalizer(partial(resolv.write_text, resolv.read_text()))
     resolv.write_text("nameserver 192.0.2.53\n")
-    run(lab, 2, "late")
+    run(lab, number, "late")
+    request.addfinalizer(partial(host.swarm, "rm", "-f", "late"))
     if before:
         host.stop_engine()
         host.start_engine()
     host.swarm("network", "connect", "--alias", "nick", attachable, "late")
     (vip,) = (v["Addr"].partition("/")[0] for v in lab[1].get("/services/api")["Endpoint"]["VirtualIPs"])
+    resolved = []
     for _ in range(2):
-        assert resolves(lab, 2, "late", "api") == [vip]
+        resolved.append(resolves(lab, number, "late", "api"))
         assert probe(host.in_container("late"), "tcp", vip, 7000, 1)[0]["name"]
         host.swarm("restart", "-t0", "late")
     networks = json.loads(host.swarm("inspect", "late"))[0]["NetworkSettings"]["Networks"]
     assert {"bridge", attachable} <= set(networks)
     host.swarm("network", "disconnect", attachable, "late")
     assert "error" in probe([*host.in_container("late"), *HASTY], "tcp", vip, 7000, 1)[0]
-    host.swarm("rm", "-f", "late")
+    if host.engine_release == "28":
+        reason = "Engine 28 forwards this container's queries from the host's namespace, past our DNS server"
+        request.applymarker(pytest.mark.xfail(reason=reason, strict=True))
+    assert resolved == [[vip], [vip]]
 
 
 def test_networks_that_are_not_attachable_say_so(lab: Lab) -> None:

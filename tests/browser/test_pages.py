@@ -38,6 +38,8 @@ Change = Callable[[Callable[[BackendDouble], Any]], Any]
 
 @contextmanager
 def browser() -> Iterator[Browser]:
+    if not CHROMIUM:
+        pytest.skip("needs chromium-headless-shell")
     with sync_playwright() as play_:
         found = play_.chromium.launch(executable_path=CHROMIUM, args=["--no-sandbox"])
         yield found

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import json
+import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -85,6 +86,7 @@ def join(lab: Lab, number: int) -> None:
     lab[number].swarm("swarm", "join", "--token", token, f"{lab[1].address}:2377")
 
 
+@pytest.mark.skipif(not shutil.which("cfssl"), reason="needs cfssl")
 def test_a_ca_of_somebody_else(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     with swarm_lab(tmp_path / "lab", (1, 2, 3)) as lab:
         lab[1].swarm("swarm", "init", "--advertise-addr", lab[1].address)

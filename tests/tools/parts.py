@@ -25,9 +25,9 @@ class Part(NamedTuple):
     alias: str = ""
 
 
-def _cluster(name, tier="long", minutes=30, needs="", setup=PREPARE, env=""):
+def _cluster(name, tier="long", minutes=30, setup=PREPARE, env=""):
     alias = "real processes and engines"
-    return Part(f"cluster-{name}", tier, minutes, f"{ENGINE} {needs}", setup, env=env, alias=alias)
+    return Part(f"cluster-{name}", tier, minutes, ENGINE, setup, env=env, alias=alias)
 
 
 def _molecule(name, tier="long", minutes=30, scenario="", images="", env=""):
@@ -51,9 +51,9 @@ _PARTS = (
     Part("sim-scripted", "long", 30, env="SWARM_SIM_SEEDS=200"),
     Part("sim-raft", "long", 30, env="SWARM_SIM_SEEDS=200"),
     Part("sim-cluster", "long", 30, env="SWARM_SIM_SEEDS=200"),
-    _cluster("api", needs=BROWSER, setup=UNPACK),
+    _cluster("api", setup=UNPACK),
     _cluster("services"),
-    _cluster("faults", needs="cfssl"),
+    _cluster("faults"),
     _cluster("network", setup=UNPACK),
     _cluster("random", env="SWARM_KILL_ALL=100 SWARM_REAL_SEEDS=20"),
     Part("install", "long", 30, HOSTS, f"{PREPARE} trixie"),

@@ -1,6 +1,6 @@
 """The agent's half of the socket at which the API is served. It stays the same for as long as anybody can keep it, because containers mount it.
 
-While the agent restarts, systemd keeps the socket, and so does ``swarm-agent-net``, which answers there meanwhile (``swarm_agent/stand_in.py`` has what the two say to each
+While the agent restarts, systemd keeps the socket, and so does ``swarm-agent-net``, which answers there meanwhile (``swarm_agent/netd/fallback_proxy.py`` has what the two say to each
 other). After a stop, ``swarm-agent-net`` alone has it.
 """
 
@@ -17,8 +17,8 @@ import stat
 from pathlib import Path
 
 from swarm_agent import service_manager
-from swarm_agent.gate import BACKLOG
-from swarm_agent.stand_in import KEPT, MEETING_POINT, Offer, identity
+from swarm_agent.connection_limiter import BACKLOG
+from swarm_agent.netd.fallback_proxy import KEPT, MEETING_POINT, Offer, identity
 
 log = logging.getLogger(__name__)
 

@@ -1,7 +1,7 @@
 """A node's lease: strict singletons are started only under a lease and killed when it expires.
 
 Owns the list of containers under the lease, its expiry, and the kill. Time is CLOCK_BOOTTIME, which cannot be set and includes the time a host
-is suspended. The containers and the expiry are also written to files for the guard in another process (``swarm_agent/guard.py``), before a
+is suspended. The containers and the expiry are also written to files for the guard in another process (``swarm_agent/netd/lease_watchdog.py``), before a
 container starts and with each renewal. ``docs/design/fencing.md`` explains why this is safe.
 """
 
@@ -15,9 +15,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Protocol
 
-from swarm_agent import guard as guarding
 from swarm_agent.agent.engine_client import Engine, EngineError
 from swarm_agent.http.client import EngineUnreachable
+from swarm_agent.netd import lease_watchdog as guarding
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.leases import LEASE_S, START_S
 

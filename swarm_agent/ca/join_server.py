@@ -27,7 +27,7 @@ from swarm_agent.ca.ca import SERVER_NAME
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.ca.tls import load_pair
 from swarm_agent.ca.tokens import parse_token, root_digest
-from swarm_agent.gate import Gate, Visitor, open_streams, tcp_listener
+from swarm_agent.connection_limiter import Gate, Visitor, open_streams, tcp_listener
 from swarm_agent.http_connection import ServerConnection
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import UNDECODABLE, NodeRemoved, SwarmError, Unavailable, UserError

@@ -12,7 +12,7 @@ import h11
 from prometheus_client import Metric as Family
 
 from swarm_agent import __version__
-from swarm_agent.gate import Gate, Visitor, open_streams, tcp_listener
+from swarm_agent.connection_limiter import Gate, Visitor, open_streams, tcp_listener
 from swarm_agent.http_connection import ServerConnection
 from swarm_agent.manager.manager import Manager
 from swarm_agent.node.member import LocalMember

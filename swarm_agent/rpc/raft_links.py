@@ -19,7 +19,7 @@ from typing import Any, Protocol, cast
 
 from swarm_agent.ca import ca, tls
 from swarm_agent.ca.identity_files import NodeIdentity
-from swarm_agent.gate import Gate, Visitor, tcp_listener
+from swarm_agent.connection_limiter import Gate, Visitor, tcp_listener
 from swarm_agent.objects.errors import PermissionDenied, Unavailable
 from swarm_agent.objects.limits import RAFT_BACKLOG, RAFT_FRAME, RAFT_PORT
 

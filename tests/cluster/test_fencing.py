@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from swarm_agent import guard
+from swarm_agent.netd import lease_watchdog
 from swarm_agent.objects.leases import FENCE_S, LEASE_S
 from tests.cluster.network.lab import until
 from tests.cluster.swarm_lab import SHELL, Lab, swarm_lab
@@ -59,7 +59,7 @@ def holder(lab: Lab) -> tuple[int, str]:
 
 def lease_end(lab: Lab, number: int, container: str) -> float:
     """When the lease ends under which the container runs, seconds of CLOCK_BOOTTIME, as the guard reads it; 0 while it has none."""
-    told = lab[number].space.run("cat", f"{guard.FOLDER}/{container}.json", check=False)
+    told = lab[number].space.run("cat", f"{lease_watchdog.FOLDER}/{container}.json", check=False)
     return float(json.loads(told)["until"]) if told else 0.0
 
 
@@ -139,12 +139,12 @@ def test_an_agent_that_is_stopped_leaves_nothing_running(lab: Lab) -> None:
 def test_neither_agent_nor_engine_is_needed_to_end_it(lab: Lab) -> None:
     """Live restore: the container outlives its engine, too."""
     old, container = holder(lab)
-    assert guard.processes(container), "it is found by its control group"
+    assert lease_watchdog.processes(container), "it is found by its control group"
     lab[old].kill_agent()
     lab[old].stop_engine(signal.SIGKILL)
     try:
-        assert guard.processes(container), "it runs on"
-        until(lambda: not guard.processes(container), "the guard ends it", PATIENCE_S)
+        assert lease_watchdog.processes(container), "it runs on"
+        until(lambda: not lease_watchdog.processes(container), "the guard ends it", PATIENCE_S)
         gone = time.time()
         assert gone < elsewhere(lab, old)
     finally:
@@ -159,7 +159,9 @@ def test_a_restarted_agent_keeps_it_running(lab: Lab) -> None:
     old, container = holder(lab)
     with lab.patient(1):
         until(
-            lambda: lease_end(lab, old, container) > guard.boottime() + LEASE_S - 1, "a beat since then", 10
+            lambda: lease_end(lab, old, container) > lease_watchdog.boottime() + LEASE_S - 1,
+            "a beat since then",
+            10,
         )
         ends = lease_end(lab, old, container)
         until(lambda: lease_end(lab, old, container) > ends, "another", 10)
@@ -168,7 +170,7 @@ def test_a_restarted_agent_keeps_it_running(lab: Lab) -> None:
         lab[old].start_agent()
         settled(lab)
         until(
-            lambda: guard.boottime() > ends and lease_end(lab, old, container) > ends,
+            lambda: lease_watchdog.boottime() > ends and lease_end(lab, old, container) > ends,
             "the lease of before to be over, and the restarted agent's to be there",
             LEASE_S + 15,
         )

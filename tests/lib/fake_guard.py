@@ -6,7 +6,7 @@ import asyncio
 import contextvars
 from collections.abc import Callable
 
-from swarm_agent.guard import PATIENCE_S, TICK_S
+from swarm_agent.netd.lease_watchdog import PATIENCE_S, TICK_S
 from tests.lib.fake_engine import FakeEngine
 
 

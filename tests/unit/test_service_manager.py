@@ -35,7 +35,7 @@ PLUGIN = """
 import asyncio, sys
 from pathlib import Path
 from swarm_agent.service_manager import notify
-from swarm_agent.stand_in import StandIn
+from swarm_agent.netd.fallback_proxy import StandIn
 
 async def main():
     StandIn(Path(sys.argv[1])).start()

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent import stand_in
 from swarm_agent.api.routes import ROUTES, Where
 from swarm_agent.api_socket import ApiSocket, read_access
 from swarm_agent.http.server import HttpServer, Request, Response
-from swarm_agent.stand_in import StandIn, Whose, path_of, whose
+from swarm_agent.netd import fallback_proxy
+from swarm_agent.netd.fallback_proxy import StandIn, Whose, path_of, whose
 from tests.unit.api.engine_double import Call, EngineDouble, engine_double
 
 CLOSE = b"Connection: close\r\n"
@@ -93,7 +93,7 @@ def play(folder: Path, story: Callable[[Home], Awaitable[None]]) -> None:
 def test_containers_stay_manageable_without_the_agent(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(stand_in, "BACK_SOON_S", 0.0)
+    monkeypatch.setattr(fallback_proxy, "BACK_SOON_S", 0.0)
 
     async def story(home: Home) -> None:
         agent = await home.agent()
@@ -139,9 +139,9 @@ def test_an_agent_that_fails_again_and_again_is_not_waited_for(tmp_path: Path) -
     async def story(home: Home) -> None:
         await (await home.agent()).stop()
         assert await home.ask("/containers/json") == (200, b"engine")
-        home.netd._went -= 2 * stand_in.BACK_SOON_S  # that was long ago
+        home.netd._went -= 2 * fallback_proxy.BACK_SOON_S  # that was long ago
         await (await home.agent()).stop()
-        async with asyncio.timeout(stand_in.BACK_SOON_S / 2):
+        async with asyncio.timeout(fallback_proxy.BACK_SOON_S / 2):
             assert (await home.ask("/nodes"))[0] == 503
 
     play(tmp_path, story)
@@ -196,7 +196,7 @@ def test_events_of_the_engine_alone_end_when_the_agent_is_back(tmp_path: Path) -
         home.engine.answers["/events"] = events
         await (await home.agent()).stop()
         assert await home.ask("/containers/json") == (200, b"engine")
-        home.netd._went -= 2 * stand_in.BACK_SOON_S
+        home.netd._went -= 2 * fallback_proxy.BACK_SOON_S
         listening = asyncio.create_task(home.ask("/events"))
         async with asyncio.timeout(30):
             while not any("/events" in asked for asked in home.engine.asked()):

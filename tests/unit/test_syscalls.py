@@ -6,7 +6,8 @@ import subprocess
 
 import pytest
 
-from swarm_agent import guard, syscalls
+from swarm_agent import syscalls
+from swarm_agent.netd import lease_watchdog
 
 
 @pytest.fixture(autouse=True)
@@ -24,8 +25,8 @@ def test_memory_file_is_readable_and_not_inherited():
 
 def test_expired_lease_kills_the_process(monkeypatch, tmp_path):
     with subprocess.Popen(["sleep", "30"]) as process:
-        monkeypatch.setattr("swarm_agent.guard._belongs", lambda pid, _: pid == process.pid)
-        guard.kill(guard.LeaseRecord("container", str(tmp_path / "engine.sock"), 0.0))
+        monkeypatch.setattr("swarm_agent.netd.lease_watchdog._belongs", lambda pid, _: pid == process.pid)
+        lease_watchdog.kill(lease_watchdog.LeaseRecord("container", str(tmp_path / "engine.sock"), 0.0))
         assert process.wait() == -signal.SIGKILL
 
 

@@ -305,7 +305,7 @@ class Host:
             notify.bind(str(ready))
             notify.settimeout(20)
             self.netd = self.spawn(
-                sys.executable, "-m", "swarm_agent.network.netd", "--state-dir", str(self.state), "--log-level", "debug",
+                sys.executable, "-m", "swarm_agent.netd.process", "--state-dir", str(self.state), "--log-level", "debug",
                 log="netd.log", env={**os.environ, "NOTIFY_SOCKET": str(ready), "PYTHONPATH": str(ROOT)},
             )  # fmt: skip
             assert notify.recv(100) == b"READY=1"

@@ -290,7 +290,7 @@ def test_links_left_behind_are_swept(host: Host) -> None:
 import sys, time
 from pathlib import Path
 from swarm_agent.network.state_files import *
-from swarm_agent.network.plugin import Plugin
+from swarm_agent.netd.plugin import Plugin
 from swarm_agent.network.veth import Sweeper
 import json, os, subprocess
 journal = StateFiles(Path(sys.argv[1]))

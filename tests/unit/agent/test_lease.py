@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent import guard as guarding
 from swarm_agent.agent.lease import Lease, LeaseFolder, LeaseGuard
+from swarm_agent.netd import lease_watchdog as guarding
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.leases import LEASE_S, START_S
 from tests.lib.fake_engine import FakeEngine, FakeEngineClient, Program

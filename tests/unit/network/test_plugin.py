@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from swarm_agent.network.plugin import Plugin
+from swarm_agent.netd.plugin import Plugin
 from swarm_agent.network.state_files import EndpointEntry, EngineNetworkEntry, NetworkEntry, StateFiles
 
 GENERIC = "com.docker.network.generic"
@@ -162,6 +162,6 @@ print(*(loaded - sys.stdlib_module_names))"""
 
 
 def test_netd_needs_the_standard_library_and_h11_only() -> None:
-    loaded = _foreign("import swarm_agent.network.netd")
+    loaded = _foreign("import swarm_agent.netd.process")
     # an interpreter may load something of its own in any case: a distribution's, a virtual environment's
     assert loaded - _foreign("") == {"swarm_agent", "h11"}

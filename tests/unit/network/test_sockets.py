@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from swarm_agent.netd.port_holds import Holds
 from swarm_agent.network.contract import NetworkView, PublishedPort
-from swarm_agent.network.holds import Holds
 from swarm_agent.network.plan import Left, plan
 from swarm_agent.network.rules import host_table, update_ports
 from swarm_agent.network.sockets import (

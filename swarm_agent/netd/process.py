@@ -1,6 +1,6 @@
 """``swarm-agent-net``, the small process that the start of every container depends on: serves the engine's network plugin and DNS, holds published
-ports (``holds``), and runs what must keep running when the daemon fails: the guard of leases (``swarm_agent/guard.py``), and who answers at the API's socket
-meanwhile (``swarm_agent/stand_in.py``).
+ports (``holds``), and runs what must keep running when the daemon fails: the guard of leases (``swarm_agent/netd/lease_watchdog.py``), and who answers at the API's socket
+meanwhile (``swarm_agent/netd/fallback_proxy.py``).
 
 Owns the plugin socket, the event loop and readiness. It starts before the engine, keeps running while the daemon is down, and answers from the state
 files alone. Since it has no other state, it can be killed and restarted at any time.
@@ -26,16 +26,16 @@ from pathlib import Path
 
 import h11
 
-from swarm_agent import guard as guarding
 from swarm_agent.http_connection import ServerConnection
+from swarm_agent.netd import lease_watchdog as guarding
+from swarm_agent.netd.fallback_proxy import StandIn
+from swarm_agent.netd.plugin import Plugin
+from swarm_agent.netd.port_holds import Holds
 from swarm_agent.network.dnsserver import Forwarder, NameServer
-from swarm_agent.network.holds import Holds
-from swarm_agent.network.plugin import Plugin
 from swarm_agent.network.resolver import Zone
 from swarm_agent.network.state_files import DEFAULT_FOLDER, FOLDERS, StateFiles
 from swarm_agent.network.veth import Sweeper
 from swarm_agent.service_manager import notify
-from swarm_agent.stand_in import StandIn
 
 log = logging.getLogger(__name__)
 

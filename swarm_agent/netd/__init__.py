@@ -1,0 +1,1 @@
+"""The ``swarm-agent-net`` process: what containers need while the agent is stopped."""

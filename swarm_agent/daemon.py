@@ -39,8 +39,8 @@ from swarm_agent.manager.doctor import Diagnosis
 from swarm_agent.manager.log_reading import LogLine, LogQuery
 from swarm_agent.manager.manager import Manager
 from swarm_agent.manager.past import Past
-from swarm_agent.network.contract import NetworkView, NodeNetwork
-from swarm_agent.network.host import HostNetwork
+from swarm_agent.network.host.reconciler import HostNetwork
+from swarm_agent.network.model.contract import NetworkView, NodeNetwork
 from swarm_agent.network.state_files import StateFiles
 from swarm_agent.node.member import LocalMember
 from swarm_agent.node.node import LocalNode

@@ -20,7 +20,7 @@ from swarm_agent.agent.tmpfs_files import Files, TmpfsFiles
 from swarm_agent.ca import ca
 from swarm_agent.ca.join_server import Https, JoinTransport
 from swarm_agent.netd.lease_watchdog import boottime
-from swarm_agent.network.probe import Echoes, EchoSocket
+from swarm_agent.network.host.probe import Echoes, EchoSocket
 from swarm_agent.raft import Disk, LoopHost, OwnThread, RealDisk
 from swarm_agent.rpc.grpc import Grpc, Rpc
 from swarm_agent.rpc.raft_links import RaftLinks, Tls

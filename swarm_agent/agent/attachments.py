@@ -15,14 +15,14 @@ from typing import Any
 import msgspec
 
 from swarm_agent.agent.engine_client import Engine, EngineError
-from swarm_agent.network.contract import (
+from swarm_agent.network.host.engine_networks import BESIDE, GATEWAY
+from swarm_agent.network.model.contract import (
     AttachRequest,
     ContainerNetwork,
     NetworkView,
     NodeNetwork,
 )
-from swarm_agent.network.engine_networks import BESIDE, GATEWAY
-from swarm_agent.network.gateway_networks import LEGACY, SHARED, find_endpoint
+from swarm_agent.network.model.gateway_networks import LEGACY, SHARED, find_endpoint
 from swarm_agent.network.state_files import NOT_YET
 from swarm_agent.objects.commands import AttachContainer, DetachContainer, WantedNetwork
 from swarm_agent.objects.errors import UNDECODABLE, FailedPrecondition, SwarmError, Unavailable

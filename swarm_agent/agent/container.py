@@ -8,8 +8,8 @@ from typing import Any
 
 from swarm_agent.agent.content_store import FileMount
 from swarm_agent.agent.resources import devices, environment
-from swarm_agent.network import hosts_file, resolvconf
-from swarm_agent.network.contract import ContainerNetwork
+from swarm_agent.network.dns import hosts_file, resolvconf
+from swarm_agent.network.model.contract import ContainerNetwork
 from swarm_agent.objects import defaults
 from swarm_agent.objects.container_checks import SMALLEST_MEMORY, wrong_mount
 from swarm_agent.objects.contents import decoded

@@ -23,9 +23,9 @@ from swarm_agent.agent.pre_start import PreStartStep, StepFailed
 from swarm_agent.agent.task_networks import attach_request, left, local_addresses
 from swarm_agent.agent.task_socket import TaskSocket
 from swarm_agent.http.client import EngineUnreachable
-from swarm_agent.network import gateway_networks
-from swarm_agent.network.contract import NODE_NETWORK_ID, ContainerNetwork, NodeNetwork
-from swarm_agent.network.engine_networks import name_of
+from swarm_agent.network.host.engine_networks import name_of
+from swarm_agent.network.model import gateway_networks
+from swarm_agent.network.model.contract import NODE_NETWORK_ID, ContainerNetwork, NodeNetwork
 from swarm_agent.objects import defaults, ports
 from swarm_agent.objects.errors import FailedPrecondition, SwarmError, Unavailable
 from swarm_agent.objects.records import ContainerStatus, Revision, Task

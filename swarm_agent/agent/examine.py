@@ -11,9 +11,9 @@ from swarm_agent.agent.network_applier import NetworkApplier
 from swarm_agent.agent.port_report import Connect, port_report
 from swarm_agent.agent.worker import Worker
 from swarm_agent.http.client import EngineUnreachable
-from swarm_agent.network import paths
-from swarm_agent.network.contract import NetworkView, NodeNetwork
-from swarm_agent.network.probe import Echoes
+from swarm_agent.network.host import paths
+from swarm_agent.network.host.probe import Echoes
+from swarm_agent.network.model.contract import NetworkView, NodeNetwork
 from swarm_agent.objects.examination import Examination, PathReport, PortReport, Trouble
 from swarm_agent.objects.ports import PortKey
 

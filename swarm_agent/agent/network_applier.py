@@ -6,8 +6,8 @@ import asyncio
 import logging
 from collections.abc import Callable
 
-from swarm_agent.network.contract import NetworkView, NodeNetwork
-from swarm_agent.network.probe import Echoes, Prober, avoiding
+from swarm_agent.network.host.probe import Echoes, Prober, avoiding
+from swarm_agent.network.model.contract import NetworkView, NodeNetwork
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.examination import Trouble
 

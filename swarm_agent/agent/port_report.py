@@ -7,8 +7,8 @@ import ipaddress
 import os
 from collections.abc import Awaitable, Callable, Mapping
 
-from swarm_agent.network.contract import NetworkView
-from swarm_agent.network.plan import port_plan
+from swarm_agent.network.model.contract import NetworkView
+from swarm_agent.network.model.plan import port_plan
 from swarm_agent.objects.examination import PortReport
 from swarm_agent.objects.ports import PortKey
 

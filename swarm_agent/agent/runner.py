@@ -12,7 +12,7 @@ import msgspec
 from swarm_agent.agent.container_controller import ContainerController, Interfered, TaskFailed
 from swarm_agent.agent.fsm import Do, after_error, next_step
 from swarm_agent.http.client import EngineUnreachable
-from swarm_agent.network.engine_networks import CannotMake
+from swarm_agent.network.host.engine_networks import CannotMake
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import SwarmError, Unavailable

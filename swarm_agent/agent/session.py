@@ -14,8 +14,8 @@ import msgspec
 from swarm_agent.agent.assigned import Assigned, AssignedTasks
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.ca.join_server import ManagerAddress
-from swarm_agent.network.contract import NetworkView
-from swarm_agent.network.view_parts import ReceivedView
+from swarm_agent.network.model.contract import NetworkView
+from swarm_agent.network.model.view_parts import ReceivedView
 from swarm_agent.objects.errors import NodeRemoved, NotFound, PermissionDenied, SwarmError
 from swarm_agent.objects.leases import RENEW_S
 from swarm_agent.objects.records import Node, NodeDescription, TaskStatus

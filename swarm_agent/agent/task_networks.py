@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from swarm_agent.network.contract import AttachRequest
+from swarm_agent.network.model.contract import AttachRequest
 from swarm_agent.objects import defaults
 from swarm_agent.objects.local_networks import BRIDGE, id_in
 from swarm_agent.objects.records import NetworkAddress, Revision, Task

@@ -27,8 +27,8 @@ from swarm_agent.agent.runner import RETRY_S, CannotWrite, Report, Runner
 from swarm_agent.agent.strays import Strays, strays
 from swarm_agent.agent.task_socket import TaskSocket
 from swarm_agent.agent.tmpfs_files import Files
-from swarm_agent.network.contract import NodeNetwork
-from swarm_agent.network.veth import port_name
+from swarm_agent.network.kernel.veth import port_name
+from swarm_agent.network.model.contract import NodeNetwork
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import SwarmError

@@ -18,10 +18,10 @@ from swarm_agent.api.given_names import engine_name, told
 from swarm_agent.api.other_swarm import engine_network
 from swarm_agent.http.proxy import HOP_HEADERS, pass_through
 from swarm_agent.http.server import HttpError, Request, Response
-from swarm_agent.network import resolvconf
-from swarm_agent.network.contract import ContainerNetwork
-from swarm_agent.network.engine_networks import DRIVER, late, name_of
-from swarm_agent.network.gateway_networks import find_endpoint, is_gateway
+from swarm_agent.network.dns import resolvconf
+from swarm_agent.network.host.engine_networks import DRIVER, late, name_of
+from swarm_agent.network.model.contract import ContainerNetwork
+from swarm_agent.network.model.gateway_networks import find_endpoint, is_gateway
 from swarm_agent.objects.commands import WantedNetwork
 from swarm_agent.objects.local_networks import id_in
 from swarm_agent.objects.normalise import parse_json

@@ -16,7 +16,7 @@ from swarm_agent.manager.audit import AuditEntry
 from swarm_agent.manager.doctor import Diagnosis
 from swarm_agent.manager.log_reading import LogLine, LogQuery
 from swarm_agent.manager.past import Past
-from swarm_agent.network.contract import NetworkView
+from swarm_agent.network.model.contract import NetworkView
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.specs import InitRequest, JoinRequest, RecoverOptions
 from swarm_agent.rpc.messages import CommandReply, ManagerHealth, Order

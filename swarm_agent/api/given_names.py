@@ -12,9 +12,9 @@ from typing import Any
 import msgspec
 
 from swarm_agent.api.backend import Backend
-from swarm_agent.network.contract import NetworkView, PublishedPort
-from swarm_agent.network.engine_networks import name_of
-from swarm_agent.network.gateway_networks import LEGACY, SHARED, find_endpoint, is_gateway, private_name
+from swarm_agent.network.host.engine_networks import name_of
+from swarm_agent.network.model.contract import NetworkView, PublishedPort
+from swarm_agent.network.model.gateway_networks import LEGACY, SHARED, find_endpoint, is_gateway, private_name
 from swarm_agent.objects.errors import UNDECODABLE
 from swarm_agent.objects.local_networks import is_local, name_in_engine
 from swarm_agent.objects.records import Network

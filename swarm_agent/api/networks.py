@@ -21,8 +21,8 @@ from swarm_agent.api.readiness import STALE_HEADER, current, is_managing, must_b
 from swarm_agent.api.resolve import resolve
 from swarm_agent.http.proxy import HOP_HEADERS, pass_through
 from swarm_agent.http.server import HttpError, Request, Response, error_response, json_response
-from swarm_agent.network.contract import NODE_NETWORK_ID
-from swarm_agent.network.engine_networks import DRIVER, name_of
+from swarm_agent.network.host.engine_networks import DRIVER, name_of
+from swarm_agent.network.model.contract import NODE_NETWORK_ID
 from swarm_agent.objects.commands import CreateNetwork, RemoveNetwork
 from swarm_agent.objects.errors import InvalidSpec, SwarmError, Unavailable
 from swarm_agent.objects.local_networks import id_in

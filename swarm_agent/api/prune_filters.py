@@ -10,7 +10,7 @@ import msgspec
 
 from swarm_agent.api.filters import Filters, label_matches, parse_filters
 from swarm_agent.http.server import HttpError, Request
-from swarm_agent.network.engine_networks import OPTION
+from swarm_agent.network.host.engine_networks import OPTION
 from swarm_agent.objects.commands import PruneNetworks
 from swarm_agent.objects.durations import parse_duration
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from swarm_agent.control.scheduler.usage import bare
-from swarm_agent.network.contract import Endpoint, PublishedPort, TaskAddress
+from swarm_agent.network.model.contract import Endpoint, PublishedPort, TaskAddress
 from swarm_agent.objects import defaults
 from swarm_agent.objects.records import Attachment
 

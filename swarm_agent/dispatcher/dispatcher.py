@@ -418,7 +418,7 @@ class Dispatcher:
         return max(SILENT_S, SILENT_BEATS * self._period_s() / BEATS_A_PERIOD)
 
     def _tell_silent(self, now: float) -> None:
-        """Tell all nodes which ones are silent, well before these are considered lost, so that they probe them (``network.probe``)."""
+        """Tell all nodes which ones are silent, well before these are considered lost, so that they probe them (``network.host.probe``)."""
         if now - self._silent_at < TELL_SILENT_S:
             return
         after = self._silent_after()

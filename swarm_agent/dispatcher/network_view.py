@@ -1,4 +1,4 @@
-"""The cluster's network state, derived from the store, in the parts that nodes are sent (``network.view_parts``). Updated incrementally. Pure.
+"""The cluster's network state, derived from the store, in the parts that nodes are sent (``network.model.view_parts``). Updated incrementally. Pure.
 
 For each change, the entries that it may affect are derived again from the store, so the result always equals a full computation
 (``tests/lib/whole_view.py``; a property test compares the two). Parts of networks and nodes exist only while a session subscribes to them. The
@@ -16,7 +16,7 @@ from swarm_agent.dispatcher import attachments
 from swarm_agent.dispatcher.assignments import SILENT, holds_addresses, kept
 from swarm_agent.dispatcher.hostnames import derive_hostnames
 from swarm_agent.dispatcher.published_ports import IngressPorts, host_ports, published
-from swarm_agent.network.contract import (
+from swarm_agent.network.model.contract import (
     HOSTNAME_MARK,
     Endpoint,
     LocalNetwork,
@@ -25,7 +25,7 @@ from swarm_agent.network.contract import (
     TaskAddress,
     VirtualIP,
 )
-from swarm_agent.network.view_parts import INGRESS, SWARM, Own, SentPart, network_part, node_part
+from swarm_agent.network.model.view_parts import INGRESS, SWARM, Own, SentPart, network_part, node_part
 from swarm_agent.objects import defaults, encryption, local_networks
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.options import options

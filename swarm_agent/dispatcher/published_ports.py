@@ -12,8 +12,8 @@ from typing import Any
 import msgspec
 
 from swarm_agent.dispatcher.assignments import draining, holds_addresses, kept
-from swarm_agent.network.contract import PublishedPort
-from swarm_agent.network.view_parts import INGRESS, Published, SentPart
+from swarm_agent.network.model.contract import PublishedPort
+from swarm_agent.network.model.view_parts import INGRESS, Published, SentPart
 from swarm_agent.objects import defaults
 from swarm_agent.objects.options import options
 from swarm_agent.objects.records import Service, Task

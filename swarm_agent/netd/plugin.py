@@ -15,8 +15,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from swarm_agent.network import veth
-from swarm_agent.network.rtnetlink import mac_of
+from swarm_agent.network.kernel import veth
+from swarm_agent.network.kernel.netlink_format import mac_of
 from swarm_agent.network.state_files import EndpointEntry, EngineNetworkEntry, NetworkEntry, StateFiles
 from swarm_agent.objects.ipv6 import is_of
 

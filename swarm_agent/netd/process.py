@@ -31,10 +31,10 @@ from swarm_agent.netd import lease_watchdog as guarding
 from swarm_agent.netd.fallback_proxy import StandIn
 from swarm_agent.netd.plugin import Plugin
 from swarm_agent.netd.port_holds import Holds
-from swarm_agent.network.dnsserver import Forwarder, NameServer
-from swarm_agent.network.resolver import Zone
+from swarm_agent.network.dns.dnsserver import Forwarder, NameServer
+from swarm_agent.network.dns.resolver import Zone
+from swarm_agent.network.kernel.veth import Sweeper
 from swarm_agent.network.state_files import DEFAULT_FOLDER, FOLDERS, StateFiles
-from swarm_agent.network.veth import Sweeper
 from swarm_agent.service_manager import notify
 
 log = logging.getLogger(__name__)

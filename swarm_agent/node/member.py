@@ -33,7 +33,7 @@ from swarm_agent.config import AgentConfig
 from swarm_agent.environment import Environment
 from swarm_agent.manager.manager import Manager
 from swarm_agent.manager.rpc_handlers import Execute
-from swarm_agent.network.contract import NetworkView, NodeNetwork
+from swarm_agent.network.model.contract import NetworkView, NodeNetwork
 from swarm_agent.node.lifecycle import Event
 from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.node.membership import MembershipRecord

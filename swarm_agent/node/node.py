@@ -30,7 +30,7 @@ from swarm_agent.http.server import HttpError
 from swarm_agent.manager.backup import VERSION, BackupHeader, seal
 from swarm_agent.manager.manager import Manager
 from swarm_agent.manager.rpc_handlers import Execute
-from swarm_agent.network.contract import NodeNetwork
+from swarm_agent.network.model.contract import NodeNetwork
 from swarm_agent.node.enrollment import Enrollment, EnrollmentPlan, PlainUnavailable
 from swarm_agent.node.lifecycle import MEMBER_RUNS, Action, Conditions, Event, State
 from swarm_agent.node.member import LocalMember

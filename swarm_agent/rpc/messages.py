@@ -123,7 +123,7 @@ class Contents(msgspec.Struct, frozen=True, tag="contents"):
 
 
 class Networks(msgspec.Struct, frozen=True, tag="networks"):
-    """Changes of the node's network view (``network.view_parts``). ``whole``: they replace everything that was sent before. ``sequence``
+    """Changes of the node's network view (``network.model.view_parts``). ``whole``: they replace everything that was sent before. ``sequence``
     increases by one; a node that misses a message, or computes another digest, asks for the whole view (``NetworksWanted``)."""
 
     sequence: int

@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from swarm_agent.network.contract import VirtualIP
+from swarm_agent.network.model.contract import VirtualIP
 from swarm_agent.objects.ipv6 import ipv6_of
 from tests.bench.sections import write_section
 from tests.cluster.network.lab import ROOT, Cluster, lab, run

@@ -10,13 +10,13 @@ from collections.abc import Callable, Iterable, Mapping
 
 import msgspec
 
-from swarm_agent.network import resolvconf
-from swarm_agent.network.changes import Change, changes
-from swarm_agent.network.contract import AttachRequest, ContainerNetwork, NetworkView, PortKey
-from swarm_agent.network.engine_networks import container_network
-from swarm_agent.network.host import NetworkError
-from swarm_agent.network.plan import Left, Plan, attached_task, missing_for, plan
-from swarm_agent.network.wireguard import public_key
+from swarm_agent.network.dns import resolvconf
+from swarm_agent.network.host.engine_networks import container_network
+from swarm_agent.network.host.reconciler import NetworkError
+from swarm_agent.network.kernel.wireguard import public_key
+from swarm_agent.network.model.changes import Change, changes
+from swarm_agent.network.model.contract import AttachRequest, ContainerNetwork, NetworkView, PortKey
+from swarm_agent.network.model.plan import Left, Plan, attached_task, missing_for, plan
 from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.examination import Trouble
 from swarm_agent.objects.local_networks import name_in_engine

@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from swarm_agent.dispatcher.network_feed import NetworkFeeds
-from swarm_agent.network.contract import NetworkView
-from swarm_agent.network.view_parts import ReceivedView
+from swarm_agent.network.model.contract import NetworkView
+from swarm_agent.network.model.view_parts import ReceivedView
 from swarm_agent.rpc.messages import Networks
 from swarm_agent.store import Store
 

@@ -9,7 +9,7 @@ from swarm_agent.control.scheduler.usage import bare
 from swarm_agent.dispatcher.assignments import draining, kept
 from swarm_agent.dispatcher.hostnames import derive_hostnames
 from swarm_agent.dispatcher.network_view import addresses
-from swarm_agent.network.contract import (
+from swarm_agent.network.model.contract import (
     Endpoint,
     LocalNetwork,
     NetworkView,

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.network.rtnetlink import NetlinkError
+from swarm_agent.network.kernel.netlink_format import NetlinkError
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.records import HostNet
 from tests.lib.fake_network import FakeNodeNetwork

@@ -16,11 +16,11 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.network import namespaces, nft
-from swarm_agent.network.contract import AttachRequest, NetworkView
-from swarm_agent.network.host import HostNetwork
-from swarm_agent.network.netlink import Netlink
-from swarm_agent.network.nft import Loaders
+from swarm_agent.network.host.reconciler import HostNetwork
+from swarm_agent.network.kernel import namespaces, nft
+from swarm_agent.network.kernel.netlink import Netlink
+from swarm_agent.network.kernel.nft import Loaders
+from swarm_agent.network.model.contract import AttachRequest, NetworkView
 from swarm_agent.network.state_files import StateFiles
 
 CONTROL_PORTS = (2377, 2378, 7946)

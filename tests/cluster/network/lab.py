@@ -28,8 +28,9 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.network import resolvconf
-from swarm_agent.network.contract import (
+from swarm_agent.network.dns import resolvconf
+from swarm_agent.network.kernel.wireguard import public_key
+from swarm_agent.network.model.contract import (
     Endpoint,
     NetworkView,
     Overlay,
@@ -38,7 +39,6 @@ from swarm_agent.network.contract import (
     TaskAddress,
     VirtualIP,
 )
-from swarm_agent.network.wireguard import public_key
 from swarm_agent.objects.underlay import WIREGUARD_PORT, Underlay
 from tests.cluster.network.daemon_side import engine_request
 from tests.hosts import releases

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from swarm_agent.network.contract import VirtualIP
+from swarm_agent.network.model.contract import VirtualIP
 from swarm_agent.objects.underlay import Underlay
 from tests.cluster.network.lab import CLIENT, Cluster, Held, Listener, Refused, probe, probe_command, run
 

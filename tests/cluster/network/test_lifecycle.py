@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from swarm_agent.network.contract import VirtualIP
+from swarm_agent.network.model.contract import VirtualIP
 from swarm_agent.network.state_files import HoldsEntry, StateFiles
 from swarm_agent.objects.underlay import Underlay
 from tests.cluster.network.lab import CLIENT, Cluster, Held, Host, probe, until

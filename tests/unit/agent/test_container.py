@@ -9,7 +9,7 @@ import pytest
 
 from swarm_agent.agent.container import BadMount, create_body, needed_api
 from swarm_agent.agent.content_store import FileMount
-from swarm_agent.network.contract import ContainerNetwork
+from swarm_agent.network.model.contract import ContainerNetwork
 from swarm_agent.objects.normalise import normalise
 from swarm_agent.objects.records import NetworkAddress, Revision, Task
 from swarm_agent.objects.specs import ServiceSpec, TaskTemplate

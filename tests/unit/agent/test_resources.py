@@ -14,7 +14,7 @@ from swarm_agent.agent.container import create_body
 from swarm_agent.agent.describe import Certified, describe, volume_events
 from swarm_agent.agent.resources import environment, reported
 from swarm_agent.config import AgentConfig, check_devices, load_config
-from swarm_agent.network.contract import ContainerNetwork
+from swarm_agent.network.model.contract import ContainerNetwork
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.records import Generic, Revision, Task
 from swarm_agent.objects.specs import ContainerSpec, TaskTemplate

@@ -19,7 +19,7 @@ from swarm_agent.agent.images import Images
 from swarm_agent.agent.lease import Lease
 from swarm_agent.agent.runner import Runner
 from swarm_agent.http.client import EngineUnreachable
-from swarm_agent.network.engine_networks import CannotMake
+from swarm_agent.network.host.engine_networks import CannotMake
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import TaskState as S
 from swarm_agent.objects.records import UNFIT, ContainerStatus, NetworkAddress, Revision, Task, TaskStatus

@@ -27,7 +27,7 @@ from swarm_agent.manager.audit import AuditedChange, AuditEntry
 from swarm_agent.manager.doctor import Diagnosis
 from swarm_agent.manager.log_reading import LogLine, LogQuery
 from swarm_agent.manager.past import Past
-from swarm_agent.network.contract import NetworkView
+from swarm_agent.network.model.contract import NetworkView
 from swarm_agent.objects import defaults, features
 from swarm_agent.objects.commands import AnyCommand
 from swarm_agent.objects.enums import NodeState, TaskState

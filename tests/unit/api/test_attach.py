@@ -13,7 +13,7 @@ import pytest
 from swarm_agent.agent.attachments import Attachments
 from swarm_agent.agent.engine_client import EngineError
 from swarm_agent.api.leader.execute import serve
-from swarm_agent.network.contract import NetworkView
+from swarm_agent.network.model.contract import NetworkView
 from swarm_agent.objects.commands import AttachContainer, DetachContainer
 from swarm_agent.objects.records import Attachment, Node
 from swarm_agent.rpc.messages import CommandReply, Order

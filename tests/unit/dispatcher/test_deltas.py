@@ -16,8 +16,8 @@ from swarm_agent.agent.session import SessionAgent
 from swarm_agent.ca.join_server import ManagerAddress
 from swarm_agent.dispatcher.dispatcher import Dispatcher
 from swarm_agent.dispatcher.network_feed import NetworkFeeds
-from swarm_agent.network.contract import NetworkView
-from swarm_agent.network.view_parts import ViewPart
+from swarm_agent.network.model.contract import NetworkView
+from swarm_agent.network.model.view_parts import ViewPart
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.records import (

@@ -10,8 +10,8 @@ import pytest
 
 from swarm_agent.dispatcher import assignments
 from swarm_agent.dispatcher.dispatcher import FIRST_HELLO_S, Dispatcher
-from swarm_agent.network.contract import NetworkView
-from swarm_agent.network.view_parts import ReceivedView
+from swarm_agent.network.model.contract import NetworkView
+from swarm_agent.network.model.view_parts import ReceivedView
 from swarm_agent.objects import features
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.errors import Unavailable

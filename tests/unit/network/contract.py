@@ -11,7 +11,8 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.network.contract import (
+from swarm_agent.network.host.reconciler import HostNetwork, NetworkError
+from swarm_agent.network.model.contract import (
     AttachRequest,
     ContainerNetwork,
     Endpoint,
@@ -23,7 +24,6 @@ from swarm_agent.network.contract import (
     TaskAddress,
     VirtualIP,
 )
-from swarm_agent.network.host import HostNetwork, NetworkError
 from swarm_agent.network.state_files import StateFiles
 from swarm_agent.objects.errors import FailedPrecondition
 from tests.lib.subnets import a_subnet

@@ -12,9 +12,9 @@ from typing import cast
 
 import pytest
 
-from swarm_agent.network import dnsserver, dnswire
-from swarm_agent.network.dnsserver import Forwarder, NameServer
-from swarm_agent.network.resolver import Zone
+from swarm_agent.network.dns import dnsserver, dnswire
+from swarm_agent.network.dns.dnsserver import Forwarder, NameServer
+from swarm_agent.network.dns.resolver import Zone
 from swarm_agent.network.state_files import NamesEntry, StateFiles, TaskEntry
 
 HOME = "127.0.0.1"

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.network.contract import LocalNetwork
-from swarm_agent.network.engine_networks import CannotMake, EngineNetworks, EngineRefused, Subnet
+from swarm_agent.network.host.engine_networks import CannotMake, EngineNetworks, EngineRefused, Subnet
+from swarm_agent.network.model.contract import LocalNetwork
 from swarm_agent.network.state_files import EngineNetworkEntry, StateFiles
 from tests.unit.network.contract import ScriptedEngine, refuses
 

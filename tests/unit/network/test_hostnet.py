@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from ipaddress import IPv4Network, IPv6Network
 
-from swarm_agent.network.hostnet import lowest, told
+from swarm_agent.network.host.address_report import lowest, told
 from swarm_agent.objects.limits import ADDRESSES
 from swarm_agent.objects.records import HostSubnet
 

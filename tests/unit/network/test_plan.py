@@ -5,8 +5,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from swarm_agent.network import rules
-from swarm_agent.network.changes import (
+from swarm_agent.network.kernel import rules
+from swarm_agent.network.model.changes import (
     Change,
     Cut,
     DropEncryption,
@@ -25,7 +25,7 @@ from swarm_agent.network.changes import (
     changes,
     without,
 )
-from swarm_agent.network.contract import (
+from swarm_agent.network.model.contract import (
     AttachRequest,
     Endpoint,
     LocalNetwork,
@@ -36,7 +36,7 @@ from swarm_agent.network.contract import (
     TaskAddress,
     VirtualIP,
 )
-from swarm_agent.network.plan import (
+from swarm_agent.network.model.plan import (
     EncryptionPlan,
     Guards,
     HostIPv6,

@@ -108,7 +108,7 @@ def test_a_container_reaches_the_other_subnets_on_its_link(
     address: str,
     others: list[str],
 ) -> None:
-    monkeypatch.setattr("swarm_agent.network.veth.join", lambda network, endpoint: "vc1")
+    monkeypatch.setattr("swarm_agent.network.kernel.veth.join", lambda network, endpoint: "vc1")
     journal.put("app", NetworkEntry("app", "ov-app", 1450, subnets=subnets))
     journal.put("abc", EngineNetworkEntry("abc", "app"))
     call(journal, "/NetworkDriver.CreateEndpoint", endpoint(Address=f"{address}/24"))

@@ -7,9 +7,9 @@ import asyncio
 import msgspec
 import pytest
 
-from swarm_agent.network.contract import Endpoint, NetworkView, Peer, PublishedPort
-from swarm_agent.network.paths import measure
-from swarm_agent.network.probe import EVERY_S, MISSES, RARELY, EchoSocket, Prober, Suspects, avoiding
+from swarm_agent.network.host.paths import measure
+from swarm_agent.network.host.probe import EVERY_S, MISSES, RARELY, EchoSocket, Prober, Suspects, avoiding
+from swarm_agent.network.model.contract import Endpoint, NetworkView, Peer, PublishedPort
 from swarm_agent.objects.examination import PathReport
 from swarm_agent.objects.underlay import Underlay
 from tests.lib.virtual_loop import VirtualLoop, run

@@ -11,10 +11,8 @@ from pathlib import Path
 import pytest
 
 from swarm_agent.netd.port_holds import Holds
-from swarm_agent.network.contract import NetworkView, PublishedPort
-from swarm_agent.network.plan import Left, plan
-from swarm_agent.network.rules import host_table, update_ports
-from swarm_agent.network.sockets import (
+from swarm_agent.network.kernel.rules import host_table, update_ports
+from swarm_agent.network.kernel.sockets import (
     NOBODY_SEEN,
     PATIENCE_S,
     HostSockets,
@@ -25,6 +23,8 @@ from swarm_agent.network.sockets import (
     listeners,
     parse,
 )
+from swarm_agent.network.model.contract import NetworkView, PublishedPort
+from swarm_agent.network.model.plan import Left, plan
 from swarm_agent.network.state_files import PortsEntry, StateFiles
 
 TCP = """  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode

@@ -1,0 +1,156 @@
+"""Resolves names for tasks from the state files, or decides that a query must be forwarded.
+
+A client is identified by its source address on the node network. The networks of its task determine which names it sees, so the same name can have
+different addresses for two tasks. Sockets are in ``dnsserver``; ``plan`` decides which names exist. Standard library only.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import random
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TypeVar
+
+from swarm_agent.network.dns import dnswire
+from swarm_agent.network.dns.dnswire import Question
+from swarm_agent.network.state_files import NamesEntry, StateFiles, TaskEntry
+from swarm_agent.objects.ipv6 import Subnets6, ipv4_on, ipv6_on
+
+log = logging.getLogger(__name__)
+
+TTL = 2
+"""Seconds. Short, because tasks' addresses change; virtual IPs hardly ever do."""
+
+_T = TypeVar("_T", NamesEntry, TaskEntry)
+_Signature = tuple[int, int, int]
+
+
+@dataclass(frozen=True, slots=True)
+class Resolved:
+    """The addresses of a known name. There may be none. ``subnets6``: of its network."""
+
+    addresses: tuple[str, ...]
+    subnets6: Subnets6 = ()
+
+
+class Zone:
+    """The records of the state files in memory. Changed files are read again."""
+
+    def __init__(self, journal: StateFiles, rng: random.Random) -> None:
+        self._journal = journal
+        self._rng = rng
+        self._names: dict[str, NamesEntry] = {}
+        self._tasks: dict[str, TaskEntry] = {}
+        self._askers: dict[str, tuple[str, ...]] = {}
+        self._servers: dict[str, tuple[str, ...]] = {}
+        self._internal: frozenset[str] = frozenset()
+        self._seen: dict[type, dict[str, _Signature]] = {NamesEntry: {}, TaskEntry: {}}
+
+    def reload(self) -> None:
+        """Read the files that have changed. Lists both directories each time."""
+        self._refresh(NamesEntry, self._names)
+        if self._refresh(TaskEntry, self._tasks):
+            self._askers = {task.address: task.networks for task in self._tasks.values()}
+            self._servers = {task.address: task.servers for task in self._tasks.values() if task.servers}
+            self._internal = frozenset(task.address for task in self._tasks.values() if task.internal)
+
+    def _refresh(self, kind: type[_T], into: dict[str, _T]) -> bool:
+        seen = self._seen[kind]
+        present: dict[str, _Signature] = {}
+        try:
+            with os.scandir(self._journal.folder / kind.folder) as entries:
+                for entry in entries:
+                    if entry.name.endswith(".json") and not entry.name.startswith("."):
+                        status = entry.stat()
+                        present[entry.name[:-5]] = (status.st_mtime_ns, status.st_ino, status.st_size)
+        except FileNotFoundError:
+            pass
+        changed = False
+        for key in seen.keys() - present.keys():
+            into.pop(key, None)
+            changed = True
+        for key, signature in present.items():
+            if seen.get(key) == signature:
+                continue
+            changed = True
+            record = self._journal.get(kind, key)
+            if record is None:
+                into.pop(key, None)
+            else:
+                into[key] = record
+        self._seen[kind] = present
+        return changed
+
+    def servers(self, asker: str) -> tuple[str, ...]:
+        """The DNS servers that this client's task specifies for names outside the swarm; empty: the host's."""
+        return self._servers.get(asker, ())
+
+    # --- answering
+
+    def answer(self, question: Question, asker: str, limit: int) -> bytes | None:
+        """The answer's bytes, or None if the name is not one of ours: then forward the query. Never None for a client on internal networks alone."""
+        known = self._answer(question, asker, limit)
+        if known is None and asker in self._internal:
+            return dnswire.failure(question, dnswire.NXDOMAIN)
+        return known
+
+    def _answer(self, question: Question, asker: str, limit: int) -> bytes | None:
+        if question.klass not in {dnswire.IN, dnswire.ANY}:
+            return dnswire.failure(question, dnswire.REFUSED)
+        networks = self._askers.get(asker, ())
+        if question.name.endswith(dnswire.REVERSED):
+            pointer = self._pointer(question.name, networks)
+            if pointer is None:
+                return None
+            wanted = question.kind in {dnswire.PTR, dnswire.ANY}
+            records = [(dnswire.PTR, dnswire.pack_name(pointer))] if wanted else []
+            return dnswire.answer(question, records, ttl=TTL, limit=limit)
+        found = self.find(question.name, networks)
+        if found is None:
+            return None
+        addresses = list(found.addresses)
+        self._rng.shuffle(addresses)
+        records = []
+        if question.kind in {dnswire.A, dnswire.ANY}:
+            records = [(dnswire.A, dnswire.pack_address(address)) for address in addresses]
+        if question.kind in {dnswire.AAAA, dnswire.ANY} and found.subnets6:
+            known = (ipv6_on(found.subnets6, address) for address in addresses)
+            records += [(dnswire.AAAA, dnswire.pack_address(address)) for address in known]
+        return dnswire.answer(question, records, ttl=TTL, limit=limit)
+
+    def find(self, name: str, networks: Sequence[str]) -> Resolved | None:
+        """Look up ``name`` or ``name.<network>``. The first of the client's networks that has the name wins."""
+        for network in networks:
+            records = self._names.get(network)
+            if records is None:
+                continue
+            short = name.removesuffix("." + records.name.lower())
+            for spelling in (name, short):
+                if spelling in records.names:
+                    return Resolved(tuple(records.names[spelling]), records.subnets6)
+        return None
+
+    def _pointer(self, name: str, networks: Sequence[str]) -> str | None:
+        address = dnswire.reversed_address(name)
+        for network in networks:
+            records = self._names.get(network)
+            if records is None:
+                continue
+            own = ipv4_on(records.subnets6, address) if ":" in address else address
+            if own in records.pointers:
+                return records.pointers[own]
+        return None
+
+
+def upstreams(path: Path) -> list[str]:
+    """The host's DNS servers, in order; none if the file cannot be read."""
+    try:
+        text = path.read_text()
+    except (OSError, UnicodeDecodeError) as error:
+        log.warning(f"cannot read {path}, so containers cannot resolve names outside the swarm: {error}")
+        return []
+    words = [line.split() for line in text.splitlines()]
+    return [word[1].partition("%")[0] for word in words if len(word) >= 2 and word[0] == "nameserver"][:3]

@@ -1,0 +1,587 @@
+"""``HostNetwork``, the real ``NodeNetwork``: applies plans to this host and writes the state files that netd needs.
+
+Owns the order of operations and the assumed state of the host. What the network should be is decided in ``plan``; ``repair`` restores what other
+programs change. All kernel work is done in one worker thread, so that the daemon's loop never waits for netlink, nftables or conntrack; calls to the
+engine are made from the loop. The data path keeps working while the daemon is down.
+
+Usage: ``start`` (changes nothing that carries packets), ``apply`` whenever the view changes (the first call checks everything on the host and removes
+our leftovers), ``attach`` and ``detach`` for each task, then ``stop`` (leaves the data path) or ``leave`` (removes everything). A part that failed is
+removed from the assumed state, so that the next ``apply`` checks it completely.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable, Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from typing import TypeVar
+
+import msgspec
+
+from swarm_agent.network.dns import hosts_file, resolvconf
+from swarm_agent.network.dns.dnsserver import answers as dns_answers
+from swarm_agent.network.host import address_report, entries
+from swarm_agent.network.host.engine_networks import (
+    EngineApi,
+    EngineNetworks,
+    container_network,
+)
+from swarm_agent.network.host.left_ports import LeftPorts
+from swarm_agent.network.host.repair import FAILURES, NetworkRepair
+from swarm_agent.network.host.repair_loop import NetworkTrouble, RepairLoop, Told
+from swarm_agent.network.kernel import guards as guarding
+from swarm_agent.network.kernel import (
+    host_firewalls,
+    host_ipv6,
+    links,
+    namespaces,
+    rules,
+    sysctl_conntrack,
+    uplinks,
+    veth,
+)
+from swarm_agent.network.kernel.encryption import Encryption
+from swarm_agent.network.kernel.namespace_handles import Spaces
+from swarm_agent.network.kernel.nft import Loaders
+from swarm_agent.network.kernel.sockets import HostSockets
+from swarm_agent.network.model.changes import (
+    Change,
+    DropEncryption,
+    DropOverlay,
+    MakeEncryption,
+    MakeNode,
+    MakeOverlay,
+    SetGuards,
+    SetKept,
+    SetLocals,
+    SetNames,
+    SetPeers,
+    SetPorts,
+    SetRemotes,
+    SetTasks,
+    SetVips,
+    changes,
+    cuts,
+    without,
+)
+from swarm_agent.network.model.contract import (
+    NODE_NETNS,
+    NODE_NETWORK_ID,
+    WIREGUARD_NETNS,
+    AttachRequest,
+    ContainerNetwork,
+    NetworkView,
+    PortKey,
+    netns_of,
+)
+from swarm_agent.network.model.plan import (
+    HostIPv6,
+    Kernel,
+    LocalTask,
+    NodePlan,
+    Plan,
+    PortPlan,
+    attached_task,
+    in_order,
+    missing_for,
+    plan,
+)
+from swarm_agent.network.state_files import (
+    HOSTS,
+    RESOLV,
+    NamesEntry,
+    NetworkEntry,
+    PortsEntry,
+    ResolverEntry,
+    StateFiles,
+    TaskEntry,
+)
+from swarm_agent.objects.errors import FailedPrecondition, Unavailable
+from swarm_agent.objects.examination import Trouble
+from swarm_agent.objects.ipv6 import NODE_SUBNETS6, Subnets6
+from swarm_agent.objects.records import HostNet
+from swarm_agent.objects.underlay import WIREGUARD_PORT
+
+log = logging.getLogger(__name__)
+
+_T = TypeVar("_T")
+
+
+class NetworkError(Unavailable):
+    """Parts of a view could not be applied; all others were. The next ``apply`` retries them."""
+
+
+CHECK_S = 2.0  # for a thorough check
+
+
+class HostNetwork:
+    """``control_ports``: TCP ports on which this host's agent listens for other hosts; ``forward_ipv6``: whether this host may forward IPv6 packets
+    for the swarm if it does not do so for others."""
+
+    def __init__(
+        self,
+        engine: EngineApi,
+        journal: StateFiles | None = None,
+        loaders: Loaders | None = None,
+        sockets: HostSockets | None = None,
+        control_ports: tuple[int, ...] = (),
+        *,
+        forward_ipv6: bool = True,
+        wireguard_port: int = WIREGUARD_PORT,
+    ) -> None:
+        self._control_ports = control_ports
+        self._forward_ipv6 = forward_ipv6
+        self._uplinks: frozenset[str] = frozenset()  # those of them that lead to other hosts
+        self._journal = journal or StateFiles()
+        self._engine = EngineNetworks(engine, self._journal)
+        self._loaders = loaders
+        self._spaces: Spaces | None = None
+        self._worker: ThreadPoolExecutor | None = None
+        self._lock = asyncio.Lock()
+        self._current = Plan()
+        self._looked = False  # whether leftovers were removed; if not, the next apply does it
+        self._doubted = False  # the next apply checks everything
+        self._attached: set[str] = set()
+        # node addresses by task id of containers that are on internal networks alone
+        self._internal: dict[str, str] = {}
+        self._beside: dict[str, str] = {}  # likewise of those that have other networks, too
+        self._failures: list[str] = []  # of the last apply
+        self._kernel = Kernel()
+        self._encryption = Encryption(wireguard_port)
+        self._repair = NetworkRepair(self._journal, self._encryption)
+        self._repair_loop = RepairLoop(
+            self._lock, lambda thorough: self._run(lambda: self._look(thorough=thorough))
+        )
+        self._ports = LeftPorts(self._journal, sockets or HostSockets())
+
+    # --- the contract
+
+    async def start(self) -> None:
+        if self._worker is None:
+            self._worker = ThreadPoolExecutor(1, thread_name_prefix="swarm-network")
+        await self._run(self._start)
+        await self._repair_loop.start(self._s.news.fileno())
+
+    async def apply(self, view: NetworkView) -> None:
+        async with self._lock:
+            bridges = await self._engine.known_bridges()
+            try:
+                self._ports.published = frozenset((p.protocol, p.published) for p in view.ports)
+                wanted = await self._run(
+                    lambda: plan(
+                        view,
+                        self._inner(bridges, view.data_addr),
+                        self._control_ports,
+                        self._ports.look(),
+                        self._internal,
+                        self._beside,
+                        self._kernel,
+                        self._host_ipv6(),
+                    )
+                )
+            except ValueError as error:
+                raise NetworkError(f"the network view for this node is invalid: {error}") from error
+            before = {*self._current.overlays, *self._current.local_networks}
+            self._failures = failures = await self._run(lambda: self._apply(self._with_beside(wanted)))
+            await self._engine.tidy(wanted, before)
+        if failures:
+            raise NetworkError("parts of this node's network could not be set up: " + "; ".join(failures))
+
+    async def attach(self, req: AttachRequest) -> ContainerNetwork:
+        current = self._current
+        lacking = missing_for(req, current)
+        if lacking or current.node is None:
+            why = f" ({'; '.join(self._failures)})" if self._failures else ""
+            raise FailedPrecondition(lacking + why)
+        self._attached.add(req.task_id)
+        task = attached_task(req, current)
+        if task is not None:
+            if task.internal:
+                self._internal[task.task_id] = task.address
+            if task.beside:
+                self._beside[task.task_id] = task.address
+                await self._run(lambda: self._set_beside(task.address))
+            await self._run(lambda: self._write_task(task))
+        local = await self._engine.prepare(req, current)
+        subnets6 = {id_: current.overlays[id_].subnets6 for id_, _, _ in req.overlays}
+        hosts = ""
+        if req.hosts is not None:  # the engine requires the source of a mount at create
+            hosts = str(await self._run(lambda: self._journal.put_mounted(HOSTS, req.task_id, "")))
+        resolver = await self._run(lambda: self._resolver(req))
+        asked: tuple[str, ...] | None = None
+        if req.beside:
+            asked = req.servers or resolvconf.asked_by_engine(await self._run(resolvconf.of_host))
+        elif task is not None and task.beside:
+            asked = ()  # it is created with our name server, which is on the node network itself
+        return container_network(req, current.node.gateway, *resolver, asked, subnets6, local, hosts)
+
+    async def write_hosts(self, req: AttachRequest, container_id: str) -> None:
+        gateway: tuple[str, ...] = ()
+        if hosts_file.uses_host_gateway(req.hosts or ()):
+            configured = await self._run(resolvconf.read_host_gateway)
+            gateway = configured or await self._engine.fetch_bridge_gateway()
+        subnets6 = {id_: overlay.subnets6 for id_, overlay in self._current.overlays.items()}
+        text = hosts_file.render(req, container_id, subnets6, gateway)
+        await self._run(lambda: self._journal.put_mounted(HOSTS, req.task_id, text))
+
+    async def finish(self) -> None:
+        def finish() -> None:
+            with contextlib.suppress(*FAILURES):  # the next look says what is wrong
+                self._repair.finish(self._s, self._current)
+
+        await self._run(finish)
+
+    async def detach(self, task_id: str) -> None:
+        self._attached.discard(task_id)
+        self._internal.pop(task_id, None)
+        self._beside.pop(task_id, None)
+        await self._run(lambda: entries.forget_task(self._journal, task_id))
+
+    async def stop(self) -> None:
+        if self._worker is None:
+            return
+        await self._repair_loop.stop()
+        await self._run(self._close)
+        self._worker.shutdown()
+        self._worker = None
+
+    async def missing(self, endpoints: Mapping[str, str]) -> tuple[str, ...]:
+        return await self._run(lambda: self._missing(endpoints))
+
+    def trouble(self, networks: Iterable[str] | None = None) -> str:
+        found = self._repair_loop.trouble(networks)
+        if found or networks is not None or not self._failures:
+            return found
+        return "parts of this node's network could not be set up: " + "; ".join(self._failures)
+
+    def tell(self, told: Told) -> None:
+        self._repair_loop.tell(told)
+
+    def engine_changed(self) -> None:
+        self._engine.doubt()
+
+    # --- the host's own ports
+
+    async def ports_changed(self) -> bool:
+        return await self._run(self._serves_otherwise)
+
+    async def port_holders(self) -> dict[PortKey, str]:
+        return (await self._run(self._ports.seen)).holders
+
+    def use_key(self, private_key: bytes) -> None:
+        self._encryption.use_key(private_key)
+
+    async def host_net(self) -> HostNet:
+        found = await asyncio.to_thread(address_report.read)
+        key = await asyncio.to_thread(self._encryption.offered)
+        return msgspec.structs.replace(
+            found,
+            ipv6=found.ipv6 and self._kernel.ipv6,
+            tunnel_key=key,
+            tunnel_port=self._encryption.port if key else 0,
+        )
+
+    async def examine(self) -> tuple[Trouble, ...]:
+        with contextlib.suppress(TimeoutError):  # a change that takes long holds the lock: tell what is known
+            async with asyncio.timeout(CHECK_S):
+                await self._repair_loop.check()
+        found = [_broken(network_id, text) for network_id, text in self._repair_loop.troubles.items()]
+        found += [_broken("", text) for text in self._failures]
+        node = self._current.node
+        if node is not None and not await dns_answers(node.gateway):
+            what = "swarm-agent-net does not answer queries"
+            found.append(Trouble(code="NAMES_AWAY", entry=f"name server {node.gateway}", what=what))
+        encryption = self._current.encryption
+        if encryption is not None:
+            found += await self._run(lambda: self._encryption.troubles(self._s, encryption))
+        return (*found, *self._repair.closed, *self._repair.repaired())
+
+    # --- beyond the contract
+
+    async def recheck(self) -> None:
+        """Make the next ``apply`` check the whole host, for example after a restart of the firewall or the engine."""
+        async with self._lock:
+            self._doubted = True  # `_current` is kept, because `attach` needs it in the meantime
+            self._looked = False
+            self._engine.doubt()
+
+    async def leave(self) -> None:
+        """Remove everything of ours: engine networks, namespaces, links, rules, state files."""
+        async with self._lock:
+            self._engine.doubt()
+            await self._engine.tidy(Plan(), set())
+            await self._run(self._leave)
+            self._current = Plan()
+            self._looked = False
+            self._attached.clear()
+            self._failures = []
+
+    # --- the engine's own networks
+
+    def _inner(self, bridges: tuple[str, ...], data_addr: str) -> tuple[str, ...]:
+        """The bridges that have only containers behind them. Runs in the worker thread."""
+        found = uplinks.look(bridges, data_addr, self._s.host().route)
+        for bridge in sorted(found - self._uplinks):
+            log.warning(
+                f"bridge {bridge} of the engine also connects this host to others: containers on it are not kept from the swarm's control ports"
+            )
+        self._uplinks = found
+        return tuple(bridge for bridge in bridges if bridge not in found)
+
+    # --- in the worker thread
+
+    async def _run(self, work: Callable[[], _T]) -> _T:
+        if self._worker is None:
+            raise NetworkError("the network of this node is not started")
+        return await asyncio.get_running_loop().run_in_executor(self._worker, work)
+
+    def _serves_otherwise(self) -> bool:
+        """Whether published ports are to be left to other programs than before, or to be served at other kinds of addresses."""
+        node, before = self._current.node, self._ports.left
+        if node is not None and node.ipv6 is not None and node.ipv6 != self._host_ipv6():
+            return True
+        return bool(self._ports.published) and self._ports.look() != before
+
+    def _start(self) -> None:
+        self._journal.prepare()
+        known = [self._journal.get(TaskEntry, key) for key in self._journal.keys(TaskEntry)]
+        self._internal = {task.task: task.address for task in known if task is not None and task.internal}
+        self._beside = {task.task: task.address for task in known if task is not None and task.beside}
+        self._ports.remember()
+        sysctl_conntrack.prepare_kernel()
+        if self._spaces is None:
+            self._spaces = Spaces(self._loaders or Loaders())
+        self._kernel = sysctl_conntrack.able(self._s.host().nft)
+
+    def _host_ipv6(self) -> HostIPv6:
+        if not self._kernel.ipv6:
+            return HostIPv6()
+        return host_ipv6.look(
+            self._s.host().route, self._engine.bridges - self._uplinks, allowed=self._forward_ipv6
+        )
+
+    def _close(self) -> None:
+        if self._spaces is not None:
+            self._spaces.close_all()
+        self._spaces = None
+        self._current = Plan()
+        self._looked = False
+
+    @property
+    def _s(self) -> Spaces:
+        if self._spaces is None:
+            raise NetworkError("the network of this node is not started")
+        return self._spaces
+
+    def _apply(self, wanted: Plan) -> list[str]:
+        failures: list[str] = []
+        believed = wanted
+        if self._doubted:
+            self._repair.restore_files(self._current)
+        before = Plan() if self._doubted else self._current
+        self._doubted = False
+        if before.node is None:  # all rules of the host are rewritten: only later changes by others matter
+            self._s.host().watch.read()
+            self._s.host().watch.rules = False
+        self._ports.write(wanted.ports)  # before the rules, so that no program can bind a port in between
+        if not self._looked:
+            failures += self._remove_strays(wanted)
+            self._looked = not failures
+        # Connections to what is gone are cut also when everything is checked.
+        known = before is not self._current and self._current.node is not None
+        late = cuts(self._current, wanted) if known else []
+        for change in changes(before, wanted) + late:
+            try:
+                self._make(change)
+            except FAILURES as error:
+                log.error(f"{type(change).__name__} failed: {error}")
+                failures.append(f"{type(change).__name__}: {error}")
+                believed = without(believed, change)
+                if isinstance(change, DropOverlay):
+                    self._looked = False
+        self._current = believed
+        return failures
+
+    def _look(self, *, thorough: bool) -> NetworkTrouble:
+        return self._repair.look(self._s, self._current, self._repair_loop.troubles, thorough=thorough)
+
+    def _missing(self, endpoints: Mapping[str, str]) -> tuple[str, ...]:
+        found = []
+        for network_id, endpoint in endpoints.items():
+            if network_id == NODE_NETWORK_ID:
+                known = self._current.node is not None
+            else:
+                known = network_id in self._current.overlays
+            if not known:
+                continue  # not set up yet
+            netns = NODE_NETNS if network_id == NODE_NETWORK_ID else netns_of(network_id)
+            if veth.port_name(endpoint) not in self._s.get(netns).route.links():
+                found.append(network_id)
+        return tuple(found)
+
+    def _remove_strays(self, wanted: Plan) -> list[str]:
+        failures = []
+        keep = {overlay.netns for overlay in wanted.overlays.values()} | {NODE_NETNS, WIREGUARD_NETNS}
+        if wanted.encryption is None:
+            self._encryption.drop(self._s)
+        for netns in namespaces.names(links.PREFIX):
+            if netns not in keep:
+                log.info(f"removing namespace {netns}: it no longer belongs to a network of this node")
+                try:
+                    links.drop_overlay(self._s, netns)
+                except FAILURES as error:
+                    failures.append(f"namespace {netns}: {error}")
+        entries.forget(self._journal, wanted, self._attached)
+        return failures
+
+    def _make(self, change: Change) -> None:
+        match change:
+            case MakeNode(node, published):
+                self._make_node(node, published)
+            case MakeEncryption(encryption):
+                self._encryption.make(self._s, encryption)
+            case DropEncryption():
+                self._encryption.drop(self._s)
+            case SetGuards(guards):
+                self._s.host().nft.run(guarding.table(guards))
+            case SetPeers(add, remove):
+                self._set_peers(add, remove)
+            case SetKept(name, kept_in, let_out):
+                self._s.get(NODE_NETNS).nft.run(rules.update_kept(self._node, name, kept_in, let_out))
+            case SetPorts(put, remove_ports, cuts):
+                ipv6 = self._current.node is not None and self._current.node.ipv6 is not None
+                update = rules.update_ports(self._current.ports, put, remove_ports, ipv6=ipv6)
+                self._s.host().nft.run(update)
+                # Without an address of the host's own, only the host itself has such connections: not worth a look at all that are tracked.
+                outside = self._node.ipv6 is not None and self._node.ipv6.outside
+                sysctl_conntrack.cut(None, cuts, NODE_SUBNETS6 if outside else ())
+            case MakeOverlay(overlay):
+                links.make_overlay(self._s, overlay)
+                self._journal.put(overlay.network_id, entries.of_overlay(overlay))
+                self._repair.keep_mtu(self._s, overlay.netns, overlay.mtu)
+            case DropOverlay(network_id):
+                links.drop_overlay(self._s, netns_of(network_id))
+                self._journal.drop(NetworkEntry, network_id)
+            case SetRemotes(network_id, more, less):
+                links.set_remotes(self._s, netns_of(network_id), more, less, self._subnets6(network_id))
+            case SetLocals(network_id, here, gone):
+                self._s.get(netns_of(network_id)).nft.run(
+                    rules.update_self(here, gone, self._subnets6(network_id))
+                )
+            case SetVips():
+                self._set_vips(change)
+            case SetNames(network_id, None):
+                self._journal.drop(NamesEntry, network_id)
+            case SetNames(network_id, names) if names is not None:
+                self._journal.put(network_id, entries.of_names(network_id, names))
+            case SetTasks(tasks, gone_tasks):
+                for task in tasks:
+                    self._write_task(task)
+                for task_id in set(gone_tasks) - self._attached:
+                    self._journal.drop(TaskEntry, task_id)
+            case _:
+                raise AssertionError(f"no way to make {change}")
+
+    def _make_node(self, node: NodePlan, published: dict[PortKey, PortPlan]) -> None:
+        self._make_node_links(node)
+        sysctl_conntrack.open_host_link()
+        outside = node.ipv6 is not None and node.ipv6.outside
+        if not outside:
+            host_ipv6.forward(wanted=False)
+        self._s.host().nft.run(rules.host_table(node, published))
+        if node.ipv6 is None and self._kernel.ipv6:
+            for netns in (self._s.host(), self._s.get(NODE_NETNS)):
+                netns.nft.run(rules.NO_IPV6)
+        self._repair.open_forwarding(self._s.host(), node)
+        if outside:  # once the rules are there that say for whom
+            host_ipv6.forward(wanted=True)
+            host_ipv6.keep_addresses()
+        self._journal.put(NODE_NETWORK_ID, entries.of_node(node))
+        self._repair.keep_mtu(self._s, NODE_NETNS, node.mtu)
+        self._journal.put_resolver(entries.resolver(node))
+
+    def _make_node_links(self, node: NodePlan) -> None:
+        """If only IPv6 cannot be set up here, do without it from now on: everything else has to work."""
+        try:
+            links.make_node(self._s, node)
+        except OSError as error:
+            if node.ipv6 is None:
+                raise
+            links.make_node(self._s, msgspec.structs.replace(node, ipv6=None))
+            self._kernel = msgspec.structs.replace(self._kernel, ipv6=False)
+            raise OSError(f"published ports are not served by IPv6 on this host: {error}") from error
+
+    def _set_peers(self, add: dict[int, str], remove: dict[int, str]) -> None:
+        assert self._current.node is not None
+        before = self._current.node.peers
+        after = {number: end for number, end in before.items() if number not in remove} | add
+        self._s.host().nft.run(rules.update_peers(before.values(), after.values()))
+        links.set_peers(self._s, self._current.node, add, remove)
+
+    def _set_vips(self, change: SetVips) -> None:
+        netns = netns_of(change.network_id)
+        before, subnets6 = self._current.overlays[change.network_id].vips, self._subnets6(change.network_id)
+        links.set_vip_addresses(
+            self._s, netns, [vip for vip in change.put if vip not in before], (), subnets6
+        )
+        self._s.get(netns).nft.run(
+            rules.update_vips(before, change.put, change.remove, change.by_source, subnets6)
+        )
+        links.set_vip_addresses(self._s, netns, (), change.remove, subnets6)
+        sysctl_conntrack.cut(netns, change.cut, subnets6)
+
+    def _subnets6(self, network_id: str) -> Subnets6:
+        return self._current.overlays[network_id].subnets6
+
+    @property
+    def _node(self) -> NodePlan:
+        assert self._current.node is not None
+        return self._current.node
+
+    def _set_beside(self, address: str) -> None:
+        """Treat a container as one with other networks from now on, without waiting for the next view."""
+        if address not in self._node.beside:
+            self._s.get(NODE_NETNS).nft.run(rules.update_kept(self._node, "beside", (address,), ()))
+            self._current = self._with_beside(self._current)
+
+    def _with_beside(self, wanted: Plan) -> Plan:
+        """The plan with containers that were attached since it was made: a rule that is set again looks as if another program had changed it."""
+        if wanted.node is None:
+            return wanted
+        node = msgspec.structs.replace(wanted.node, beside=in_order(set(self._beside.values())))
+        return msgspec.structs.replace(wanted, node=node)
+
+    def _write_task(self, task: LocalTask) -> None:
+        self._journal.put(task.task_id, entries.of_task(task))
+
+    def _resolver(self, req: AttachRequest) -> tuple[tuple[str, ...], str]:
+        """DNS options for the create call, and the path of the file to mount over the container's resolv.conf ("" if none is needed)."""
+        wanted = resolvconf.for_container(req.search, req.dns_options, resolvconf.of_host())
+        if wanted.text:
+            return wanted.options, str(self._journal.put_mounted(RESOLV, req.task_id, wanted.text))
+        return wanted.options, ""
+
+    def _leave(self) -> None:
+        for netns in namespaces.names(links.PREFIX):
+            if netns not in (NODE_NETNS, WIREGUARD_NETNS):
+                links.drop_overlay(self._s, netns)
+        links.drop_node(self._s)
+        self._encryption.drop(self._s)
+        self._s.host().nft.run(rules.no_table(ipv6=self._kernel.ipv6))
+        self._s.host().nft.run(guarding.NO_TABLE)
+        host_ipv6.forward(wanted=False)
+        host_firewalls.close_forwarding(self._s.host().nft)
+        self._repair.closed = ()
+        self._journal.put_resolver(ResolverEntry())
+        self._journal.put_ports(PortsEntry())
+        entries.forget(self._journal, Plan())
+
+
+def _broken(network_id: str, what: str) -> Trouble:
+    entry = f"network {network_id}" if network_id else "the node's networks"
+    return Trouble(code="NETWORK_BROKEN", entry=entry, what=what)
+
+
+__all__ = ["HostNetwork", "NetworkError"]

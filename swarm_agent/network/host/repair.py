@@ -1,0 +1,267 @@
+"""Checks whether this host's network is still as configured, and repairs what other programs changed.
+
+Owns what the checks found: containers' links that are gone, not on their bridge or without the network's MTU, and which entries other programs
+changed. ``repair_loop`` decides when to check, ``host`` knows what the network should be. A part that is untouched costs only a few reads.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import math
+import time
+from collections.abc import Callable, Container, Iterable, Iterator
+from functools import partial
+
+from swarm_agent.network.host import entries
+from swarm_agent.network.host.repair_loop import TICK_S, NetworkTrouble
+from swarm_agent.network.kernel import container_links, host_firewalls, links, rules, sysctl_conntrack, veth
+from swarm_agent.network.kernel import guards as guarding
+from swarm_agent.network.kernel.differences import RULES, Difference, abridged, of_settings
+from swarm_agent.network.kernel.encryption import Encryption
+from swarm_agent.network.kernel.namespace_handles import NamespaceHandles, Spaces, noting, write_rules
+from swarm_agent.network.kernel.nft import NftError
+from swarm_agent.network.kernel.sysctl_conntrack import MissingPart
+from swarm_agent.network.model.contract import HOST_LINK, NODE_NETNS, NODE_NETWORK_ID, WIREGUARD_NETNS
+from swarm_agent.network.model.plan import EncryptionPlan, NodePlan, OverlayPlan, Plan
+from swarm_agent.network.state_files import EndpointEntry, NetworkEntry, StateFiles
+from swarm_agent.objects.examination import Repairs, Trouble
+
+log = logging.getLogger(__name__)
+
+# what one part of the network can fail with; the others are set up nevertheless
+FAILURES = (OSError, NftError, MissingPart, KeyError, ValueError)
+_FIREWALL_S = (
+    2.0  # at least between two looks at others' rules, which may be many and change all the time, ...
+)
+_RELOAD_S = 0.5  # ... unless the last look found a change that matters: a firewall's reload makes several
+_SETTLED_S = 5.0
+"""What a link lacks within this time after it was made was not taken from it: it is being set up, on a host also by udev."""
+
+
+def _touched(space: NamespaceHandles) -> bool:
+    """Whether to check the namespace now. Changed neighbour and forwarding entries alone cause a check only every ``TICK_S``."""
+    watch = space.watch
+    entries_ = watch.entries and time.monotonic() - space.looked_at >= TICK_S
+    return watch.stirred or watch.rules or entries_
+
+
+def _is_looked_at(space: NamespaceHandles) -> None:
+    space.watch.stirred = space.watch.entries = False
+    space.looked_at = time.monotonic()
+
+
+class NetworkRepair:
+    """All methods but ``repaired`` run in the network's worker thread."""
+
+    def __init__(self, journal: StateFiles, encryption: Encryption) -> None:
+        self._journal = journal
+        self._encryption = encryption
+        self.closed: tuple[Trouble, ...] = ()  # firewalls that drop the swarm's packets
+        self._ways: frozenset[str] = frozenset()  # chains of others that have our rules
+        self._gone: frozenset[str] = frozenset()  # containers' links known to have disappeared
+        # links not on their bridge at the last check, by namespace
+        self._loose: dict[str, frozenset[str]] = {}
+        # containers' links that could not get the network's MTU yet
+        self._unfit: frozenset[str] = frozenset()
+        # containers' links by namespace, and the MTU that they had at the last check
+        self._fit: dict[str, tuple[int, frozenset[str]]] = {}
+        # containers' links on the node network that have their IPv6 address
+        self._with_ipv6: frozenset[str] = frozenset()
+        self._firewalls_due = 0.0  # when others' firewalls may be looked at again (time.monotonic)
+        self._without_ipv6: frozenset[str] = frozenset()  # those that could not get one yet
+        self._repairs = Repairs()
+        self._rebuilt: dict[
+            str, float
+        ] = {}  # when a bridge was last made anew, by namespace (time.monotonic)
+        self._host_kept = math.inf  # since when the host's settings have been as they should
+
+    def look(
+        self, spaces: Spaces, current: Plan, troubled: Container[str], *, thorough: bool = False
+    ) -> NetworkTrouble:
+        """Check and repair what other programs may have changed. ``troubled``: ids of networks that the last look could not repair; ``thorough``: compare
+        everything with the plan, also what the kernel has reported no change of."""
+        spaces.read_news()
+        troubles: dict[str, str] = {}
+        gone = self._joined()
+        parts: dict[str, tuple[str, Callable[..., None]]] = {}
+        if thorough:
+            self.restore_files(current)
+        if current.encryption is not None:
+            try:
+                self._look_at_encryption(spaces, current.encryption)
+            except FAILURES as error:
+                what = f"encryption on this node cannot be repaired: {error}"
+                troubles |= {id_: what for id_, overlay in current.overlays.items() if overlay.encrypted}
+        if current.node is not None:
+            parts[NODE_NETWORK_ID] = NODE_NETNS, partial(self._look_at_node, spaces, current.node, current)
+        for network_id, overlay in current.overlays.items():
+            parts[network_id] = overlay.netns, partial(self._look_at_overlay, spaces, overlay)
+        for network_id, (netns, look) in parts.items():
+            try:
+                look(sure=thorough or network_id in troubled, rewrite=thorough)
+                gone -= self._look_at_ports(spaces, network_id, netns)
+                if network_id == NODE_NETWORK_ID:
+                    self.finish(spaces, current)
+            except FAILURES as error:
+                troubles[network_id] = f"network {network_id} of this node cannot be repaired: {error}"
+        news, self._gone = frozenset(gone) - self._gone, frozenset(gone)
+        return NetworkTrouble(troubles, news)
+
+    def restore_files(self, current: Plan) -> None:
+        """Restore what netd has to know."""
+        self._tell(entries.restore(self._journal, current))
+
+    def _tell(self, found: Iterable[Difference]) -> None:
+        now = time.monotonic()
+        for code, entry, was in abridged(found):
+            log.warning(f"{entry} {was}: repaired")
+            self._repairs.add(Trouble(code=code, entry=entry, what=f"{entry} {was}, and was repaired"), now)
+
+    def repaired(self) -> tuple[Trouble, ...]:
+        """What other programs changed within the last hour."""
+        return self._repairs.told(time.monotonic())
+
+    def _look_at_encryption(self, spaces: Spaces, encryption: EncryptionPlan) -> None:
+        with self._noting(spaces.get(WIREGUARD_NETNS)):
+            self._encryption.make(spaces, encryption, following=True)
+
+    def _look_at_overlay(self, spaces: Spaces, overlay: OverlayPlan, *, sure: bool, rewrite: bool) -> None:
+        space = spaces.get(overlay.netns)
+        with self._noting(space, spaces.host()) as found:
+            changed = links.keep_overlay_sysctls(overlay.netns, ipv6=bool(overlay.subnets6))
+            found.extend(of_settings(changed or (), space.place))
+            if sure or changed != [] or _touched(space):
+                _is_looked_at(space)
+                links.make_overlay(spaces, overlay, rewrite=rewrite)
+
+    def _look_at_node(
+        self, spaces: Spaces, node: NodePlan, current: Plan, *, sure: bool, rewrite: bool
+    ) -> None:
+        space, host = spaces.get(NODE_NETNS), spaces.host()
+        with self._noting(space, host) as found:
+            changed = links.keep_node_sysctls(ipv6=node.ipv6 is not None)
+            found.extend(of_settings(changed or (), space.place))
+            of_host = self._keep_host(node, found)
+            asked = host.watch.firewall or host_firewalls.unwatched()
+            if sure or (asked and time.monotonic() >= self._firewalls_due):
+                found.extend(self.open_forwarding(host, node))
+            if not (sure or changed != [] or of_host != [] or _touched(space) or _touched(host)):
+                return
+            _is_looked_at(space)
+            _is_looked_at(host)
+            links.make_node(spaces, node, rewrite=rewrite)
+            sysctl_conntrack.open_host_link()
+            tables = [rules.host_table(node, current.ports)]
+            tables += [guarding.table(current.guards)] if current.guards is not None else []
+            write_rules(host, *tables, rewrite=rewrite)
+
+    def _keep_host(self, node: NodePlan, found: list[Difference]) -> list[str] | None:
+        """Restore the host's own settings, and add them to ``found`` unless they are just being made. Returns as ``firewall.keep_host_sysctls``."""
+        changed, now = sysctl_conntrack.keep_host_sysctls(node.ipv6), time.monotonic()
+        if changed and now - self._host_kept >= _SETTLED_S:
+            found += of_settings(changed, "")
+        if changed != [] or self._host_kept == math.inf:
+            self._host_kept = now
+        return changed
+
+    @contextlib.contextmanager
+    def _noting(self, *spaces: NamespaceHandles) -> Iterator[list[Difference]]:
+        """Remember what other programs changed in these namespaces, from how it is repaired meanwhile."""
+        found: list[Difference] = []
+        try:
+            with noting(*spaces) as found:
+                yield found
+        finally:
+            self._tell(found)
+            for space in spaces:
+                if any(difference.entry == f"bridge br0{space.place}" for difference in found):
+                    self._rebuilt[space.name or ""] = time.monotonic()
+
+    def open_forwarding(self, host: NamespaceHandles, node: NodePlan) -> list[Difference]:
+        """Let the node network's packets through the host's firewalls. One that stays closed is no reason to do without the rest of the network. Returns
+        what another program had taken out."""
+        host.watch.firewall = False
+        before, had = self.closed, self._ways
+        ways = host_firewalls.open_forwarding(host.nft, ipv6=node.ipv6 is not None and node.ipv6.outside)
+        self.closed = tuple(
+            Trouble(code="FIREWALL_CLOSED", entry=way.place, what=way.fault) for way in ways if way.fault
+        )
+        self._ways = frozenset(way.place for way in ways if not way.fault)
+        stirred = self._ways != had or any(way.opened for way in ways)
+        self._firewalls_due = time.monotonic() + (_RELOAD_S if stirred else _FIREWALL_S)
+        for closed in self.closed:
+            if closed not in before:
+                log.warning(closed.what)
+        return [
+            Difference(RULES, f"rules for {HOST_LINK} in {way.place}", "were missing")
+            for way in ways
+            if way.opened and way.place in had
+        ]
+
+    def _joined(self) -> set[str]:
+        """Names of the links that containers should have: one for each endpoint that the engine created through netd and has not deleted."""
+        return {veth.port_name(key) for key in self._journal.keys(EndpointEntry)}
+
+    def _look_at_ports(self, spaces: Spaces, network_id: str, netns: str) -> frozenset[str]:
+        """Put containers' links back on their bridge; returns the names of the existing ones."""
+        entry = self._journal.get(NetworkEntry, network_id)
+        if entry is None:
+            return frozenset()
+        mtu, known = self._fit.get(netns, (0, frozenset()))
+        if mtu != entry.mtu or time.monotonic() - self._rebuilt.get(netns, -math.inf) < _SETTLED_S:
+            known = frozenset()  # what their links lack now was not taken from them
+        with noting(
+            spaces.get(netns), is_young=lambda link: veth.is_port(link) and link not in known
+        ) as found:
+            there, self._loose[netns] = container_links.make_ports(
+                spaces,
+                netns,
+                self._loose.get(netns, frozenset()),
+                self._mac_behind,
+                hairpin=entry.hairpin,
+                isolated=entry.isolated,
+            )
+            self.keep_mtu(spaces, netns, entry.mtu)
+        self._tell(found)
+        self._fit[netns] = (entry.mtu, there - self._unfit)
+        return there
+
+    def finish(self, spaces: Spaces, current: Plan) -> None:
+        """Give new containers their IPv6 addresses on the node network."""
+        if current.node is None or current.node.ipv6 is None:
+            return
+        ports = container_links.ports_in(spaces, NODE_NETNS)
+        new, gateway = ports - self._with_ipv6, current.node.gateway6
+        tried = container_links.give_ipv6(spaces, new, gateway, self._endpoints()) if new else {}
+        for port, why in tried.items():
+            if why and port not in self._without_ipv6:
+                log.warning(f"container of {port} has no IPv6 address for published ports yet: {why}")
+        self._without_ipv6 = frozenset(port for port, why in tried.items() if why)
+        self._with_ipv6 = self._with_ipv6 & ports | tried.keys() - self._without_ipv6
+
+    def keep_mtu(self, spaces: Spaces, netns: str, mtu: int) -> None:
+        """Give running containers the network's MTU. Those that cannot have it yet are tried again at each check."""
+        failed = container_links.keep_mtu(spaces, netns, mtu, self._endpoints())
+        for port, why in failed.items():
+            if port not in self._unfit:
+                log.warning(
+                    f"container of {port} keeps its old MTU for now, and may lose large packets: {why}"
+                )
+        self._unfit = self._unfit - container_links.ports_in(spaces, netns) | failed.keys()
+
+    def _mac_behind(self, port: str) -> str:
+        endpoint = self._endpoints()(port)
+        return endpoint.mac if endpoint is not None else ""
+
+    def _endpoints(self) -> Callable[[str], EndpointEntry | None]:
+        """A function that finds the engine's endpoint with a link. The directory is listed once, if at all."""
+        keys: dict[str, str] = {}
+
+        def endpoint_of(port: str) -> EndpointEntry | None:
+            if not keys:
+                keys.update({veth.port_name(key): key for key in self._journal.keys(EndpointEntry)})
+            key = keys.get(port)
+            return self._journal.get(EndpointEntry, key) if key else None
+
+        return endpoint_of

@@ -1,0 +1,1 @@
+"""Kernel access: netlink, namespaces, nftables, sysctls, conntrack and WireGuard."""

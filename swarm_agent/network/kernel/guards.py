@@ -1,0 +1,82 @@
+"""The nftables rules that keep containers from sending packets that only members may send to each other.
+
+Owns the text of table ``inet swarm_guard`` in the host's namespace. Pure. The table is small, so every change replaces it as a whole.
+
+A container's packets leave the host masqueraded, so to other hosts they come from a member. Forbidden packets must therefore be stopped here, on
+the container's own host: packets to the tunnels' port, IP in IP, and packets to the swarm's control ports, on this host and on any member. For
+incoming packets, a tunnelled one with a member's source address that arrived from a container or out of a tunnel is forged.
+
+Packets that a task sends to an overlay must not leave this host in another way: while the overlay's link is missing in the container, its default
+route would send them to the outside.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from swarm_agent.network.model.contract import HOST_LINK
+from swarm_agent.network.model.plan import Guards
+
+TABLE = "swarm_guard"
+_IP_IN_IP = "{ 4, 41, 47, 94, 137 }"  # IPv4, IPv6, GRE, IPIP, MPLS in IP
+# Kinds of links that a forged packet can arrive on. Network cards and links built on them (bond, team, vlan, macvlan) are not listed: there the
+# route back to a member may legitimately use another link.
+_KINDS = ", ".join(
+    f'"{kind}"'
+    for kind in (
+        *("bridge", "veth", "tun", "wireguard", "vxlan", "geneve", "gtp", "ipip", "gre", "gretap", "erspan"),
+        *("sit", "vti", "xfrm", "ip6tnl", "ip6gre", "ip6gretap"),
+    )
+)
+
+NO_TABLE = f"add table inet {TABLE}\ndelete table inet {TABLE}\n"
+
+
+def _set(name: str, kind: str, items: Iterable[str]) -> str:
+    listed = ", ".join(items)
+    return f"set {name} {{ type {kind}; {f'elements = {{ {listed} }}; ' if listed else ''}}}"
+
+
+def table(guards: Guards) -> str:
+    inner = _set("inner", "ifname", (f'"{link}"' for link in guards.inner))
+    members = _set("members", "ipv4_addr", guards.members)
+    control = _set("control", "inet_service", map(str, guards.ports))
+    subnets = _set("subnets", "ipv4_addr; flags interval", guards.subnets)
+    subnets6 = _set("subnets6", "ipv6_addr; flags interval", guards.subnets6)
+    return f"""{NO_TABLE}table inet {TABLE} {{
+  {inner}
+  {members}
+  {control}
+  {subnets}
+  {subnets6}
+  chain refuse {{ meta l4proto tcp reject with tcp reset; drop; }}
+  chain tunnelled {{
+    iifname @inner drop
+    meta iifkind {{ {_KINDS} }} fib saddr . iif oif missing drop
+  }}
+  chain relayed {{
+    ip saddr @members fib saddr . iif oif exists accept comment "this host is a router between members"
+    drop
+  }}
+  chain to_member {{
+    tcp dport @control ct direction original goto refuse
+    meta l4proto {_IP_IN_IP} drop
+  }}
+  chain input {{ type filter hook input priority -20; policy accept;
+    udp dport {guards.vxlan_port} goto tunnelled
+    iifname @inner tcp dport @control goto refuse
+    iifname @inner meta l4proto {_IP_IN_IP} drop
+  }}
+  chain forward {{ type filter hook forward priority -20; policy accept;
+    udp dport {guards.vxlan_port} iifname @inner oifname != @inner drop
+    udp dport {guards.vxlan_port} oifname != @inner goto relayed
+    iifname "{HOST_LINK}" ip daddr @subnets reject with icmp type host-unreachable
+    iifname "{HOST_LINK}" ip6 daddr @subnets6 reject with icmpv6 type addr-unreachable
+    iifname @inner ip daddr @members goto to_member
+  }}
+  chain output {{ type filter hook output priority -20; policy accept;
+    udp dport {guards.vxlan_port} ct status dnat accept comment "to a container, by a port that is published"
+    udp dport {guards.vxlan_port} meta skuid 0-4294967295 drop comment "the kernel's own tunnels have no user"
+  }}
+}}
+"""

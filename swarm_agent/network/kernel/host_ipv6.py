@@ -1,0 +1,75 @@
+"""This host's own part in IPv6: whether it has it, and whether it forwards packets, for the swarm or for others. Runs in the worker thread.
+
+Owns the kernel's setting "forwarding" while nobody else wants it, and the settings by which links go on to take their addresses from router
+advertisements meanwhile, which a host that forwards ignores otherwise.
+"""
+
+from __future__ import annotations
+
+import socket
+import struct
+from collections.abc import Container
+from pathlib import Path
+
+from swarm_agent.network.kernel.netlink import Netlink
+from swarm_agent.network.kernel.netlink_format import RT_SCOPE_UNIVERSE, RTM_GETADDR
+from swarm_agent.network.model.contract import HOST_LINK
+from swarm_agent.network.model.plan import HostIPv6
+
+_CONF = Path("/proc/sys/net/ipv6/conf")
+_FOR_THE_SWARM = "2"
+"""The value of "forwarding" that we set. It means the same as 1, and shows that nobody else has asked for it."""
+
+
+def exists() -> bool:
+    """Whether the kernel has IPv6. A host that has only switched it off for its links does."""
+    return _CONF.exists()
+
+
+def look(route: Netlink, inner: Container[str], *, allowed: bool) -> HostIPv6:
+    """``inner``: bridges that only lead to containers; ``allowed``: whether this host may forward packets for the swarm."""
+    links = route.links().values()
+    outward = {link.index for link in links if link.name != HOST_LINK and link.name not in inner}
+    return HostIPv6.of(
+        address=_has_address(route, outward),
+        # kernels from 6.17 can forward for single links
+        router=_read("all/forwarding") not in {"", "0", _FOR_THE_SWARM}
+        or any(_read(f"{link.name}/force_forwarding") == "1" for link in links if link.kind != "veth"),
+        allowed=allowed,
+        loopback=_read("lo/disable_ipv6") == "0",
+    )
+
+
+def forward(*, wanted: bool) -> bool:
+    """Forward packets for the swarm, or no longer; what others have asked for stays. Returns whether that changed anything."""
+    before = _read("all/forwarding")
+    if before != ("0" if wanted else _FOR_THE_SWARM):
+        return False
+    if wanted:
+        keep_addresses()
+    (_CONF / "all/forwarding").write_text(_FOR_THE_SWARM if wanted else "0")
+    return True
+
+
+def keep_addresses() -> None:
+    """Have links that take router advertisements do so even if this host forwards. It looks at every link of the host."""
+    for link in _CONF.iterdir():
+        accept = link / "accept_ra"
+        if accept.exists() and accept.read_text().strip() == "1":
+            accept.write_text("2")
+
+
+def _read(name: str) -> str:
+    try:
+        return (_CONF / name).read_text().strip()
+    except FileNotFoundError:
+        return ""
+
+
+def _has_address(route: Netlink, outward: Container[int]) -> bool:
+    """Whether others may reach the host by IPv6: one of these links has an address of wider than link scope."""
+    for data in route.dump(RTM_GETADDR, struct.pack("=BBBBI", socket.AF_INET6, 0, 0, 0, 0)):
+        family, _, _, scope, owner = struct.unpack_from("=BBBBI", data)
+        if (family, scope) == (socket.AF_INET6, RT_SCOPE_UNIVERSE) and owner in outward:
+            return True
+    return False

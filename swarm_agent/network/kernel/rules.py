@@ -1,0 +1,459 @@
+"""The text of the nftables tables for each kind of namespace.
+
+Owns the tables ``swarm`` in the host, in ``ov-node`` and in each ``ov-<network>``, one for IPv4 and, where there is IPv6, one for that. Pure; ``nft``
+loads the text.
+Invariants: the text of a whole table replaces it in one transaction, and an update changes a service's chain in one transaction, so no connection
+ever meets an incomplete rule. The hooks' priority of -105 puts them before Docker's own at -100.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from swarm_agent.network.kernel.netlink_format import mac_of
+from swarm_agent.network.model import hashing
+from swarm_agent.network.model.contract import HOST_LINK, PortKey
+from swarm_agent.network.model.plan import NodePlan, OverlayPlan, PortPlan
+from swarm_agent.objects.ipv6 import NODE_SUBNET, NODE_SUBNETS6, Subnets6, ipv6_on, part_of
+from swarm_agent.objects.underlay import Underlay
+
+NODE_LINK = "nd1"  # the other end of HOST_LINK, in ov-node
+SWING = "swing"  # the vxlan between the ov-node namespaces
+
+_ZONES = """map zones {{ typeof ether saddr : ct zone; {elements}}}
+  chain zones {{ type filter hook prerouting priority -300; policy accept;
+    iifname "swing" ct original zone set ether saddr map @zones
+  }}"""
+_SEED = "0x5347"  # the same on all hosts: a client gets the same task through each of them
+
+
+class _Family(NamedTuple):
+    """A version of the IP protocol, in nftables' words. Tables of both versions are made from the same plan, which has IPv4 addresses."""
+
+    name: str
+    address: str  # the type
+    subnets6: Subnets6 = ()  # of the IPv6 addresses; none for IPv4
+
+    def of(self, address: str) -> str:
+        return ipv6_on(self.subnets6, address) if self.subnets6 else address
+
+    def part(self, subnet: str) -> str:
+        """A subnet of the node network."""
+        return part_of(NODE_SUBNET, subnet) if self.subnets6 else subnet
+
+    @property
+    def clear(self) -> str:
+        """Removes the table, if there is one."""
+        return f"add table {self.name} swarm\ndelete table {self.name} swarm\n"
+
+
+_IPV4 = _Family("ip", "ipv4_addr")
+_NODE_IPV6 = _Family("ip6", "ipv6_addr", NODE_SUBNETS6)
+
+
+def _families(subnets6: Subnets6) -> tuple[_Family, ...]:
+    """Those of a network."""
+    return (_IPV4, _Family("ip6", "ipv6_addr", subnets6)) if subnets6 else (_IPV4,)
+
+
+def _of_node(node: NodePlan) -> tuple[_Family, ...]:
+    return _families(NODE_SUBNETS6 if node.ipv6 is not None else ())
+
+
+def _elements(items: Iterable[str]) -> str:
+    listed = ", ".join(items)
+    return f"elements = {{ {listed} }}; " if listed else ""
+
+
+def _spread(family: _Family, backends: tuple[str, ...], port: int = 0, *, by_source: bool = False) -> str:
+    """The target of new connections: the backends in turn (round robin), or the one that the client's address leads to. ``port``: 0 keeps the client's."""
+    if len(backends) == 1:
+        address = family.of(backends[0])
+        if not port:
+            return address
+        # nft 1.0.6 aborts when an IPv6 address and a port are concatenated outside a map.
+        return f"[{address}]:{port}" if family.subnets6 else f"{address}:{port}"
+    targets = hashing.table(backends) if by_source else backends
+    number = (
+        f"jhash {family.name} saddr mod {len(targets)} seed {_SEED}"
+        if by_source
+        else f"numgen inc mod {len(targets)}"
+    )
+    suffix = f" . {port}" if port else ""
+    return f"{number} map {{ {', '.join(f'{i} : {family.of(b)}{suffix}' for i, b in enumerate(targets))} }}"
+
+
+def tests() -> dict[str, str]:
+    """Rules that need parts of the kernel that not every host has, by the field of ``plan.Kernel``. Loading one changes nothing."""
+    rules = {
+        "hashing": (
+            "ip",
+            f"chain test {{ type nat hook prerouting priority -105; ip daddr 192.0.2.1 dnat to jhash ip saddr mod 2 seed {_SEED} map {{ 0 : 192.0.2.2, 1 : 192.0.2.3 }}; }}",
+        ),
+        "zones": ("ip", _ZONES.format(elements="")),
+        "ipv6": (
+            "ip6",
+            "chain test { type nat hook prerouting priority -105; ip6 daddr 2001:db8::1 dnat to 2001:db8::2; }",
+        ),
+    }
+    return {
+        name: f"table {family} swarm_test {{\n{text}\n}}\ndelete table {family} swarm_test\n"
+        for name, (family, text) in rules.items()
+    }
+
+
+# --- overlays
+
+
+def _vip_chain(vip: str) -> str:
+    return "vip_" + vip.replace(".", "_")
+
+
+def _vip_rule(family: _Family, backends: tuple[str, ...], *, by_source: bool) -> str:
+    return f"meta l4proto {{ tcp, udp, sctp }} dnat to {_spread(family, backends, by_source=by_source)}"
+
+
+def overlay_table(overlay: OverlayPlan) -> str:
+    """The virtual IPs of an overlay. One without backends has no map element; since br0 holds its address, it refuses connections at once."""
+    return "".join(_overlay_table(family, overlay) for family in _families(overlay.subnets6))
+
+
+def _overlay_table(family: _Family, overlay: OverlayPlan) -> str:
+    live = {vip: backends for vip, backends in overlay.vips.items() if backends}
+    chains = "\n".join(
+        f"  chain {_vip_chain(vip)} {{ {_vip_rule(family, backends, by_source=vip in overlay.by_source)}; }}"
+        for vip, backends in live.items()
+    )
+    ip, of, kind = family.name, family.of, family.address
+    gateway = overlay.subnets[0].gateway6 if family.subnets6 else overlay.subnets[0].gateway
+    return f"""{family.clear}table {ip} swarm {{
+  map vips {{ type {kind} : verdict; {_elements(f"{of(vip)} : goto {_vip_chain(vip)}" for vip in live)}}}
+  set self {{ type {kind} . {kind}; {_elements(_pair(family, a) for a in overlay.locals)}}}
+{chains}
+  chain prerouting {{ type nat hook prerouting priority -105; policy accept; {ip} daddr vmap @vips; }}
+  chain postrouting {{ type nat hook postrouting priority 95; policy accept;
+    ct status dnat {ip} saddr . {ip} daddr @self snat to {gateway} comment "a task that picked itself"; }}
+}}
+"""
+
+
+def _pair(family: _Family, address: str) -> str:
+    return f"{family.of(address)} . {family.of(address)}"
+
+
+def update_vips(
+    old: dict[str, tuple[str, ...]],
+    put: dict[str, tuple[str, ...]],
+    remove: tuple[str, ...],
+    by_source: tuple[str, ...] = (),
+    subnets6: Subnets6 = (),
+) -> str:
+    """``old``: the backends of each virtual IP in the table as it is loaded now; ``by_source``, ``subnets6``: as in ``OverlayPlan``."""
+    lines: list[str] = []
+    for family in _families(subnets6):
+        ip, of = family.name, family.of
+        for vip in remove:
+            if old.get(vip):
+                lines += _unmap(ip, "vips", of(vip), _vip_chain(vip))
+        for vip, backends in put.items():
+            chain = _vip_chain(vip)
+            rule = _vip_rule(family, backends, by_source=vip in by_source) if backends else ""
+            if backends and old.get(vip):
+                lines += [f"flush chain {ip} swarm {chain}", f"add rule {ip} swarm {chain} {rule}"]
+            elif backends:
+                lines += _map(ip, "vips", of(vip), chain, rule)
+            elif old.get(vip):
+                lines += _unmap(ip, "vips", of(vip), chain)
+    return "\n".join(lines)
+
+
+def update_self(add: tuple[str, ...], remove: tuple[str, ...], subnets6: Subnets6 = ()) -> str:
+    lines = []
+    for family in _families(subnets6):
+        lines += _members(family, "self", [_pair(family, a) for a in add], [_pair(family, a) for a in remove])
+    return "\n".join(lines)
+
+
+def _members(family: _Family, name: str, add: Iterable[str], remove: Iterable[str]) -> list[str]:
+    """Changes of a set or map."""
+    listed = {"delete": ", ".join(remove), "add": ", ".join(add)}
+    return [
+        f"{act} element {family.name} swarm {name} {{ {items} }}" for act, items in listed.items() if items
+    ]
+
+
+def _map(ip: str, table_map: str, key: str, chain: str, rule: str) -> list[str]:
+    return [
+        f"add chain {ip} swarm {chain}",
+        f"flush chain {ip} swarm {chain}",
+        f"add rule {ip} swarm {chain} {rule}",
+        f"add element {ip} swarm {table_map} {{ {key} : goto {chain} }}",
+    ]
+
+
+def _unmap(ip: str, table_map: str, key: str, chain: str) -> list[str]:
+    return [
+        f"delete element {ip} swarm {table_map} {{ {key} : goto {chain} }}",
+        f"flush chain {ip} swarm {chain}",
+        f"delete chain {ip} swarm {chain}",
+    ]
+
+
+# --- the node network
+
+
+def _zone_elements(underlay: Underlay, peers: Iterable[int]) -> list[str]:
+    return [f"{mac_of(underlay.host_address(number))} : {number}" for number in peers]
+
+
+def _peer_elements(underlay: Underlay, peers: Iterable[int]) -> list[str]:
+    return [f"{mac_of(underlay.host_address(number))} : {number:#x}" for number in peers]
+
+
+def node_table(node: NodePlan) -> str:
+    """Rules in ov-node: send replies back through the host by which the connection came in.
+
+    The connection's mark is set by *every* packet of the original direction: if a client reuses its port towards another host, its packets match the
+    old conntrack entry, and a stale mark would misroute the answers. On the node network, tasks may answer but not start connections, so that tasks
+    without a common overlay cannot reach each other. A task whose networks are all internal starts none beyond this namespace either; it still
+    reaches the name server here, and answers clients of its published ports. One that has its default route on another network sees the gateway as the
+    client of its published ports, because it can answer no other through here.
+
+    A client may use one port for connections to two hosts, as a reverse proxy does. A task sees the client's own address, so if both reach the same
+    task, it could not tell them apart. Each host's connections are therefore tracked in a zone of their own; where the answers' addresses would then be
+    the same, the kernel gives one connection another source port.
+    """
+    return "".join(_node_table(family, node) for family in _of_node(node))
+
+
+def _node_table(family: _Family, node: NodePlan) -> str:
+    zones = _ZONES.format(elements=_elements(_zone_elements(node.underlay, node.peers))) if node.zones else ""
+    ip, reject = family.name, "icmpv6" if family.subnets6 else "icmp"
+    outside = ""
+    gateway = node.gateway6 if family.subnets6 else node.gateway
+    if family.subnets6:  # the name server has IPv4 addresses alone
+        queries = ""
+        if node.ipv6 is not None and not node.ipv6.outside:
+            outside = (
+                f'iifname "br0" oifname "{NODE_LINK}" ct direction original reject with icmpv6 type no-route'
+            )
+    else:
+        queries = f"""chain queries {{ type nat hook prerouting priority -100; policy accept;
+    iifname "br0" ip saddr @beside meta l4proto {{ tcp, udp }} th dport 53 dnat to {node.gateway}
+  }}"""
+    return f"""{family.clear}table {ip} swarm {{
+  {zones}
+  map nodes {{ type ether_addr : mark; {_elements(_peer_elements(node.underlay, node.peers))}}}
+  set internal {{ type {family.address}; {_elements(map(family.of, node.internal))}}}
+  set beside {{ type {family.address}; {_elements(map(family.of, node.beside))}}}
+  chain prerouting {{ type filter hook prerouting priority -150; policy accept;
+    iifname "{SWING}" ct direction original ct mark set ether saddr map @nodes
+    iifname "{NODE_LINK}" ct direction original ct mark != 0 ct mark set 0
+    iifname "br0" ct direction reply ct mark != 0 meta mark set ct mark
+  }}
+  {queries}
+  chain postrouting {{ type nat hook postrouting priority 95; policy accept;
+    oifname "br0" {ip} daddr @beside snat to {gateway} comment "its answers would leave by another network"
+  }}
+  chain forward {{ type filter hook forward priority 0; policy accept;
+    iifname "br0" oifname {{ "br0", "{SWING}" }} ct direction original drop
+    iifname "br0" {ip} saddr != {family.part(str(node.subnet))} ct direction original drop comment "an address of another network"
+    iifname "br0" {ip} saddr @internal ct direction original reject with {reject} type admin-prohibited
+    {outside}
+  }}
+}}
+"""
+
+
+def update_nodes(node: NodePlan, add: list[int], remove: list[int]) -> str:
+    lines = []
+    for family in _of_node(node):
+        for name, elements in (("nodes", _peer_elements), ("zones", _zone_elements))[
+            : 2 if node.zones else 1
+        ]:
+            lines += _members(family, name, elements(node.underlay, add), elements(node.underlay, remove))
+    return "\n".join(lines)
+
+
+def update_kept(node: NodePlan, name: str, add: tuple[str, ...], remove: tuple[str, ...]) -> str:
+    """``name``: of the set in ov-node, ``internal`` or ``beside``."""
+    lines = []
+    for family in _of_node(node):
+        lines += _members(family, name, map(family.of, add), map(family.of, remove))
+    return "\n".join(lines)
+
+
+# --- the host
+
+
+def _port_chain(key: PortKey) -> str:
+    return f"port_{key[0]}_{key[1]}"
+
+
+def _port_rule(family: _Family, key: PortKey, port: PortPlan) -> str:
+    at = (
+        f"ip daddr {{ {', '.join(port.addresses)} }} " if port.addresses else ""
+    )  # elsewhere the host refuses
+    target = _spread(family, port.backends, port.target, by_source=port.by_source)
+    return f"{at}meta l4proto {key[0]} dnat {_target_kind(family, port)}to {target}"
+
+
+def _target_kind(family: _Family, port: PortPlan) -> str:
+    return f"{family.name} addr . port " if len(port.backends) > 1 else ""
+
+
+def _port_key(key: PortKey) -> str:
+    return f"{key[0]} . {key[1]}"
+
+
+def _served(family: _Family, ports: Mapping[PortKey, PortPlan]) -> dict[PortKey, PortPlan]:
+    """The ports that are published by this version of the protocol."""
+    return {key: port for key, port in ports.items() if port.ipv6 or not family.subnets6}
+
+
+def host_table(node: NodePlan, ports: dict[PortKey, PortPlan]) -> str:
+    """Rules in the host's own namespace: published ports, egress, and two filters.
+
+    ``forward``: only connections through a published port may enter the node network from outside.
+    ``input``: only current peers may send VXLAN packets; published ports without a backend refuse connections before the host's firewall sees them.
+    """
+    return "".join(_host_table(family, node, _served(family, ports)) for family in _of_node(node))
+
+
+def _host_table(family: _Family, node: NodePlan, ports: dict[PortKey, PortPlan]) -> str:
+    live = {key: port for key, port in ports.items() if port.backends}
+    dead = [_port_key(key) for key, port in ports.items() if not port.backends]
+    spared = [_port_key(key) for key, port in ports.items() if port.spared]
+    chains = "\n".join(
+        f"  chain {_port_chain(key)} {{ {_port_rule(family, key, port)}; }}" for key, port in live.items()
+    )
+    mapped = _elements(f"{_port_key(key)} : goto {_port_chain(key)}" for key in live)
+    ip, own = family.name, family.of(node.host_address)
+    if family.subnets6:
+        local = "::1"
+        # Link-local clients cannot be answered through a router, which this host is for its tasks.
+        published = "ip6 saddr != fe80::/10 fib daddr type local meta l4proto . th dport vmap @ports"
+        reached = (
+            node.ipv6 is not None and node.ipv6.outside
+        )  # else answers would get no further than this host
+        peers, tunnels = "", ""
+        alone = node.ipv6 is not None and node.ipv6.alone
+        # Frames between the ports of a bridge may pass here, too.
+        others = (
+            f'iifname != "{HOST_LINK}" oifname != "{HOST_LINK}" meta iifkind . meta oifkind != {{ "bridge" . "bridge" }} drop'
+            if alone
+            else ""
+        )
+    else:
+        local = "127.0.0.0/8"
+        published, reached = "fib daddr type local meta l4proto . th dport vmap @ports", True
+        peers = f"set peers {{ type ipv4_addr; {_elements(sorted(set(node.peers.values())))}}}"
+        tunnels = f"udp dport {node.underlay.vxlan_port} ip saddr != @peers drop"
+        others = ""
+    return f"""{family.clear}table {ip} swarm {{
+  map ports {{ type inet_proto . inet_service : verdict; {mapped}}}
+  set closed {{ type inet_proto . inet_service; {_elements(dead)}}}
+  set spared {{ type inet_proto . inet_service; {_elements(spared)}}}
+  {peers}
+{chains}
+  chain prerouting {{ type nat hook prerouting priority -105; policy accept;
+    {published if reached else ""}
+  }}
+  chain output {{ type nat hook output priority -105; policy accept;
+    {ip} daddr {local} meta l4proto . th dport @spared accept comment "a program of this host's own listens there"
+    {published}
+  }}
+  chain postrouting {{ type nat hook postrouting priority 95; policy accept;
+    oifname "{HOST_LINK}" {ip} saddr {local} snat to {own} comment "localhost to a published port"
+    oifname "{HOST_LINK}" {ip} saddr {family.part(str(node.subnet))} snat to {own} comment "a task to a published port"
+    iifname "{HOST_LINK}" oifname != "{HOST_LINK}" {ip} saddr {family.part(node.underlay.node_network)} masquerade comment "egress"
+  }}
+  chain input {{ type filter hook input priority -10; policy accept;
+    {tunnels}
+    ct direction original meta l4proto . th dport @closed goto refuse
+  }}
+  chain refuse {{
+    fib daddr type != local return
+    {ip} daddr {local} meta l4proto . th dport @spared return
+    meta l4proto tcp reject with tcp reset
+    reject
+  }}
+  chain forward {{ type filter hook forward priority -10; policy accept;
+    {others}
+    oifname != "{HOST_LINK}" accept
+    ct state established,related accept
+    ct status dnat accept
+    drop
+  }}
+}}
+"""
+
+
+def update_ports(
+    old: dict[PortKey, PortPlan],
+    put: dict[PortKey, PortPlan],
+    remove: tuple[PortKey, ...],
+    *,
+    ipv6: bool = False,
+) -> str:
+    """``old``: the ports in the tables as they are loaded now. ``ipv6``: there is a table for that."""
+    lines: list[str] = []
+    for family in (_IPV4, _NODE_IPV6) if ipv6 else (_IPV4,):
+        had, has = _served(family, old), _served(family, put)
+        gone = [key for key in (*remove, *put) if key not in has]
+        lines += _update_ports(family, had, has, gone)
+    return "\n".join(lines)
+
+
+def _update_ports(
+    family: _Family, old: dict[PortKey, PortPlan], put: dict[PortKey, PortPlan], remove: Iterable[PortKey]
+) -> list[str]:
+    ip = family.name
+    lines: list[str] = []
+    for key in remove:
+        lines += _close(ip, key, old) + _spare(ip, key, old, spared=False)
+    for key, port in put.items():
+        before = old.get(key)
+        lines += _spare(ip, key, old, spared=port.spared)
+        rule = _port_rule(family, key, port) if port.backends else ""
+        if port.backends and before is not None and before.backends:
+            chain = _port_chain(key)
+            lines += [f"flush chain {ip} swarm {chain}", f"add rule {ip} swarm {chain} {rule}"]
+        elif port.backends:
+            lines += _close(ip, key, old)
+            lines += _map(ip, "ports", _port_key(key), _port_chain(key), rule)
+        elif before is None or before.backends:
+            lines += _close(ip, key, old)
+            lines.append(f"add element {ip} swarm closed {{ {_port_key(key)} }}")
+    return lines
+
+
+def _spare(ip: str, key: PortKey, old: dict[PortKey, PortPlan], *, spared: bool) -> list[str]:
+    before = old.get(key)
+    if (before is not None and before.spared) == spared:
+        return []
+    return [f"{'add' if spared else 'delete'} element {ip} swarm spared {{ {_port_key(key)} }}"]
+
+
+def _close(ip: str, key: PortKey, old: dict[PortKey, PortPlan]) -> list[str]:
+    before = old.get(key)
+    if before is None:
+        return []
+    if before.backends:
+        return _unmap(ip, "ports", _port_key(key), _port_chain(key))
+    return [f"delete element {ip} swarm closed {{ {_port_key(key)} }}"]
+
+
+def update_peers(before: Iterable[str], after: Iterable[str]) -> str:
+    had, has = set(before), set(after)
+    return "\n".join(_members(_IPV4, "peers", sorted(has - had), sorted(had - has)))
+
+
+NO_IPV6 = _NODE_IPV6.clear
+"""Removes what only exists where there is IPv6, in the host and in ov-node."""
+
+
+def no_table(*, ipv6: bool) -> str:
+    """Removes the host's tables."""
+    return _IPV4.clear + (_NODE_IPV6.clear if ipv6 else "")

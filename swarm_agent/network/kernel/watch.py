@@ -1,0 +1,193 @@
+"""Detects changes that other programs make to our namespaces, through the notifications of rtnetlink and nf_tables.
+
+Owns one socket of each kind per namespace, and decides which messages matter; ``repair`` does the repairs. The sockets are read in the worker thread,
+before and after our own changes, which shows which notifications about rules are our own. Notifications about links and routes are not distinguished:
+they cause a check, and a check that finds nothing wrong changes nothing and so causes no further notification.
+"""
+
+from __future__ import annotations
+
+import errno
+import socket
+import struct
+from typing import Final
+
+from swarm_agent.network.kernel import netlink_format
+from swarm_agent.network.kernel.guards import TABLE as GUARD_TABLE
+from swarm_agent.network.kernel.netlink_format import attributes
+from swarm_agent.network.kernel.nft import Loader
+
+SOL_NETLINK, NETLINK_ADD_MEMBERSHIP = 270, 1
+NETLINK_NETFILTER: Final = 12
+RTNLGRP_LINK, RTNLGRP_NEIGH = 1, 3
+_OF_ADDRESSES_AND_ROUTES: Final = (5, 7, 8, 9, 11, 19)
+"""RTNLGRP_IPV4_IFADDR, _ROUTE and _RULE, and the same of IPv6."""
+NFNLGRP_NFTABLES: Final = 7
+NFT_SUBSYSTEM: Final = 10
+NFT_MSG_NEWGEN, NFT_MSG_GETGEN = 15, 16
+SO_RCVBUFFORCE: Final = 33
+_BUFFER: Final = 8 << 20  # loading the table of a thousand tasks causes a megabyte of notifications
+_OURS: Final = {"swarm", GUARD_TABLE}
+_NO_FILTERS: Final = {"nat", "mangle", "raw", "security"}  # tables of iptables that let everything through
+_OF_ELEMENTS: Final = range(9, 15)
+"""Messages about sets and their elements. Some firewalls change these all the time, and none of them closes a chain."""
+
+
+class Watch:
+    """Watches one namespace; create it while inside.
+
+    ``stirred`` (links, addresses, routes), ``entries`` (neighbours and forwarding), ``rules`` (ours) and ``firewall`` (others' rules) are set when
+    something of the kind has changed; the user resets them. Changes of entries are frequent and mostly our own, so they do not cause an immediate check.
+    """
+
+    def __init__(self, mine: frozenset[str] | None) -> None:
+        """``mine``: the names of the links to watch; None for all."""
+        self._mine = mine
+        self.stirred = False
+        self.entries = False
+        self.rules = True  # unknown until they are written
+        self.firewall = False
+        self._route = _open(netlink_format.NETLINK_ROUTE)
+        for group in (RTNLGRP_LINK, *_OF_ADDRESSES_AND_ROUTES):
+            self._route.setsockopt(SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, group)
+        self._entries = _open(netlink_format.NETLINK_ROUTE)
+        if mine is None:
+            self._entries.setsockopt(SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, RTNLGRP_NEIGH)
+        self._nft = _open(NETLINK_NETFILTER)
+        self._nft.setsockopt(SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, NFNLGRP_NFTABLES)
+        self._asked = _open(NETLINK_NETFILTER, blocking=True)
+
+    def close(self) -> None:
+        for sock in (self._route, self._entries, self._nft, self._asked):
+            sock.close()
+
+    def fds(self) -> tuple[int, int]:
+        """File descriptors that are readable when an immediate check is due."""
+        return self._route.fileno(), self._nft.fileno()
+
+    def read(self) -> None:
+        """Process the notifications received so far."""
+        for kind, body in _messages(self._route):
+            self.stirred = self.stirred or kind == 0 or self._matters(kind, body)
+        for kind, body in _messages(self._entries):
+            self.entries = self.entries or kind == 0 or _permanent(body)
+        for kind, body in _messages(self._nft):
+            if kind == 0:
+                self.rules = True
+            elif kind & 0xFF != NFT_MSG_NEWGEN:
+                table = attributes(body[4:]).get(1, b"").rstrip(b"\0").decode(errors="replace")
+                self.rules = self.rules or table in _OURS
+                if table not in _OURS | _NO_FILTERS and kind & 0xFF not in _OF_ELEMENTS:
+                    self.firewall = True
+
+    def forget_rules(self) -> None:
+        """Discard the notifications about rules received so far, because our own change caused them."""
+        for _ in _messages(self._nft):
+            pass
+
+    def generation(self) -> int:
+        """The number of transactions on this namespace's rules; -1 if the kernel does not report it."""
+        header = struct.pack(
+            "=IHHII", 20, NFT_SUBSYSTEM << 8 | NFT_MSG_GETGEN, netlink_format.NLM_F_REQUEST, 1, 0
+        )
+        try:
+            self._asked.send(header + struct.pack("=BBH", 0, 0, 0))
+            data = self._asked.recv(65536)
+        except OSError:
+            return -1
+        found = attributes(data[20:]).get(1, b"")
+        return int(struct.unpack("!I", found)[0]) if len(found) == 4 else -1
+
+    def _matters(self, kind: int, body: bytes) -> bool:
+        if kind in {netlink_format.RTM_NEWLINK, netlink_format.RTM_DELLINK}:
+            name = attributes(body[16:]).get(netlink_format.IFLA_IFNAME, b"")
+            return self._mine is None or name.rstrip(b"\0").decode(errors="replace") in self._mine
+        if kind in {netlink_format.RTM_NEWADDR, netlink_format.RTM_DELADDR}:
+            if (body[0], body[3]) == (socket.AF_INET6, netlink_format.RT_SCOPE_LINK):
+                return False  # the kernel gives one to each link
+            if self._mine is None:
+                return True
+            if body[0] == socket.AF_INET6:  # without a name
+                mine = {index for index, name in socket.if_nameindex() if name in self._mine}
+                return struct.unpack_from("=I", body, 4)[0] in mine
+            label = attributes(body[8:]).get(_IFA_LABEL, b"")
+            return label.rstrip(b"\0").decode(errors="replace") in self._mine
+        if kind in {netlink_format.RTM_NEWROUTE, netlink_format.RTM_DELROUTE}:
+            return body[5] == netlink_format.PROTOCOL
+        return self._mine is None  # routing rules
+
+
+_IFA_LABEL: Final = 3
+
+
+def _permanent(body: bytes) -> bool:
+    """Whether an entry is permanent, as ours are. All others come and go with the traffic."""
+    return bool(struct.unpack_from("=H", body, 8)[0] & netlink_format.NUD_PERMANENT)
+
+
+class WatchedLoader:
+    """Loads rules, and detects whether another program has changed any since the last time."""
+
+    def __init__(self, loader: Loader, watch: Watch) -> None:
+        self._loader = loader
+        self._watch = watch
+
+    def run(self, text: str) -> None:
+        if not text:
+            return
+        self._watch.read()
+        before = self._watch.generation()
+        try:
+            self._loader.run(text)
+        except Exception:
+            self._watch.rules = True  # the rules differ from what we assumed
+            raise
+        if before < 0 or self._watch.generation() == before + 1:
+            self._watch.forget_rules()  # no other transaction in between: all new notifications are our own
+        else:
+            self._watch.rules = True
+
+    def ask(self, text: str) -> str:
+        return self._loader.ask(text)
+
+    def text(self, text: str) -> str:
+        return self._loader.text(text)
+
+    def close(self) -> None:
+        self._loader.close()
+
+
+def _open(family: int, *, blocking: bool = False) -> socket.socket:
+    sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, family)
+    sock.bind((0, 0))
+    if blocking:
+        sock.settimeout(2)
+        return sock
+    sock.setblocking(False)
+    try:
+        sock.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, _BUFFER)
+    except OSError:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _BUFFER)
+    return sock
+
+
+def _messages(sock: socket.socket) -> list[tuple[int, bytes]]:
+    """Kind and body of all messages received so far. Kind 0 means that some were lost."""
+    found: list[tuple[int, bytes]] = []
+    while True:
+        try:
+            data = sock.recv(1 << 18)
+        except BlockingIOError:
+            return found
+        except OSError as error:
+            if error.errno != errno.ENOBUFS:
+                raise
+            found.append((0, b""))
+            continue
+        at = 0
+        while at + 16 <= len(data):
+            length, kind = struct.unpack_from("=IH", data, at)
+            if length < 16:
+                break
+            found.append((kind, data[at + 16 : at + length]))
+            at += (length + 3) & ~3

@@ -1,0 +1,237 @@
+"""What a node's network is told and asked: the manager's view of it, and the agent's interface to it.
+
+Owns the types that the dispatcher sends and the agent passes on (``NetworkView`` and its parts, ``AttachRequest``, ``ContainerNetwork``) and the
+protocol ``NodeNetwork``. Pure: no I/O, no clock. ``plan`` decides what a view means for a host.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Protocol
+
+from msgspec import Struct
+
+from swarm_agent.objects.examination import Trouble
+from swarm_agent.objects.records import HostNet, NetworkSubnet
+from swarm_agent.objects.underlay import Underlay
+
+NODE_NETWORK_ID = "node"
+NODE_NETNS = "ov-node"
+WIREGUARD_NETNS = "ov-wg"
+"""Where the tunnels of encrypted networks start, see ``encryption``."""
+NODE_VNI = 4095
+"""VXLAN id reserved for the node network; those of overlays start at 2**23."""
+HOST_LINK = "swarm0"
+"""The host's end of the veth pair between host and ov-node. Packets that arrive on it were sent by tasks."""
+HOSTNAME_MARK = "@"
+"""Prefix of the entries in ``Endpoint.aliases`` that name the task itself instead of its service. No host name
+contains it, so nodes of earlier releases accept such entries and never match them."""
+
+PortKey = tuple[str, int]
+"""(protocol, number) of a port of the host."""
+
+
+# --- the contract with the agent and the dispatcher
+
+
+class Peer(Struct, frozen=True, array_like=True):
+    node_id: str
+    number: int  # determines the node's part of the node network
+    data_addr: str
+    ipv6: bool = True  # whether its kernel has IPv6
+    tunnel_key: bytes = b""  # its public key of WireGuard; empty: it has none
+    tunnel_port: int = 0
+
+
+class Overlay(Struct, frozen=True, array_like=True):
+    network_id: str
+    name: str
+    vni: int
+    subnets: tuple[NetworkSubnet, ...]
+    mtu: int = 0  # 0: that of the node network
+    internal: bool = False  # tasks that are only on such networks reach nothing beyond them
+    encrypted: bool = False
+
+
+class LocalNetwork(Struct, frozen=True, array_like=True):
+    """A network that each host has of its own, see ``objects.local_networks``."""
+
+    network_id: str
+    name: str
+    driver: str
+    config: str  # the name of the configuration network that the host's engine must have
+    internal: bool = False
+
+
+class Endpoint(Struct, frozen=True, array_like=True):
+    network_id: str
+    task_id: str
+    task_name: str
+    service_id: str
+    service_name: str
+    node_id: str
+    address: str
+    aliases: tuple[str, ...] = ()
+    ready: bool = False  # RUNNING and not being stopped
+
+
+class VirtualIP(Struct, frozen=True, array_like=True):
+    network_id: str
+    service_id: str
+    service_name: str
+    address: str
+    aliases: tuple[str, ...] = ()
+    by_source: bool = False  # the client's address decides which task gets the connection
+
+
+class PublishedPort(Struct, frozen=True, array_like=True):
+    """``draining``: backends that get no new connections but keep their existing ones. The last three fields are a service's options
+    (``objects.options``)."""
+
+    service_id: str
+    protocol: str  # "tcp" | "udp" | "sctp"
+    published: int
+    target: int
+    mode: str  # "ingress" | "host"
+    backends: tuple[str, ...]  # node-network addresses of ready tasks
+    draining: tuple[str, ...] = ()
+    by_source: bool = False
+    tasks: str = "all"
+    addresses: tuple[str, ...] = ()
+
+
+class TaskAddress(Struct, frozen=True, array_like=True):
+    task_id: str
+    address: str
+    networks: tuple[str, ...] = ()
+    servers: tuple[str, ...] = ()  # DNS servers for names outside the swarm; empty: the host's
+    attached: bool = False  # no task, but a container that belongs to no service
+
+
+class NetworkView(Struct, frozen=True):
+    """Everything a node needs to set up its network. ``peers`` may contain the node itself, which is ignored. ``mtu``: of the networks that are not
+    encrypted.
+
+    ``members``: all known addresses of the swarm's hosts; ``control_ports``: the TCP ports they use between each other. ``encrypted``: whether the node
+    network is; ``tunnel_key``: the node's own, as the others know it.
+    """
+
+    node_id: str
+    number: int
+    data_addr: str
+    peers: tuple[Peer, ...] = ()
+    overlays: tuple[Overlay, ...] = ()
+    endpoints: tuple[Endpoint, ...] = ()
+    vips: tuple[VirtualIP, ...] = ()
+    ports: tuple[PublishedPort, ...] = ()
+    local: tuple[TaskAddress, ...] = ()
+    mtu: int = 1450
+    members: tuple[str, ...] = ()
+    control_ports: tuple[int, ...] = ()
+    underlay: Underlay = Underlay()
+    local_networks: tuple[LocalNetwork, ...] = ()
+    encrypted: bool = False
+    tunnel_key: bytes = b""
+
+
+class AttachRequest(Struct, frozen=True):
+    task_id: str
+    node_address: str | None
+    overlays: tuple[tuple[str, str, tuple[str, ...]], ...] = ()  # (network_id, address, aliases)
+    servers: tuple[str, ...] = ()  # as in TaskAddress
+    search: tuple[
+        str, ...
+    ] = ()  # the user's search domains for the container's resolv.conf; empty: the host's
+    dns_options: tuple[str, ...] = ()
+    beside: bool = False  # the container has other networks, which give it its default route and name servers
+    # local networks, by id, or "bridge" for the one that every engine has; with the address that the user asked for
+    local: tuple[tuple[str, str], ...] = ()
+    hostname: str = ""  # of a task that specifies one, with templates expanded
+    hosts: tuple[str, ...] | None = None  # the user's lines for /etc/hosts; None: keep the engine's file
+
+
+class ContainerNetwork(Struct, frozen=True):
+    """The network settings for ``docker create``. Connect the networks of ``connect`` in order, after create and before start, never later.
+
+    ``dns_options`` includes the user's options. ``resolv_conf``, ``hosts_file``: files of the host to mount over the container's.
+    """
+
+    network_mode: str
+    first: dict[str, Any] | None
+    connect: tuple[tuple[str, dict[str, Any]], ...] = ()
+    dns: tuple[str, ...] = ()
+    dns_options: tuple[str, ...] = ()
+    resolv_conf: str = ""
+    hosts_file: str = ""
+
+
+class NodeNetwork(Protocol):
+    """A host's network. ``network.host.reconciler.HostNetwork`` is the real one, ``tests.lib.fake_network`` its double."""
+
+    async def start(self) -> None:
+        """Prepare; changes nothing that carries packets."""
+
+    async def apply(self, view: NetworkView) -> None:
+        """Make the host match the view. Idempotent; the cost depends on the size of the change. Parts that failed are retried by the next call."""
+
+    async def attach(self, req: AttachRequest) -> ContainerNetwork:
+        """Prepare a task's networks; call it before ``docker create``. The overlays must be in the applied view."""
+
+    async def write_hosts(self, req: AttachRequest, container_id: str) -> None:
+        """Fill the task's ``hosts_file``. Call it between create and start, when the id is known."""
+
+    async def finish(self) -> None:
+        """Finish what containers that were just started need to be reached. Call it before their tasks count as running."""
+
+    async def ports_changed(self) -> bool:
+        """Check which ports programs of this host hold. Returns whether the next ``apply`` would take other published ports than the last, or serve them
+        otherwise."""
+        ...
+
+    async def port_holders(self) -> dict[PortKey, str]:
+        """The ports that programs of this host hold and the swarm cannot use, with a description of the program."""
+        ...
+
+    def use_key(self, private_key: bytes) -> None:
+        """The node's private key for encrypted networks from now on: 32 bytes. It takes effect once ``apply`` is told that the others know it."""
+
+    async def host_net(self) -> HostNet:
+        """The host's own IPv4 networks. Can be called before ``start``."""
+        ...
+
+    async def recheck(self) -> None:
+        """Make the next ``apply`` check the whole host instead of trusting what was applied before."""
+        ...
+
+    async def leave(self) -> None:
+        """Remove everything of ours, because the host leaves the swarm."""
+
+    async def detach(self, task_id: str) -> None:
+        """Forget a task after its container was removed. Not an error for a task that was never attached."""
+
+    async def missing(self, endpoints: Mapping[str, str]) -> tuple[str, ...]:
+        """Ids of the networks to which a container has lost its link for good. ``endpoints``: the engine's endpoint ids, by network id."""
+        ...
+
+    def trouble(self, networks: Iterable[str] | None = None) -> str:
+        """What is wrong with these networks (None: with any) and could not be repaired; "" if nothing is."""
+        ...
+
+    def tell(self, told: Callable[[frozenset[str], frozenset[str]], None]) -> None:
+        """Have ``told`` called with the names of containers' links that have disappeared (``vp`` and the start of the endpoint id), and with the
+        ids of networks whose faults have appeared, changed or been repaired."""
+        ...
+
+    async def examine(self) -> tuple[Trouble, ...]:
+        """Check everything now, repairing it if possible. Returns what is wrong, and what was within the last hour."""
+        ...
+
+    def engine_changed(self) -> None:
+        """The engine's own networks have changed: the next ``apply`` reads them again."""
+
+    async def stop(self) -> None:
+        """Stop managing the network; the data path stays as it is."""
+
+
+def netns_of(network_id: str) -> str:
+    return f"ov-{network_id[:12]}"

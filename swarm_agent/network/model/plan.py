@@ -1,0 +1,550 @@
+"""Decides what a node's network should be: turns the manager's view into a plan.
+
+Owns every decision of the data path: which tasks are backends, which entries each host needs, which names lead where. Pure: no I/O, no clock, no
+randomness; the same view gives the same plan. ``changes`` compares two plans; ``links``, ``rules`` and ``nft`` apply them to the kernel.
+
+Invariant: plans hold sorted tuples and plain dicts with natural keys, so they can be compared by value.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterable, Mapping
+
+import msgspec
+from msgspec import Struct
+
+from swarm_agent.network.model.contract import (
+    HOST_LINK,
+    HOSTNAME_MARK,
+    NODE_NETNS,
+    AttachRequest,
+    Endpoint,
+    LocalNetwork,
+    NetworkView,
+    Overlay,
+    PortKey,
+    TaskAddress,
+    VirtualIP,
+    netns_of,
+)
+from swarm_agent.objects.ipv6 import NODE_SUBNET, SMALLEST_IPV6_MTU, Subnets6, ipv6_of
+from swarm_agent.objects.local_networks import BRIDGE
+from swarm_agent.objects.records import NetworkSubnet, ipv6_subnets
+from swarm_agent.objects.underlay import VXLAN_OVERHEAD, VXLAN_PORT, WIREGUARD_OVERHEAD, Underlay
+
+
+class Kernel(Struct, frozen=True):
+    """What this host's kernel can do beyond the basics. ``hashing``: choose a backend by the client's address; ``zones``: track connections by the host
+    they come from; ``ipv6``: filter and translate IPv6 packets, too."""
+
+    hashing: bool = True
+    zones: bool = True
+    ipv6: bool = True
+
+
+class HostIPv6(Struct, frozen=True):
+    """``outside``: this host has an IPv6 address of its own, so that clients reach it there and its tasks reach others. ``alone``: it forwards IPv6
+    packets only because the swarm needs it, so it must not forward any others. ``loopback``: it has the address ::1."""
+
+    outside: bool = False
+    alone: bool = False
+    loopback: bool = True
+
+    @classmethod
+    def of(cls, *, address: bool, router: bool, allowed: bool, loopback: bool = True) -> HostIPv6:
+        """``address``: the host has one; ``router``: it forwards IPv6 packets for others; ``allowed``: it may do so for the swarm."""
+        outside = address and (router or allowed)
+        return cls(outside, alone=outside and not router, loopback=loopback)
+
+
+class OverlayPlan(Struct, frozen=True):
+    """One overlay on this host. ``remotes``: address -> tunnel endpoint; ``vips``: virtual IP -> backends, in order."""
+
+    network_id: str
+    vni: int
+    subnets: tuple[NetworkSubnet, ...]
+    mtu: int
+    data_addr: str  # this host's end of the tunnels
+    remotes: dict[str, str]
+    locals: tuple[str, ...]
+    vips: dict[str, tuple[str, ...]]
+    internal: bool = False
+    vxlan_port: int = VXLAN_PORT
+    by_source: tuple[str, ...] = ()  # virtual IPs at which the client's address decides
+    lacks_ipv6: str = ""  # why it has no IPv6 on this host, though the network does
+    encrypted: bool = False
+
+    @property
+    def netns(self) -> str:
+        return netns_of(self.network_id)
+
+    @property
+    def shape(self) -> tuple[object, ...]:
+        """The parameters of the links; if one changes, all links are checked."""
+        return (self.vni, self.subnets, self.mtu, self.data_addr, self.vxlan_port, self.encrypted)
+
+    @property
+    def subnets6(self) -> Subnets6:
+        """Each address has its counterpart there (``objects.ipv6``)."""
+        return ipv6_subnets(self.subnets)
+
+
+class WireGuardPeer(Struct, frozen=True):
+    """``address``: the only one that it may send from, and to which packets for it go."""
+
+    endpoint: str  # IPv4 address
+    port: int
+    address: str
+
+
+class EncryptionPlan(Struct, frozen=True):
+    """The way out of the tunnels of encrypted networks. ``key``: this host's public key, as the others know it; ``address``: its end of the tunnels;
+    ``peers``: by public key, the hosts that it shares such a network with."""
+
+    key: bytes
+    address: str
+    mtu: int
+    peers: dict[bytes, WireGuardPeer]
+
+
+class NodePlan(Struct, frozen=True):
+    """The routed node network. ``peers``: number -> data address; ``internal``: tasks of this host that may only answer on it."""
+
+    number: int
+    data_addr: str
+    mtu: int
+    peers: dict[int, str]
+    internal: tuple[str, ...] = ()
+    beside: tuple[str, ...] = ()  # containers whose DNS queries, to whatever server, are answered here
+    zones: bool = True  # as in ``Kernel``
+    underlay: Underlay = Underlay()
+    ipv6: HostIPv6 | None = None  # None: this host has none
+    encrypted: bool = False
+
+    @property
+    def shape(self) -> tuple[object, ...]:
+        return (self.number, self.data_addr, self.mtu, self.underlay, self.ipv6, self.encrypted)
+
+    def tunnel_ends(self, peers: Mapping[int, str]) -> dict[int, str]:
+        """Where the node network's packets for these hosts are sent, by number."""
+        return {
+            number: self.underlay.host_address(number) if self.encrypted else end
+            for number, end in peers.items()
+        }
+
+    @property
+    def subnet(self) -> ipaddress.IPv4Network:
+        return self.underlay.subnet(self.number)
+
+    @property
+    def gateway(self) -> str:
+        return self.underlay.gateway(self.number)
+
+    @property
+    def gateway6(self) -> str:
+        return ipv6_of(NODE_SUBNET, self.gateway) if self.ipv6 is not None else ""
+
+    @property
+    def host_address(self) -> str:
+        return self.underlay.host_address(self.number)
+
+
+class PortPlan(Struct, frozen=True):
+    """``spared``: at loopback addresses, the port still reaches a program of this host. ``addresses``: subnets; the port is served only at this host's
+    addresses in them, or at all if there are none. ``ipv6``: also at its IPv6 addresses."""
+
+    target: int
+    backends: tuple[str, ...]
+    draining: tuple[str, ...] = ()
+    spared: bool = False
+    by_source: bool = False
+    addresses: tuple[str, ...] = ()
+    ipv6: bool = False
+
+
+class Left(Struct, frozen=True):
+    """Published ports that are left to programs of this host, either completely or only at loopback addresses (``spared``)."""
+
+    not_taken: frozenset[PortKey] = frozenset()
+    spared: frozenset[PortKey] = frozenset()
+
+
+class Guards(Struct, frozen=True):
+    """What containers must not reach. ``inner``: the host's links with containers behind them.
+
+    ``subnets``: those of the overlays on this host; packets to them may only travel through the overlay.
+    """
+
+    inner: tuple[str, ...]
+    members: tuple[str, ...]
+    ports: tuple[int, ...]
+    subnets: tuple[str, ...] = ()
+    vxlan_port: int = VXLAN_PORT
+    subnets6: tuple[str, ...] = ()
+
+
+class Names(Struct, frozen=True):
+    """Names of one network, lower case; ``pointers``: address -> name."""
+
+    name: str
+    names: dict[str, tuple[str, ...]]
+    pointers: dict[str, str]
+    subnets6: Subnets6 = ()
+
+
+class LocalTask(Struct, frozen=True):
+    """A task of this host, as the name server knows it. ``internal``: all its networks are, so it reaches nothing beyond them."""
+
+    task_id: str
+    address: str
+    networks: tuple[str, ...]
+    servers: tuple[str, ...]
+    internal: bool = False
+    beside: bool = False
+
+
+_ABLE = Kernel()
+_INSIDE = HostIPv6()
+
+
+class Plan(Struct, frozen=True):
+    node: NodePlan | None = None
+    overlays: dict[str, OverlayPlan] = {}
+    ports: dict[PortKey, PortPlan] = {}
+    names: dict[str, Names] = {}
+    tasks: dict[str, LocalTask] = {}
+    guards: Guards | None = None
+    local_networks: dict[str, LocalNetwork] = {}  # the engine makes each when a task needs it
+    encryption: EncryptionPlan | None = None  # None: nothing here is encrypted
+
+
+def plan(
+    view: NetworkView,
+    bridges: Iterable[str] = (),
+    ports: Iterable[int] = (),
+    left: Left | None = None,
+    internal: Mapping[str, str] | None = None,
+    beside: Mapping[str, str] | None = None,
+    kernel: Kernel = _ABLE,
+    ipv6: HostIPv6 = _INSIDE,
+) -> Plan:
+    """What this node's network should be. Raises ``ValueError`` for an invalid view.
+
+    ``bridges``: the engine's bridges on this host; ``ports``: the control ports in this host's configuration; ``left``: published ports that are left
+    to programs of this host; ``internal``: node addresses by task id of containers on internal networks alone. They stay kept in until they are gone,
+    whatever the view still says of them: a network may be removed while its last containers stop. ``beside``: likewise of containers that have other
+    networks, too.
+    """
+    if not kernel.hashing:
+        view = _in_turn(view)
+    able = kernel.ipv6 and _mtu(view, encrypted=view.encrypted) >= SMALLEST_IPV6_MTU
+    own = view.underlay.subnet(view.number)
+    peers = {peer.number: peer.data_addr for peer in view.peers if peer.number != view.number}
+    for number in peers:
+        view.underlay.subnet(number)
+    tunnel_ends = {peer.node_id: peer.data_addr for peer in view.peers}
+    encrypted_ends = {peer.node_id: view.underlay.host_address(peer.number) for peer in view.peers}
+
+    endpoints: dict[str, list[Endpoint]] = {overlay.network_id: [] for overlay in view.overlays}
+    endpoints |= {local.network_id: [] for local in view.local_networks}
+    for endpoint in view.endpoints:
+        if endpoint.network_id in endpoints:
+            endpoints[endpoint.network_id].append(endpoint)
+    vips: dict[str, list[VirtualIP]] = {overlay.network_id: [] for overlay in view.overlays}
+    for vip in view.vips:
+        if vip.network_id in vips:
+            vips[vip.network_id].append(vip)
+
+    overlays = {}
+    names = {}
+    for overlay in view.overlays:
+        here, virtual = endpoints[overlay.network_id], vips[overlay.network_id]
+        overlays[overlay.network_id] = _overlay_plan(
+            view,
+            overlay,
+            here,
+            virtual,
+            encrypted_ends if overlay.encrypted else tunnel_ends,
+            ipv6=kernel.ipv6,
+        )
+        names[overlay.network_id] = _names(overlay.name, ipv6_subnets(overlay.subnets), here, virtual)
+    for local in view.local_networks:
+        reached = [
+            endpoint
+            for endpoint in endpoints[local.network_id]
+            if local.driver != BRIDGE or endpoint.node_id == view.node_id
+        ]
+        names[local.network_id] = _names(local.name, (), reached, [])
+    netns = [o.netns for o in overlays.values()]
+    if len(set(netns)) != len(netns) or NODE_NETNS in netns:
+        raise ValueError(
+            "two networks of this node would share a namespace: their ids start with the same 12 characters"
+        )
+
+    kept_in = dict(internal or {})
+    local_networks = {network.network_id: network for network in view.local_networks}
+    tasks = {
+        task.task_id: _local_task(
+            task, {**overlays, **local_networks}, kept_in, beside=task.task_id in (beside or {})
+        )
+        for task in view.local
+    }
+    kept_in |= {task.task_id: task.address for task in tasks.values() if task.internal}
+    return Plan(
+        node=NodePlan(
+            view.number,
+            view.data_addr,
+            _mtu(view, encrypted=view.encrypted),
+            peers,
+            internal=in_order(set(kept_in.values())),
+            beside=in_order(set((beside or {}).values())),
+            zones=kernel.zones,
+            underlay=view.underlay,
+            ipv6=ipv6 if able else None,
+            encrypted=view.encrypted,
+        ),
+        encryption=_encryption(view),
+        overlays=overlays,
+        ports=_taken(_ports(view, own, ipv6=able), left or Left()),
+        names=names,
+        tasks=tasks,
+        guards=_guards(view, bridges, ports),
+        local_networks=local_networks,
+    )
+
+
+def _mtu(view: NetworkView, *, encrypted: bool) -> int:
+    return view.mtu - (WIREGUARD_OVERHEAD if encrypted else 0)
+
+
+def _encryption(view: NetworkView) -> EncryptionPlan | None:
+    networks = {overlay.network_id for overlay in view.overlays if overlay.encrypted}
+    if not (view.encrypted or networks) or not view.tunnel_key:
+        return None
+    sharing = {endpoint.node_id for endpoint in view.endpoints if endpoint.network_id in networks}
+    return EncryptionPlan(
+        key=view.tunnel_key,
+        address=view.underlay.host_address(view.number),
+        mtu=_mtu(view, encrypted=True) + VXLAN_OVERHEAD,
+        peers={
+            peer.tunnel_key: WireGuardPeer(
+                peer.data_addr, peer.tunnel_port, view.underlay.host_address(peer.number)
+            )
+            for peer in view.peers
+            if peer.tunnel_key and peer.number != view.number and (view.encrypted or peer.node_id in sharing)
+        },
+    )
+
+
+def _in_turn(view: NetworkView) -> NetworkView:
+    """The view with all services balanced by round robin."""
+    replace = msgspec.structs.replace
+    return replace(
+        view,
+        vips=tuple(replace(vip, by_source=False) for vip in view.vips),
+        ports=tuple(replace(port, by_source=False) for port in view.ports),
+    )
+
+
+def _local_task(
+    task: TaskAddress,
+    networks: Mapping[str, OverlayPlan | LocalNetwork],
+    kept_in: Mapping[str, str],
+    *,
+    beside: bool,
+) -> LocalTask:
+    """``networks``: at least those of the task that are on this host."""
+    known = [networks[network_id] for network_id in task.networks if network_id in networks]
+    internal = bool(known) and len(known) == len(task.networks) and all(o.internal for o in known)
+    internal = not beside and (internal or task.task_id in kept_in)
+    return LocalTask(task.task_id, task.address, task.networks, task.servers, internal, beside)
+
+
+def missing_for(req: AttachRequest, current: Plan) -> str:
+    """What this host still lacks before the task's container can be created; "" if nothing."""
+    if current.node is None:
+        return "the node network is not up on this node yet; apply a network view first"
+    absent = [network_id for network_id, _, _ in req.overlays if network_id not in current.overlays]
+    absent += [id_ for id_, _ in req.local if id_ != BRIDGE and id_ not in current.local_networks]
+    if absent:
+        return f"network {', '.join(absent)} is not on this node yet; apply a view that has it first"
+    for network_id, _, _ in req.overlays:
+        if why := current.overlays[network_id].lacks_ipv6:
+            return f"network {network_id} has IPv6, {why}"
+    task = attached_task(req, current)
+    if task is not None and task.internal and task.address not in current.node.internal:
+        return f"task {req.task_id} could leave its internal networks; apply a view that has it first"
+    if task is not None and req.hostname and req.task_id not in current.tasks:
+        return f"task {req.task_id} needs its own gateway network; apply a view that has it first"
+    return ""
+
+
+def attached_task(req: AttachRequest, current: Plan) -> LocalTask | None:
+    """A task as its request describes it; None without an address on the node network, as nothing on the host needs to know it."""
+    if req.node_address is None:
+        return None
+    networks = (*(network_id for network_id, _, _ in req.overlays), *(id_ for id_, _ in req.local))
+    return _local_task(
+        TaskAddress(req.task_id, req.node_address, networks, req.servers),
+        {**current.overlays, **current.local_networks},
+        {},
+        beside=req.beside or any(_leads_out(id_, current) for id_, _ in req.local),
+    )
+
+
+def _leads_out(network_id: str, current: Plan) -> bool:
+    """Whether containers get their default route from this local network."""
+    return network_id == BRIDGE or not current.local_networks[network_id].internal
+
+
+def _guards(view: NetworkView, bridges: Iterable[str], ports: Iterable[int]) -> Guards:
+    addresses = {view.data_addr, *(peer.data_addr for peer in view.peers), *view.members}
+    return Guards(
+        inner=tuple(sorted({HOST_LINK, *bridges})),
+        members=in_order({address for address in addresses if _is_ipv4(address)}),
+        ports=tuple(sorted({*ports, *view.control_ports})),
+        subnets=tuple(sorted({one.subnet for overlay in view.overlays for one in overlay.subnets})),
+        subnets6=tuple(
+            sorted({subnet for overlay in view.overlays for _, subnet in ipv6_subnets(overlay.subnets)})
+        ),
+        vxlan_port=view.underlay.vxlan_port,
+    )
+
+
+def _is_ipv4(address: str) -> bool:
+    try:
+        ipaddress.IPv4Address(address)
+    except ValueError:
+        return False
+    return True
+
+
+def _overlay_plan(
+    view: NetworkView,
+    overlay: Overlay,
+    endpoints: list[Endpoint],
+    vips: list[VirtualIP],
+    tunnel_ends: dict[str, str],
+    *,
+    ipv6: bool,
+) -> OverlayPlan:
+    remotes, local = {}, []
+    backends: dict[str, list[str]] = {}
+    for endpoint in endpoints:
+        if endpoint.node_id == view.node_id:
+            local.append(endpoint.address)
+        elif endpoint.node_id in tunnel_ends:
+            remotes[endpoint.address] = tunnel_ends[endpoint.node_id]
+        else:
+            continue  # its node is not among the peers: unreachable, so not a backend
+        if endpoint.ready:
+            backends.setdefault(endpoint.service_id, []).append(endpoint.address)
+    mtu, subnets = overlay.mtu or _mtu(view, encrypted=overlay.encrypted), overlay.subnets
+    lacks = ""
+    if ipv6_subnets(subnets) and not ipv6:
+        lacks = "and this host's kernel has none: switch it on, or keep tasks of this network from the node"
+    elif ipv6_subnets(subnets) and mtu < SMALLEST_IPV6_MTU:
+        lacks = f"which needs packets of {SMALLEST_IPV6_MTU} bytes: between the hosts only {mtu} fit into a tunnel"
+    if lacks:
+        subnets = tuple(msgspec.structs.replace(one, subnet6="", gateway6="") for one in subnets)
+    return OverlayPlan(
+        network_id=overlay.network_id,
+        vni=overlay.vni,
+        subnets=subnets,
+        mtu=mtu,
+        data_addr=view.underlay.host_address(view.number) if overlay.encrypted else view.data_addr,
+        remotes=remotes,
+        locals=in_order(local),
+        internal=overlay.internal,
+        vxlan_port=view.underlay.vxlan_port,
+        vips={vip.address: rotate(in_order(backends.get(vip.service_id, [])), view.number) for vip in vips},
+        by_source=in_order([vip.address for vip in vips if vip.by_source]),
+        lacks_ipv6=lacks,
+        encrypted=overlay.encrypted,
+    )
+
+
+def _taken(ports: dict[PortKey, PortPlan], left: Left) -> dict[PortKey, PortPlan]:
+    return {
+        key: msgspec.structs.replace(port, spared=key in left.spared)
+        for key, port in ports.items()
+        if key not in left.not_taken
+    }
+
+
+def port_plan(view: NetworkView, key: PortKey) -> PortPlan | None:
+    """What the node does with a published port, if no program of the host holds it and the kernel has all it needs; None: nothing."""
+    return _ports(view, view.underlay.subnet(view.number), ipv6=True).get(key)
+
+
+def _ports(view: NetworkView, own: ipaddress.IPv4Network, *, ipv6: bool) -> dict[PortKey, PortPlan]:
+    """``ipv6``: whether this host has it. Ports are served by IPv6 only where all hosts have it, since clients may be sent to tasks on any."""
+    everywhere = ipv6 and all(peer.ipv6 for peer in view.peers)
+    ports: dict[PortKey, PortPlan] = {}
+    # Managers prevent two services on one port. If it happens anyway, the lowest service id wins on every host.
+    for port in sorted(view.ports, key=lambda p: (p.service_id, p.protocol, p.published), reverse=True):
+        backends, draining = set(port.backends), set(port.draining) - set(port.backends)
+        local = {address for address in backends if ipaddress.IPv4Address(address) in own}
+        if port.mode == "host":
+            backends = local
+            draining = {address for address in draining if ipaddress.IPv4Address(address) in own}
+        elif port.tasks == "local" or (port.tasks == "prefer-local" and local):
+            draining |= backends - local  # they keep the connections they have
+            backends = local
+        ports[port.protocol, port.published] = PortPlan(
+            port.target,
+            rotate(in_order(backends), view.number),
+            in_order(draining),
+            by_source=port.by_source,
+            addresses=port.addresses,
+            ipv6=everywhere and not port.addresses,
+        )
+    return ports
+
+
+def _names(network: str, subnets6: Subnets6, endpoints: list[Endpoint], vips: list[VirtualIP]) -> Names:
+    """The names of a network: a service or alias leads to its virtual IP, with the prefix ``tasks.`` to its ready tasks, and a task's name and host names to its
+    address."""
+    found: dict[str, set[str]] = {}
+    pointers: dict[str, str] = {}
+    hostnames: dict[str, set[str]] = {}
+    balanced = set()
+    for vip in vips:
+        balanced.add(vip.service_id)
+        pointers[vip.address] = f"{vip.service_name}.{network}"
+        for name in (vip.service_name, *vip.aliases):
+            found.setdefault(name.lower(), set()).add(vip.address)
+            found.setdefault(f"tasks.{name}".lower(), set())
+    for endpoint in endpoints:
+        pointers[endpoint.address] = f"{endpoint.task_name}.{network}"
+        found.setdefault(endpoint.task_name.lower(), set()).add(endpoint.address)
+        if not endpoint.service_name:
+            shared: tuple[str, ...] = endpoint.aliases
+        else:
+            marked = [alias for alias in endpoint.aliases if alias.startswith(HOSTNAME_MARK)]
+            own = (endpoint.service_name, *(alias for alias in endpoint.aliases if alias not in marked))
+            shared = tuple(f"tasks.{name}" for name in own)
+            for alias in marked if endpoint.ready else ():
+                hostnames.setdefault(alias.removeprefix(HOSTNAME_MARK).lower(), set()).add(endpoint.address)
+            if endpoint.service_id not in balanced:  # without a virtual IP, its names lead to its tasks
+                shared += own
+        for name in shared:
+            addresses = found.setdefault(name.lower(), set())
+            if endpoint.ready:
+                addresses.add(endpoint.address)
+    found = hostnames | found  # a host name takes no traffic from a service of the same name
+    names = {name: in_order(found[name]) for name in sorted(found)}
+    return Names(network, names, pointers, subnets6)
+
+
+def in_order(addresses: list[str] | set[str]) -> tuple[str, ...]:
+    return tuple(sorted(set(addresses), key=lambda address: tuple(int(part) for part in address.split("."))))
+
+
+def rotate(backends: tuple[str, ...], by: int) -> tuple[str, ...]:
+    """Rotate the backends, by host, so that the hosts' first connections do not all go to the same backend."""
+    if not backends:
+        return ()
+    at = by % len(backends)
+    return backends[at:] + backends[:at]

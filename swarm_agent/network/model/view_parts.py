@@ -1,0 +1,298 @@
+"""The wire format of a node's network view: split into parts, of which only changes are sent.
+
+A view consists of *parts*: one that all members share (``SWARM``), one with the services published on all hosts (``INGRESS``), one for each network
+the node has tasks on, and the node's own. A part is a set of entries by key. The sender keeps each part once for all nodes that receive it. A node is
+sent the entries that changed, the keys that were removed, and a digest of the resulting part. If its own digest differs, or it has missed a message,
+it requests the full view.
+
+The digest is the sum of a 64-bit hash of each entry's key and bytes, modulo 2^64. It does not depend on the order, and updating it costs only as much
+as the change. It covers the bytes as sent, so entries of a kind that this release does not know are included.
+
+Pure. Defines the format for both ends; ``dispatcher.network_view`` decides the contents of the parts.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from hashlib import blake2b
+from typing import Any, NamedTuple
+
+import msgspec
+from msgspec import Raw, Struct
+
+from swarm_agent.network.model.contract import (
+    Endpoint,
+    LocalNetwork,
+    NetworkView,
+    Overlay,
+    Peer,
+    PublishedPort,
+    TaskAddress,
+    VirtualIP,
+)
+from swarm_agent.objects.underlay import Underlay, tunnel_mtu
+
+SWARM = "swarm"
+INGRESS = "ingress"
+LOGGED = 256  # minimum number of changes kept per part; nodes with an older version get the full part
+_DIGEST_MASK = (1 << 64) - 1
+
+
+def network_part(network_id: str) -> str:
+    """The name of a network's part."""
+    return f"network/{network_id}"
+
+
+def node_part(node_id: str) -> str:
+    """The name of a node's own part."""
+    return f"node/{node_id}"
+
+
+class Own(Struct, frozen=True, array_like=True):
+    """The node's id, its number in the node network, and its data address."""
+
+    node_id: str
+    number: int
+    data_addr: str
+
+
+class Published(Struct, frozen=True, array_like=True):
+    """The ports that a service publishes on all hosts, without their backends. Backend entries refer to the service by ``number``, which is shorter
+    than its id."""
+
+    number: int
+    ports: tuple[PublishedPort, ...]
+
+
+ENTRIES: dict[str, Any] = {
+    "underlay": Underlay,  # SWARM
+    "peer": Peer,  # SWARM, by node
+    "member": str,  # SWARM, by address
+    "control": int,  # SWARM, by port
+    "mtu": int,  # SWARM
+    "encrypted": bool,  # SWARM: whether the node network is
+    "published": Published,  # INGRESS, by service
+    "backend": bool,  # INGRESS, by the service's number and the task's address: whether it is draining
+    "overlay": Overlay,  # of a network
+    "local-network": LocalNetwork,  # of a network, instead of "overlay"
+    "endpoint": Endpoint,  # of a network, by task
+    "vip": VirtualIP,  # of a network, by service
+    "own": Own,  # of a node
+    "local": TaskAddress,  # of a node, by task
+    "ports": tuple[PublishedPort, ...],  # of a node, by service: what is published there alone
+}
+"""The type of an entry by the first word of its key. Comments: the parts that contain it, and the rest of the key."""
+
+_DECODERS = {word: msgspec.msgpack.Decoder(kind) for word, kind in ENTRIES.items()}
+
+
+class ViewPart(Struct, frozen=True):
+    """A change of a part, or, if ``whole``, the full part in ``upserts``."""
+
+    name: str
+    digest: int  # of the part after the change
+    upserts: dict[str, bytes] = {}
+    removed: tuple[str, ...] = ()
+    whole: bool = False
+
+
+_decode_part = msgspec.msgpack.Decoder(ViewPart).decode
+
+
+class _Entry(NamedTuple):
+    data: bytes
+    mark: int
+
+
+def _mark(key: str, data: bytes) -> int:
+    return int.from_bytes(blake2b(b"%b\0%b" % (key.encode(), data), digest_size=8).digest(), "big")
+
+
+class SentPart:
+    """The sender's copy of a part, with its latest changes. ``version`` counts changed entries."""
+
+    __slots__ = ("_encoded", "_first", "_log", "digest", "entries", "name")
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.entries: dict[str, _Entry] = {}
+        self.digest = 0
+        self._log: list[str] = []  # changed keys, one for each version since ``_first``
+        self._first = 1
+        self._encoded: dict[int, Raw] = {}  # encoded changes, by the version they are based on
+
+    @property
+    def version(self) -> int:
+        return self._first + len(self._log)
+
+    def load(self, key: str, value: Any) -> None:
+        """Like :meth:`put`, for the initial entries, before the part is sent to any node."""
+        if value is not None:
+            data = msgspec.msgpack.encode(value)
+            self.entries[key] = entry = _Entry(data, _mark(key, data))
+            self.digest = (self.digest + entry.mark) & _DIGEST_MASK
+
+    def put(self, key: str, value: Any) -> bool:
+        """Set an entry; None removes it. Returns whether anything changed."""
+        old = self.entries.get(key)
+        if value is None:
+            if old is None:
+                return False
+            del self.entries[key]
+            self._changed(key, -old.mark)
+            return True
+        data = msgspec.msgpack.encode(value)
+        if old is not None and old.data == data:
+            return False
+        mark = _mark(key, data)
+        self.entries[key] = _Entry(data, mark)
+        self._changed(key, mark - (old.mark if old is not None else 0))
+        return True
+
+    def _changed(self, key: str, by: int) -> None:
+        self.digest = (self.digest + by) & _DIGEST_MASK
+        self._encoded.clear()
+        self._log.append(key)
+        most = max(LOGGED, len(self.entries))
+        if len(self._log) > 2 * most:
+            self._first += most
+            del self._log[:most]
+
+    def since(self, version: int) -> Raw:
+        """The changes since ``version``, as an encoded ``ViewPart``; the full part if ``version`` is 0 (none yet) or too old. Encoded once for all
+        nodes."""
+        found = self._encoded.get(version)
+        if found is None:
+            found = self._encoded[version] = Raw(msgspec.msgpack.encode(self._part(version)))
+        return found
+
+    def _part(self, version: int) -> ViewPart:
+        if version < self._first:
+            upserts = {key: entry.data for key, entry in self.entries.items()}
+            return ViewPart(self.name, self.digest, upserts, whole=True)
+        keys = dict.fromkeys(self._log[version - self._first :])
+        upserts = {key: self.entries[key].data for key in keys if key in self.entries}
+        return ViewPart(self.name, self.digest, upserts, tuple(k for k in keys if k not in self.entries))
+
+
+class _ReceivedPart:
+    """A node's copy of a part, with its entries decoded for the view."""
+
+    def __init__(self) -> None:
+        self.marks: dict[str, int] = {}
+        self.digest = 0
+        self._values: dict[str, dict[str, Any]] = {word: {} for word in ENTRIES}  # by word, by key
+        self._sorted: dict[str, tuple[Any, ...]] = {}
+
+    def take(self, part: ViewPart) -> bool:
+        """Apply a change; returns whether the part now matches the sender's digest."""
+        for key in part.removed:
+            self._forget(key)
+        for key, data in part.upserts.items():
+            self._forget(key)
+            self.marks[key] = mark = _mark(key, data)
+            self.digest = (self.digest + mark) & _DIGEST_MASK
+            word = key.partition("/")[0]
+            decoder = _DECODERS.get(word)
+            if decoder is not None:
+                self._values[word][key] = decoder.decode(data)
+        return self.digest == part.digest
+
+    def _forget(self, key: str) -> None:
+        word = key.partition("/")[0]
+        self.digest = (self.digest - self.marks.pop(key, 0)) & _DIGEST_MASK
+        self._values.get(word, {}).pop(key, None)
+        self._sorted.pop(word, None)
+
+    def by_key(self, word: str) -> Iterable[tuple[str, Any]]:
+        """The keys and entries of this kind."""
+        return self._values[word].items()
+
+    def values(self, word: str) -> tuple[Any, ...]:
+        """The entries of this kind in the order of their keys."""
+        found = self._sorted.get(word)
+        if found is None:
+            found = self._sorted[word] = tuple(value for _, value in sorted(self._values[word].items()))
+        return found
+
+
+class ReceivedView:
+    """A node's view, as received in one session."""
+
+    def __init__(self) -> None:
+        self._parts: dict[str, _ReceivedPart] = {}
+        self._expected = 1  # the sequence number of the next message
+        self.lost = True  # changes cannot be applied until a full view has arrived
+
+    def take(
+        self, sequence: int, parts: tuple[Raw, ...], dropped: tuple[str, ...], *, whole: bool
+    ) -> NetworkView | None:
+        """The view after a message; None if the message does not fit the present state (``lost``): then request a full view."""
+        if whole:
+            self._parts.clear()
+            self.lost = False
+        elif self.lost or sequence != self._expected:
+            self.lost = True
+            return None
+        self._expected = sequence + 1
+        for name in dropped:
+            self._parts.pop(name, None)
+        for raw in parts:
+            part = _decode_part(raw)
+            if part.whole:
+                self._parts.pop(part.name, None)
+            if not self._parts.setdefault(part.name, _ReceivedPart()).take(part):
+                self.lost = True
+        return None if self.lost else self._view()
+
+    def differing(self, digests: Mapping[str, int]) -> tuple[str, ...]:
+        """The parts that are not as the sender has them. ``digests``: of all parts."""
+        mine = {name: part.digest for name, part in self._parts.items()}
+        return tuple(
+            sorted(name for name in mine.keys() | digests.keys() if mine.get(name) != digests.get(name))
+        )
+
+    def _view(self) -> NetworkView:
+        nothing = _ReceivedPart()
+        swarm, ingress = self._parts.get(SWARM, nothing), self._parts.get(INGRESS, nothing)
+        mine = next((self._parts[name] for name in self._parts if name.startswith("node/")), nothing)
+        networks = [self._parts[name] for name in sorted(self._parts) if name.startswith("network/")]
+        own = next(iter(mine.values("own")), Own("", 0, ""))
+        peers = [peer for peer in swarm.values("peer") if peer.node_id != own.node_id]
+        keys = (peer.tunnel_key for peer in swarm.values("peer") if peer.node_id == own.node_id)
+        return NetworkView(
+            node_id=own.node_id,
+            number=own.number,
+            data_addr=own.data_addr,
+            peers=tuple(sorted(peers, key=lambda peer: peer.number)),
+            overlays=tuple(overlay for part in networks for overlay in part.values("overlay")),
+            endpoints=tuple(endpoint for part in networks for endpoint in part.values("endpoint")),
+            vips=tuple(vip for part in networks for vip in part.values("vip")),
+            ports=_with_backends(ingress) + tuple(port for ports in mine.values("ports") for port in ports),
+            local=mine.values("local"),
+            members=swarm.values("member"),
+            control_ports=tuple(sorted(swarm.values("control"))),
+            mtu=next(iter(swarm.values("mtu")), tunnel_mtu(())),
+            underlay=next(iter(swarm.values("underlay")), Underlay()),
+            local_networks=tuple(local for part in networks for local in part.values("local-network")),
+            encrypted=any(swarm.values("encrypted")),
+            tunnel_key=next(keys, b""),
+        )
+
+
+def _with_backends(ingress: _ReceivedPart) -> tuple[PublishedPort, ...]:
+    """The ports published on every host, with the tasks of their services as backends."""
+    taking: dict[str, list[str]] = {}
+    leaving: dict[str, list[str]] = {}
+    for key, draining in ingress.by_key("backend"):
+        _, number, address = key.split("/")
+        (leaving if draining else taking).setdefault(number, []).append(address)
+    return tuple(
+        msgspec.structs.replace(
+            port,
+            backends=tuple(sorted(taking.get(str(published.number), ()))),
+            draining=tuple(sorted(leaving.get(str(published.number), ()))),
+        )
+        for published in ingress.values("published")
+        for port in published.ports
+    )

@@ -1,4 +1,4 @@
-"""Turns commits to the store into Docker's swarm events. ``api.events`` streams them to clients."""
+"""Turns commits to the store into Docker's swarm events. ``api.docker.events`` streams them to clients."""
 
 from __future__ import annotations
 

@@ -14,11 +14,11 @@ import msgspec
 from swarm_agent import __version__
 from swarm_agent.api import answers as a
 from swarm_agent.api.backend import Backend
-from swarm_agent.api.backup import BackupRequest
-from swarm_agent.api.info import LogLevel
-from swarm_agent.api.logins import LoginRequest
-from swarm_agent.api.mutes import MuteRequest
-from swarm_agent.api.stacks import ComposeRequest
+from swarm_agent.api.docker.info import LogLevel
+from swarm_agent.api.extensions.backup import BackupRequest
+from swarm_agent.api.extensions.logins import LoginRequest
+from swarm_agent.api.extensions.mutes import MuteRequest
+from swarm_agent.api.extensions.stacks import ComposeRequest
 from swarm_agent.control.what_if import Outcome
 from swarm_agent.dashboard.facts import SwarmFacts
 from swarm_agent.http.server import Request, Response, json_response

@@ -8,33 +8,33 @@ from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple
 from urllib.parse import unquote
 
-from swarm_agent.api import (
+from swarm_agent.api import openapi
+from swarm_agent.api.dashboard import dashboard_actions, dashboard_pages, serving
+from swarm_agent.api.docker import (
     attach,
-    audit,
-    backup,
     containers,
-    dashboard,
-    dashboard_actions,
-    dashboard_pages,
     events,
-    explain,
     info,
-    logins,
     logs,
-    mutes,
     networks,
     nodes,
-    openapi,
+    services,
+    swarm,
+    tasks,
+)
+from swarm_agent.api.docker.secrets import CONFIGS, SECRETS, SecretHandlers
+from swarm_agent.api.extensions import (
+    audit,
+    backup,
+    explain,
+    logins,
+    mutes,
     progress,
     revisions,
-    services,
     stacks,
-    swarm,
     task_exec,
-    tasks,
     what_if,
 )
-from swarm_agent.api.secrets import CONFIGS, SECRETS, SecretHandlers
 
 
 class Where(enum.Enum):
@@ -154,7 +154,7 @@ ROUTES: tuple[ApiRoute, ...] = (
     _route(Where.LEADER, "POST", "/swarm-agent/mutes", mutes.parse_mute),
     _route(Where.LEADER, "DELETE", "/swarm-agent/mutes/{id}", mutes.parse_unmute),
     _route(Where.MANAGER, "GET", "/swarm-agent/what-if", what_if.ask),
-    _route(Where.MANAGER, "GET", "/swarm-agent/overview", dashboard.overview_facts),
+    _route(Where.MANAGER, "GET", "/swarm-agent/overview", serving.overview_facts),
     _route(Where.MANAGER, "GET", "/swarm-agent/plot", dashboard_pages.plot_of_swarm),
     _route(Where.MANAGER, "GET", "/swarm-agent/services/{id}/plot", dashboard_pages.plot_of_update),
     _route(Where.NODE, "GET", "/swarm-agent/dashboard/", dashboard_pages.overview),
@@ -171,8 +171,8 @@ ROUTES: tuple[ApiRoute, ...] = (
     _route(Where.NODE, "GET", "/swarm-agent/dashboard/time", dashboard_pages.time),
     _route(Where.NODE, "GET", "/swarm-agent/dashboard/plan", dashboard_actions.show_plan),
     _route(Where.NODE, "POST", "/swarm-agent/dashboard/do", dashboard_actions.carry_out),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/assets/{id}", dashboard.asset),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/events", dashboard.events),
+    _route(Where.NODE, "GET", "/swarm-agent/dashboard/assets/{id}", serving.asset),
+    _route(Where.NODE, "GET", "/swarm-agent/dashboard/events", serving.events),
     _route(Where.MANAGER, "GET", "/swarm-agent/nodes/{id}/drain", explain.why_node),
     _route(Where.MANAGER, "GET", "/swarm-agent/tasks/{id}/history", explain.task_history),
     _dry_run("POST", "/swarm/update", swarm.parse_update),

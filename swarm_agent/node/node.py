@@ -19,8 +19,8 @@ import msgspec
 from swarm_agent import __version__
 from swarm_agent.addresses import split_addr
 from swarm_agent.agent.engine_client import EngineClient
+from swarm_agent.api.docker.swarm import ALREADY, NOT_LOCKED, NOT_PART
 from swarm_agent.api.readiness import LOCKED
-from swarm_agent.api.swarm import ALREADY, NOT_LOCKED, NOT_PART
 from swarm_agent.ca.identity_files import NodeIdentity, load_certificate, load_identity
 from swarm_agent.ca.key_file import LockedKeys, load_keys, remove_keys
 from swarm_agent.config import AgentConfig

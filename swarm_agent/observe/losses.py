@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from swarm_agent.api.what_if import forecast
+from swarm_agent.api.extensions.what_if import forecast
 from swarm_agent.control.what_if import Supposition
 from swarm_agent.manager.manager import Manager
 from swarm_agent.objects.enums import NodeState

@@ -16,7 +16,7 @@ import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_playwright
 
-from swarm_agent.api import dashboard
+from swarm_agent.api.dashboard import serving
 from swarm_agent.cli.dashboard import PAGES, opened
 from swarm_agent.manager.log_reading import LogLine
 from swarm_agent.objects.enums import NodeState
@@ -240,7 +240,7 @@ def test_a_hidden_tab_keeps_no_connection(tmp_path: Path) -> None:
         Visitor(context, f"{visitor.base}{PAGES}/nodes")
 
         def streams(number: int) -> None:
-            until(lambda: change(lambda _: len(dashboard._viewers)) == number, f"{number} streams")
+            until(lambda: change(lambda _: len(serving._viewers)) == number, f"{number} streams")
 
         streams(2)
         for is_hidden, number in (("true", 1), ("false", 2)):

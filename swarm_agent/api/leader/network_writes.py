@@ -8,8 +8,8 @@ import ipaddress
 import msgspec
 
 from swarm_agent.api.backend import Backend
+from swarm_agent.api.docker.prune_filters import is_meant
 from swarm_agent.api.leader.writes import must_be_free, write_until
-from swarm_agent.api.prune_filters import is_meant
 from swarm_agent.api.resolve import resolve, the_cluster
 from swarm_agent.control import subnets
 from swarm_agent.http.server import HttpError, Response, json_response

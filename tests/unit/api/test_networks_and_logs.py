@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 from urllib.parse import quote
 
-from swarm_agent.api.logs import MULTIPLEXED, RAW
+from swarm_agent.api.docker.logs import MULTIPLEXED, RAW
 from swarm_agent.manager.log_reading import LogLine, LogQuery
 from swarm_agent.objects.errors import NoLeader
 from tests.unit.api.backend_double import NODE_ID, House, play

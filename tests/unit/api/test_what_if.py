@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.api import what_if as api
+from swarm_agent.api.extensions import what_if as api
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.specs import NodeSpec
 from tests.unit.api.backend_double import NODE_ID, House, play, replace

@@ -15,8 +15,8 @@ import msgspec
 
 from swarm_agent.agent.engine_client import EngineError
 from swarm_agent.api.backend import Backend
-from swarm_agent.api.given_names import GATEWAY_BRIDGE
-from swarm_agent.api.prune_filters import is_meant
+from swarm_agent.api.docker.given_names import GATEWAY_BRIDGE
+from swarm_agent.api.docker.prune_filters import is_meant
 from swarm_agent.network.host.engine_networks import DRIVER
 from swarm_agent.objects.commands import PruneNetworks
 

@@ -12,9 +12,9 @@ import msgspec
 from swarm_agent.agent.engine_client import EngineError
 from swarm_agent.api import views
 from swarm_agent.api.backend import Backend
+from swarm_agent.api.extensions.progress import progress_of
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.stack_writes import with_ids
-from swarm_agent.api.progress import progress_of
 from swarm_agent.compose.export import compose_file
 from swarm_agent.compose.sources import FilesNeeded, Sources
 from swarm_agent.compose.stack import read_stack

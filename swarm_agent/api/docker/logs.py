@@ -8,7 +8,7 @@ from contextlib import aclosing
 
 from swarm_agent.api import versions
 from swarm_agent.api.backend import Backend
-from swarm_agent.api.events import parse_time
+from swarm_agent.api.docker.events import parse_time
 from swarm_agent.api.query import flag
 from swarm_agent.api.resolve import resolve
 from swarm_agent.http.server import HttpError, Request, Streamed

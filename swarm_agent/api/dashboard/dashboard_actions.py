@@ -13,9 +13,9 @@ from urllib.parse import parse_qsl, quote
 
 import msgspec
 
-from swarm_agent.api import what_if
 from swarm_agent.api.backend import Backend
-from swarm_agent.api.dashboard import answered_with_a_page, headed
+from swarm_agent.api.dashboard.serving import answered_with_a_page, headed
+from swarm_agent.api.extensions import what_if
 from swarm_agent.api.leader.execute import at_leader
 from swarm_agent.api.resolve import resolve
 from swarm_agent.dashboard.facts import SwarmFacts, node_name

@@ -10,12 +10,13 @@ from typing import Any
 from urllib.parse import quote
 
 from swarm_agent.agent.engine_client import EngineError
-from swarm_agent.api import prune_filters, views
+from swarm_agent.api import views
 from swarm_agent.api.backend import Backend
+from swarm_agent.api.docker import prune_filters
+from swarm_agent.api.docker.given_names import GATEWAY_BRIDGE, engine_name, given_names, told
+from swarm_agent.api.docker.other_swarm import engine_network, is_other_swarms, prune_beside
 from swarm_agent.api.filters import keep, label_matches, parse_filters
-from swarm_agent.api.given_names import GATEWAY_BRIDGE, engine_name, given_names, told
 from swarm_agent.api.leader.execute import at_leader
-from swarm_agent.api.other_swarm import engine_network, is_other_swarms, prune_beside
 from swarm_agent.api.query import flag, given_id
 from swarm_agent.api.readiness import STALE_HEADER, current, is_managing, must_be_manager, without_leader
 from swarm_agent.api.resolve import resolve

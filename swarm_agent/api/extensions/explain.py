@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import ipaddress
 
-from swarm_agent.api import services, views
+from swarm_agent.api import views
 from swarm_agent.api.backend import Backend
+from swarm_agent.api.docker import services
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.explain import history
 from swarm_agent.http.server import HttpError, Request, Response, json_response

@@ -9,9 +9,9 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.api import stacks, what_if
 from swarm_agent.api.backend import Backend
-from swarm_agent.api.dashboard import answered_with_a_page, headed, kept_alive, stream, usage_of
+from swarm_agent.api.dashboard.serving import answered_with_a_page, headed, kept_alive, stream, usage_of
+from swarm_agent.api.extensions import stacks, what_if
 from swarm_agent.api.leader.execute import at_leader
 from swarm_agent.api.readiness import must_be_manager
 from swarm_agent.api.resolve import resolve

@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 import msgspec
 
 from swarm_agent.api.backend import Backend
-from swarm_agent.api.given_names import GivenNames, given_names
+from swarm_agent.api.docker.given_names import GivenNames, given_names
 from swarm_agent.http.proxy import HOP_HEADERS, pass_through
 from swarm_agent.http.server import Request, Response
 

@@ -15,9 +15,9 @@ import msgspec
 from swarm_agent.agent.engine_client import json_lines
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.cluster_events import Event, EventListener
+from swarm_agent.api.docker.given_names import given_names
+from swarm_agent.api.docker.other_swarm import is_other_swarms
 from swarm_agent.api.filters import Filters, label_matches, parse_filters
-from swarm_agent.api.given_names import given_names
-from swarm_agent.api.other_swarm import is_other_swarms
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.http.server import HttpError, Request, Streamed
 

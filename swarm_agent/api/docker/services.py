@@ -7,8 +7,8 @@ import msgspec
 from swarm_agent.agent.engine_client import EngineError
 from swarm_agent.api import versions, views
 from swarm_agent.api.backend import Backend
+from swarm_agent.api.docker.other_swarm import engine_network
 from swarm_agent.api.filters import keep, label_matches, parse_filters
-from swarm_agent.api.other_swarm import engine_network
 from swarm_agent.api.query import flag, given_id, version_of
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.admission import held_everywhere

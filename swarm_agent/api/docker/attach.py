@@ -14,8 +14,8 @@ import msgspec
 
 from swarm_agent.agent.engine_client import Answer
 from swarm_agent.api.backend import Backend
-from swarm_agent.api.given_names import engine_name, told
-from swarm_agent.api.other_swarm import engine_network
+from swarm_agent.api.docker.given_names import engine_name, told
+from swarm_agent.api.docker.other_swarm import engine_network
 from swarm_agent.http.proxy import HOP_HEADERS, pass_through
 from swarm_agent.http.server import HttpError, Request, Response
 from swarm_agent.network.dns import resolvconf

@@ -1,0 +1,1 @@
+"""The dashboard's routes. ``swarm_agent.dashboard`` renders its pages."""

@@ -1,0 +1,1 @@
+"""The endpoints of Docker's Engine API."""

@@ -1,0 +1,1 @@
+"""The endpoints under ``/swarm-agent`` that Docker does not have."""

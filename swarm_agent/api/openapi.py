@@ -19,7 +19,7 @@ from swarm_agent.api.extensions.backup import BackupRequest
 from swarm_agent.api.extensions.logins import LoginRequest
 from swarm_agent.api.extensions.mutes import MuteRequest
 from swarm_agent.api.extensions.stacks import ComposeRequest
-from swarm_agent.control.what_if import Outcome
+from swarm_agent.control.diagnostics.what_if import Outcome
 from swarm_agent.dashboard.facts import SwarmFacts
 from swarm_agent.http.server import Request, Response, json_response
 from swarm_agent.manager.audit import AuditEntry

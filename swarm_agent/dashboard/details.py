@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 import msgspec
 
 from swarm_agent.control import allocator
-from swarm_agent.control.explain import history, standing
+from swarm_agent.control.diagnostics.explain import history, standing
 from swarm_agent.control.revisions import up_to_date
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import live

@@ -8,8 +8,8 @@ from typing import Final
 
 import msgspec
 
-from swarm_agent.control import doctor, mutes
-from swarm_agent.control.findings import Finding
+from swarm_agent.control.diagnostics import doctor, mutes
+from swarm_agent.control.diagnostics.findings import Finding
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import live, lost_node
 from swarm_agent.objects import defaults

@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable, Sequence
 
-from swarm_agent.control.what_if import Outcome
+from swarm_agent.control.diagnostics.what_if import Outcome
 from swarm_agent.dashboard import plans, plots
 from swarm_agent.dashboard.details import ServiceStory, TaskStory
 from swarm_agent.dashboard.facts import (

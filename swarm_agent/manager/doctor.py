@@ -13,8 +13,8 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable, Mapping
 from typing import NamedTuple
 
-from swarm_agent.control import doctor, mutes
-from swarm_agent.control.findings import CODES, Finding
+from swarm_agent.control.diagnostics import doctor, mutes
+from swarm_agent.control.diagnostics.findings import CODES, Finding
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.dispatcher.dispatcher import Dispatcher
 from swarm_agent.manager.examiner import Examiner

@@ -1,4 +1,4 @@
-"""What a node finds when it examines itself at the leader's request. Pure; ``control.doctor`` draws the conclusions."""
+"""What a node finds when it examines itself at the leader's request. Pure; ``control.diagnostics.doctor`` draws the conclusions."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ MOST_TOLD = 100  # of one code
 class Trouble(Part, frozen=True, kw_only=True):
     """Something that is wrong on a node, or was until its agent repaired it.
 
-    ``code``: of a finding (``control.doctor``); ``entry``: what exactly is wrong, such as "route 10.240.0.0/12 on swarm0"; ``what``: a sentence.
+    ``code``: of a finding (``control.diagnostics.doctor``); ``entry``: what exactly is wrong, such as "route 10.240.0.0/12 on swarm0"; ``what``: a sentence.
     """
 
     code: str

@@ -67,7 +67,7 @@ class UnlockKey(Part, frozen=True, kw_only=True):
 
 
 class Mute(Part, frozen=True, kw_only=True):
-    """Findings of the doctor that are not shown for a while (``control.mutes``). ``node``, ``service``, ``entry``: of one of them."""
+    """Findings of the doctor that are not shown for a while (``control.diagnostics.mutes``). ``node``, ``service``, ``entry``: of one of them."""
 
     code: str
     node: str = ""

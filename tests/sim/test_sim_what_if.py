@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from swarm_agent.control.what_if import Paper, Supposition, answer, model_of, present
+from swarm_agent.control.diagnostics.what_if import Paper, Supposition, answer, model_of, present
 from swarm_agent.dispatcher.liveness import SILENCE
 from swarm_agent.objects.enums import TaskState
 from tests.lib.optional import unwrap

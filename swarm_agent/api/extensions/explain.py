@@ -8,7 +8,7 @@ from swarm_agent.api import views
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.docker import services
 from swarm_agent.api.resolve import resolve
-from swarm_agent.control.explain import history
+from swarm_agent.control.diagnostics.explain import history
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.objects.commands import Examine, ExplainService, PlanService, TraceRequest
 from swarm_agent.objects.records import Node, Task

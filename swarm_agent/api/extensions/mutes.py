@@ -6,7 +6,7 @@ import msgspec
 
 from swarm_agent.api import views
 from swarm_agent.api.backend import Backend
-from swarm_agent.control import mutes
+from swarm_agent.control.diagnostics import mutes
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.objects.base import Spec
 from swarm_agent.objects.commands import MuteFinding, UnmuteFinding

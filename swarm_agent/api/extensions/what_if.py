@@ -1,4 +1,4 @@
-"""``GET /swarm-agent/what-if``: what would happen if hosts were lost, or one more were there (``control.what_if``), asked of this manager's state."""
+"""``GET /swarm-agent/what-if``: what would happen if hosts were lost, or one more were there (``control.diagnostics.what_if``), asked of this manager's state."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ import msgspec
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.query import flag
 from swarm_agent.api.resolve import resolve
-from swarm_agent.control.what_if import Outcome, Paper, Supposition
+from swarm_agent.control.diagnostics.what_if import Outcome, Paper, Supposition
 from swarm_agent.dispatcher.liveness import SILENCE
 from swarm_agent.http.server import HttpError, Request, Response
 from swarm_agent.objects import defaults
@@ -148,7 +148,7 @@ async def forecast(store: Store, now: int, questions: tuple[Supposition, ...], c
 
 def _started() -> subprocess.Popen[bytes]:
     return subprocess.Popen(
-        (sys.executable, "-m", "swarm_agent.control.what_if"),
+        (sys.executable, "-m", "swarm_agent.control.diagnostics.what_if"),
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
         env={**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))},
     )  # fmt: skip

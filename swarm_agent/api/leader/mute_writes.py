@@ -10,7 +10,7 @@ from swarm_agent.api import views
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.leader.writes import write_until
 from swarm_agent.api.resolve import the_cluster
-from swarm_agent.control import mutes
+from swarm_agent.control.diagnostics import mutes
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects.commands import MuteFinding, UnmuteFinding
 from swarm_agent.objects.defaults import SECOND

@@ -12,10 +12,10 @@ from swarm_agent.api import views
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.resolve import resolve
-from swarm_agent.control import mutes
-from swarm_agent.control import trace as tracing
-from swarm_agent.control.explain import standing
-from swarm_agent.control.findings import Finding
+from swarm_agent.control.diagnostics import mutes
+from swarm_agent.control.diagnostics import trace as tracing
+from swarm_agent.control.diagnostics.explain import standing
+from swarm_agent.control.diagnostics.findings import Finding
 from swarm_agent.control.plan import PlanStep, forecast
 from swarm_agent.control.transaction import Key, KeyKind
 from swarm_agent.http.server import HttpError, Response, json_response

@@ -7,7 +7,7 @@ import msgspec
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.admission import held, must_be_free, must_not_be_the_swarms
-from swarm_agent.control.explain import updates_without_room
+from swarm_agent.control.diagnostics.explain import updates_without_room
 from swarm_agent.control.orchestrator import jobs
 from swarm_agent.control.orchestrator.dependencies import cycle
 from swarm_agent.control.orchestrator.update import going, is_unfinished

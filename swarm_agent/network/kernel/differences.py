@@ -26,7 +26,7 @@ from swarm_agent.network.kernel.netlink_format import (
 
 LINK, ADDRESS, ROUTE = "LINK_CHANGED", "ADDRESS_CHANGED", "ROUTE_CHANGED"
 FORWARDING, RULES, SETTING, NAMES = "FORWARDING_CHANGED", "RULES_CHANGED", "SETTING_CHANGED", "NAMES_CHANGED"
-"""Codes of the doctor's findings (``control.doctor``)."""
+"""Codes of the doctor's findings (``control.diagnostics.doctor``)."""
 
 MISSING: Final = "was missing"
 FOREIGN: Final = "did not belong there"

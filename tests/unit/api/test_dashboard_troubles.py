@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from swarm_agent.cli.dashboard import PAGES
-from swarm_agent.control.findings import finding
+from swarm_agent.control.diagnostics.findings import finding
 from swarm_agent.manager.doctor import Diagnosis
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import NodeState, TaskState

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from swarm_agent.control.findings import finding
+from swarm_agent.control.diagnostics.findings import finding
 from swarm_agent.manager.doctor import Diagnosis
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.records import NodeStatus

@@ -11,7 +11,7 @@ import msgspec
 
 from swarm_agent.api.openapi import CALLS, document
 from swarm_agent.api.routes import ROUTES
-from swarm_agent.control.findings import finding
+from swarm_agent.control.diagnostics.findings import finding
 from swarm_agent.manager.doctor import Diagnosis
 from swarm_agent.objects.records import Login
 from tests.unit.api.backend_double import NODE_ID, House, play

@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 import msgspec
 import pytest
 
-from swarm_agent.control.doctor import findings
-from swarm_agent.control.findings import CODES, Finding, finding
+from swarm_agent.control.diagnostics.doctor import findings
+from swarm_agent.control.diagnostics.findings import CODES, Finding, finding
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import NodeState, TaskState

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from swarm_agent.control.explain import ServiceReport, standing
+from swarm_agent.control.diagnostics.explain import ServiceReport, standing
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.options import PREFIX
 from swarm_agent.objects.records import Task

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from swarm_agent.control import controllers
-from swarm_agent.control.explain import standing
+from swarm_agent.control.diagnostics.explain import standing
 from swarm_agent.control.loop import QUARANTINE_NS, ControlLoop
 from swarm_agent.control.orchestrator import drain
 from swarm_agent.control.orchestrator import service as orchestrating

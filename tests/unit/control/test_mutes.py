@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from swarm_agent.control.findings import Finding, finding
-from swarm_agent.control.mutes import Chosen, apart, mutes_for
+from swarm_agent.control.diagnostics.findings import Finding, finding
+from swarm_agent.control.diagnostics.mutes import Chosen, apart, mutes_for
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.examination import Examination

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from swarm_agent.control.explain import TaskReport, standing
+from swarm_agent.control.diagnostics.explain import TaskReport, standing
 from swarm_agent.control.scheduler.rejections import explain
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import NodeState, TaskState

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from swarm_agent.control.explain import standing
+from swarm_agent.control.diagnostics.explain import standing
 from swarm_agent.control.orchestrator.rebalance import movable, suggest
 from swarm_agent.control.plan import PlanStep, forecast
 from swarm_agent.control.revisions import revision_of

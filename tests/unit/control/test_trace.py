@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from swarm_agent.control.trace import Hop, trace
+from swarm_agent.control.diagnostics.trace import Hop, trace
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.examination import PathReport, PortReport, Trouble
 from swarm_agent.objects.ports import PortKey

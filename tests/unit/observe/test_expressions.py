@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from swarm_agent.control.findings import CODES
+from swarm_agent.control.diagnostics.findings import CODES
 from swarm_agent.observe.metrics import METRICS
 
 DOCS = Path(__file__).resolve().parents[3] / "docs"

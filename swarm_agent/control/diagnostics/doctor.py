@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 
 from swarm_agent.control import allocator, subnets
 from swarm_agent.control.admission import ingress_holders
-from swarm_agent.control.findings import Finding, finding
+from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.objects import defaults, encryption, ports

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from swarm_agent.control.findings import Finding
+from swarm_agent.control.diagnostics.findings import Finding
 from swarm_agent.objects.records import Cluster, Mute
 
 _OF_SWARM = frozenset(

@@ -9,7 +9,7 @@ import ipaddress
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from swarm_agent.control.doctor import name
+from swarm_agent.control.diagnostics.doctor import name
 from swarm_agent.objects import defaults, ports
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.examination import Examination, PortReport

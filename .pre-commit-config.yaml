@@ -7,43 +7,43 @@ repos:
     hooks:
       - id: ruff-check
         name: ruff check
-        entry: .venv/bin/python tests/tools/lint.py "ruff check"
+        entry: .venv/bin/python devtools/lint.py "ruff check"
         language: system
         pass_filenames: false
         files: &python '\.pyi?$|^pyproject\.toml$'
       - id: ruff-format
         name: ruff format
-        entry: .venv/bin/python tests/tools/lint.py "ruff format"
+        entry: .venv/bin/python devtools/lint.py "ruff format"
         language: system
         pass_filenames: false
         files: *python
       - id: mypy
         name: mypy
-        entry: .venv/bin/python tests/tools/lint.py mypy
+        entry: .venv/bin/python devtools/lint.py mypy
         language: system
         pass_filenames: false
         files: *python
       - id: import-contracts
         name: import contracts
-        entry: .venv/bin/python tests/tools/lint.py "import contracts"
+        entry: .venv/bin/python devtools/lint.py "import contracts"
         language: system
         pass_filenames: false
         files: *python
       - id: source-rules
         name: source rules
-        entry: .venv/bin/python tests/tools/lint.py "source rules"
+        entry: .venv/bin/python devtools/lint.py "source rules"
         language: system
         pass_filenames: false
         files: *python
       - id: yamllint
         name: yamllint
-        entry: .venv/bin/python tests/tools/lint.py yamllint
+        entry: .venv/bin/python devtools/lint.py yamllint
         language: system
         pass_filenames: false
         files: '\.ya?ml$|^\.yamllint$'
       - id: shellcheck
         name: shellcheck
-        entry: .venv/bin/python tests/tools/lint.py shellcheck
+        entry: .venv/bin/python devtools/lint.py shellcheck
         language: system
         pass_filenames: false
         types: [shell]

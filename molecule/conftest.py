@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.hosts import engine
-from tests.hosts.hosts import ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
-from tests.hosts.swarm import Swarm
+from devtools.hosts import engine
+from devtools.hosts.hosts import ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
+from devtools.hosts.swarm import Swarm
 
 
 @pytest.fixture(scope="session")

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from tests.tools.parts import PARTS, find_missing, is_ci
+from devtools.parts import PARTS, find_missing, is_ci
 
 PART = pytest.StashKey()
 

@@ -8,6 +8,6 @@
   tasks:
     - name: Run the README's commands in a clean environment
       ansible.builtin.command:
-        argv: ["{{ ansible_playbook_python }}", -m, tests.hosts.readme]
+        argv: ["{{ ansible_playbook_python }}", -m, devtools.hosts.readme]
         chdir: "{{ lookup('ansible.builtin.env', 'MOLECULE_PROJECT_DIRECTORY') }}"
       changed_when: true

@@ -9,7 +9,7 @@
   tasks:
     - name: Have them, as the scenario says
       ansible.builtin.command:
-        cmd: "{{ ansible_playbook_python }} -m tests.hosts up {{ lookup('ansible.builtin.env', 'HOSTS') }}"
+        cmd: "{{ ansible_playbook_python }} -m devtools.hosts up {{ lookup('ansible.builtin.env', 'HOSTS') }}"
         chdir: "{{ project }}"
       register: made
       changed_when: made.stdout_lines[-1] == 'changed'

@@ -9,7 +9,7 @@
   tasks:
     - name: Remove them
       ansible.builtin.command:
-        cmd: "{{ ansible_playbook_python }} -m tests.hosts down"
+        cmd: "{{ ansible_playbook_python }} -m devtools.hosts down"
         chdir: "{{ project }}"
       register: removed
       changed_when: removed.stdout_lines[-1] == 'changed'

@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 import yaml
 
-from tests.tools import reference
+from devtools import reference
 
 
 @pytest.mark.parametrize("page", sorted(reference.PAGES_BY_NAME))
 def test_pages_are_as_the_code(page: str) -> None:
     written = (reference.PAGES / page).read_text()
-    assert written == reference.PAGES_BY_NAME[page](), "run: python -m tests.tools.reference"
+    assert written == reference.PAGES_BY_NAME[page](), "run: python -m devtools.reference"
 
 
 def test_options_of_fragments_and_within_options_are_listed() -> None:

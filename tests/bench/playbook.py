@@ -10,13 +10,13 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
+from devtools.hosts import engine
+from devtools.hosts.hosts import REGISTRY_NAME, ROOT, HostSet
+from devtools.hosts.image import Kind
+from devtools.hosts.registry import OPEN_PORT
+from devtools.hosts.shell import Failure, wait_for
+from devtools.hosts.swarm import Play, Swarm, play
 from tests.bench.sections import write_section
-from tests.hosts import engine
-from tests.hosts.hosts import REGISTRY_NAME, ROOT, HostSet
-from tests.hosts.image import Kind
-from tests.hosts.registry import OPEN_PORT
-from tests.hosts.shell import Failure, wait_for
-from tests.hosts.swarm import Play, Swarm, play
 
 BEGIN = "<!-- from here on: written by ./run bench playbook -->"
 PREFIX, SUBNET, PORT = "swarm-bench", ipaddress.IPv4Network("172.30.81.0/24"), 8080

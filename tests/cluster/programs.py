@@ -7,9 +7,9 @@ from functools import partial
 
 import pytest
 
-from tests.hosts.packages import CACHE, build_once, unpack_debian
-from tests.hosts.prepare import prepare
-from tests.hosts.shell import run
+from devtools.hosts.packages import CACHE, build_once, unpack_debian
+from devtools.hosts.prepare import prepare
+from devtools.hosts.shell import run
 
 PACKAGES = {
     "prometheus": "prometheus",

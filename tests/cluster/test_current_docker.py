@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from devtools.hosts import releases
 from tests.cluster.network.lab import run, until
 from tests.cluster.swarm_lab import SHELL, swarm_lab
-from tests.hosts import releases
 
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
 

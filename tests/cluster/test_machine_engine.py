@@ -16,8 +16,8 @@ pytestmark = pytest.mark.engine
 _SCRIPT = """
 import sys
 from pathlib import Path
-from tests.hosts import engine
-from tests.hosts.shell import run
+from devtools.hosts import engine
+from devtools.hosts.shell import run
 
 place = Path(sys.argv[1])
 engine.RUN_DIR, engine.DATA_DIR, engine.DEFAULT_SOCKET = place / "run", place / "data", place / "none.sock"

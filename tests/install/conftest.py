@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
-from tests.hosts import engine, image
-from tests.hosts.hosts import TEST_PREFIX, TEST_SUBNET, HostSet
-from tests.hosts.shell import run
+from devtools.hosts import engine, image
+from devtools.hosts.hosts import TEST_PREFIX, TEST_SUBNET, HostSet
+from devtools.hosts.shell import run
 from tests.lib.distribution import ROOT, UserShell, snapshot_repository
 
 

@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from tests.hosts import image
-from tests.hosts.shell import run
+from devtools.hosts import image
+from devtools.hosts.shell import run
 from tests.lib.distribution import COLLECTION, INSTALL_COMMANDS, UserShell
 
 pytestmark = [pytest.mark.host, pytest.mark.engine, pytest.mark.timeout(900)]

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.tools import lint
+from devtools import lint
 
 ROOT = Path(__file__).resolve().parents[2]
 SLOW = {"ansible-lint"}
@@ -26,7 +26,7 @@ def test_every_quick_linter_is_a_hook() -> None:
     names = []
     for hook in hooks():
         python, script, name = shlex.split(hook["entry"])
-        assert (python, script, name) == (".venv/bin/python", "tests/tools/lint.py", hook["name"])
+        assert (python, script, name) == (".venv/bin/python", "devtools/lint.py", hook["name"])
         assert (hook["language"], hook["pass_filenames"]) == ("system", False)
         names.append(name)
     assert set(names) == set(lint.commands()) - SLOW

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.tools.source_rules import MAX_LINES, long_modules, shared_names
+from devtools.source_rules import MAX_LINES, long_modules, shared_names
 
 
 def planted(root: Path, **modules: str) -> Path:

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.hosts.hosts import ROOT
-from tests.hosts.shell import wait_for
-from tests.hosts.swarm import Swarm, cut, play, tasks
+from devtools.hosts.hosts import ROOT
+from devtools.hosts.shell import wait_for
+from devtools.hosts.swarm import Swarm, cut, play, tasks
 
 MANAGER, WORKER = 1, 2
 AGENT = "swarm-agent.service"

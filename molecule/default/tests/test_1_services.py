@@ -6,9 +6,9 @@ import os
 from functools import partial
 from pathlib import Path
 
-from tests.hosts.hosts import HostSet
-from tests.hosts.shell import run, wait_for
-from tests.hosts.swarm import Swarm, play
+from devtools.hosts.hosts import HostSet
+from devtools.hosts.shell import run, wait_for
+from devtools.hosts.swarm import Swarm, play
 
 NUMBERS = (1, 2, 3, 4)
 PORT = 8080

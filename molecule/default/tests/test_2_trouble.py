@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import contextlib
 
-from tests.hosts.shell import Failure
-from tests.hosts.swarm import Swarm, seconds_until
+from devtools.hosts.shell import Failure
+from devtools.hosts.swarm import Swarm, seconds_until
 
 REPLICAS = 8
 WORKER = 4

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.hosts.shell import wait_for
-from tests.hosts.swarm import Swarm, play, play_with
+from devtools.hosts.shell import wait_for
+from devtools.hosts.swarm import Swarm, play, play_with
 
 NODE = "Set the node's role, availability and labels"
 UNITS = "Write its configuration and units"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.hosts.shell import wait_for
-from tests.hosts.swarm import Swarm, play
+from devtools.hosts.shell import wait_for
+from devtools.hosts.swarm import Swarm, play
 
 NEW = 5
 

@@ -6,9 +6,9 @@ import json
 from pathlib import Path
 from typing import Any
 
-from tests.hosts.hosts import REGISTRY_NAME
-from tests.hosts.registry import OPEN_PORT
-from tests.hosts.swarm import Play, Swarm, play
+from devtools.hosts.hosts import REGISTRY_NAME
+from devtools.hosts.registry import OPEN_PORT
+from devtools.hosts.swarm import Play, Swarm, play
 
 REGISTRY = f"{REGISTRY_NAME}:{OPEN_PORT}"
 

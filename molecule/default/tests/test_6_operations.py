@@ -5,9 +5,9 @@ from __future__ import annotations
 import threading
 from pathlib import Path
 
-from tests.hosts.calls import calling
-from tests.hosts.shell import run, wait_for
-from tests.hosts.swarm import Play, Swarm, play
+from devtools.hosts.calls import calling
+from devtools.hosts.shell import run, wait_for
+from devtools.hosts.swarm import Play, Swarm, play
 
 MANAGER = 3
 WORKER = 4

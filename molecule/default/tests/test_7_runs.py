@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.hosts.calls import calling
-from tests.hosts.hosts import ROOT
-from tests.hosts.runs import Runs
-from tests.hosts.swarm import Swarm, play, tasks
+from devtools.hosts.calls import calling
+from devtools.hosts.hosts import ROOT
+from devtools.hosts.runs import Runs
+from devtools.hosts.swarm import Swarm, play, tasks
 
 PORT = 8080
 STEPS = int(os.environ.get("SWARM_RUNS", "3"))

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.hosts.hosts import REGISTRY_NAME
-from tests.hosts.registry import OPEN_PORT
-from tests.hosts.shell import wait_for
-from tests.hosts.swarm import Swarm
+from devtools.hosts.hosts import REGISTRY_NAME
+from devtools.hosts.registry import OPEN_PORT
+from devtools.hosts.shell import wait_for
+from devtools.hosts.swarm import Swarm
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.hosts.swarm import Swarm, play
+from devtools.hosts.swarm import Swarm, play
 
 HOST = 5
 

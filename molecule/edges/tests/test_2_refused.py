@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.hosts.shell import wait_for
-from tests.hosts.swarm import Play, Swarm, play
+from devtools.hosts.shell import wait_for
+from devtools.hosts.swarm import Play, Swarm, play
 
 STRANGER = 6
 

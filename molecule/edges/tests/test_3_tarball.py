@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from tests.hosts.hosts import ROOT
-from tests.hosts.shell import run
-from tests.hosts.swarm import Swarm, play
+from devtools.hosts.hosts import ROOT
+from devtools.hosts.shell import run
+from devtools.hosts.swarm import Swarm, play
 
 BUILD = ROOT / "collections/ansible_collections/swarm/cluster/tools/build.py"
 

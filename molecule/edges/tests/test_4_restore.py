@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from tests.hosts.shell import wait_for
-from tests.hosts.swarm import Swarm, play
+from devtools.hosts.shell import wait_for
+from devtools.hosts.swarm import Swarm, play
 
 
 def test_a_swarm_is_restored(swarm: Swarm, inventory: Path, tmp_path: Path) -> None:

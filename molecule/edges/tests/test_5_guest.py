@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.hosts.calls import calling
-from tests.hosts.hosts import REGISTRY_NAME
-from tests.hosts.registry import OPEN_PORT
-from tests.hosts.shell import wait_for
-from tests.hosts.swarm import SOCKET, Swarm, play, tasks
+from devtools.hosts.calls import calling
+from devtools.hosts.hosts import REGISTRY_NAME
+from devtools.hosts.registry import OPEN_PORT
+from devtools.hosts.shell import wait_for
+from devtools.hosts.swarm import SOCKET, Swarm, play, tasks
 
 HOST = 7
 IMAGE = f"{REGISTRY_NAME}:{OPEN_PORT}/echo:latest"

@@ -5,8 +5,8 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-from tests.hosts.calls import calling
-from tests.hosts.swarm import Swarm, play
+from devtools.hosts.calls import calling
+from devtools.hosts.swarm import Swarm, play
 
 PORT = 8080
 _REPACK = """

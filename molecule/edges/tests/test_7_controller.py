@@ -7,10 +7,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.hosts import image
-from tests.hosts.hosts import ROOT
-from tests.hosts.shell import run
-from tests.hosts.swarm import Swarm
+from devtools.hosts import image
+from devtools.hosts.hosts import ROOT
+from devtools.hosts.shell import run
+from devtools.hosts.swarm import Swarm
 
 HOST = 8
 PLACE = "/root/controller"

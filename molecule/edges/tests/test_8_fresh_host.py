@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.hosts.image import Kind
-from tests.hosts.swarm import play, tasks
+from devtools.hosts.image import Kind
+from devtools.hosts.swarm import play, tasks
 
 HOST = 9
 SMOKE_TEST = "Start a container on it and resolve a name"

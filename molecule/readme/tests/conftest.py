@@ -2,8 +2,8 @@ import os
 
 import pytest
 
-from tests.hosts import readme, releases
-from tests.hosts.shell import run
+from devtools.hosts import readme, releases
+from devtools.hosts.shell import run
 
 
 @pytest.fixture(scope="session")

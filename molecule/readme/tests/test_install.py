@@ -3,9 +3,9 @@
 import json
 import re
 
-from tests.hosts.controller import extract_commands
-from tests.hosts.hosts import ROOT
-from tests.hosts.readme import HOSTS
+from devtools.hosts.controller import extract_commands
+from devtools.hosts.hosts import ROOT
+from devtools.hosts.readme import HOSTS
 
 
 def test_three_engine_releases_form_one_swarm(docker):

@@ -9,9 +9,9 @@ from contextlib import closing
 
 import pytest
 
-from tests.hosts.hosts import ROOT
-from tests.hosts.readme import HOSTS, REGISTRY
-from tests.hosts.shell import wait_for
+from devtools.hosts.hosts import ROOT
+from devtools.hosts.readme import HOSTS, REGISTRY
+from devtools.hosts.shell import wait_for
 
 EXAMPLE = ROOT / "examples" / "tutorial"
 

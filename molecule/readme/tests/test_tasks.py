@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.hosts.readme import HOSTS, REGISTRY
-from tests.hosts.shell import wait_for
+from devtools.hosts.readme import HOSTS, REGISTRY
+from devtools.hosts.shell import wait_for
 
 SOCKET = "/var/run/docker.sock"
 

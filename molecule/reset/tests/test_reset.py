@@ -7,10 +7,10 @@ import re
 from functools import partial
 from pathlib import Path
 
-from tests.hosts.hosts import REGISTRY_NAME
-from tests.hosts.registry import OPEN_PORT
-from tests.hosts.shell import wait_for
-from tests.hosts.swarm import Swarm, play
+from devtools.hosts.hosts import REGISTRY_NAME
+from devtools.hosts.registry import OPEN_PORT
+from devtools.hosts.shell import wait_for
+from devtools.hosts.swarm import Swarm, play
 
 MANAGER, WORKER = 1, 2
 # Images and volumes stay by intention.

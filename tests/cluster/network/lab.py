@@ -28,6 +28,7 @@ from typing import Any
 
 import msgspec
 
+from devtools.hosts import releases
 from swarm_agent.network.dns import resolvconf
 from swarm_agent.network.kernel.wireguard import public_key
 from swarm_agent.network.model.contract import (
@@ -41,7 +42,6 @@ from swarm_agent.network.model.contract import (
 )
 from swarm_agent.objects.underlay import WIREGUARD_PORT, Underlay
 from tests.cluster.network.daemon_side import engine_request
-from tests.hosts import releases
 from tests.lib.subnets import a_subnet
 
 HERE = Path(__file__).parent

@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from tests.hosts import hosts as module
-from tests.hosts import limits
-from tests.hosts.engine import Engine
-from tests.hosts.hosts import HostSet
-from tests.hosts.limits import Limit
-from tests.hosts.shell import Failure
+from devtools.hosts import hosts as module
+from devtools.hosts import limits
+from devtools.hosts.engine import Engine
+from devtools.hosts.hosts import HostSet
+from devtools.hosts.limits import Limit
+from devtools.hosts.shell import Failure
 
 CONSOLE = (
     "Failed to create control group inotify object: Too many open files\nFailed to allocate manager object"

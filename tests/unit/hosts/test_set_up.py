@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.hosts import packages
-from tests.hosts.controller import Terminal, extract_commands
-from tests.hosts.image import Kind
-from tests.hosts.shell import Failure
+from devtools.hosts import packages
+from devtools.hosts.controller import Terminal, extract_commands
+from devtools.hosts.image import Kind
+from devtools.hosts.shell import Failure
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from tests.tools import audit
+from devtools import audit
 
 
 def test_the_list_names_each_locked_package_with_its_version(tmp_path: Path) -> None:

@@ -7,9 +7,9 @@ import sys
 
 import pytest
 
+from devtools import runner
+from devtools.parts import PARTS, Part
 from tests.tiers import PLACES
-from tests.tools import runner
-from tests.tools.parts import PARTS, Part
 
 PASSING = "def test_it(): pass"
 

@@ -9,8 +9,8 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.hosts.hosts import ROOT
-from tests.hosts.shell import Failure, run
+from devtools.hosts.hosts import ROOT
+from devtools.hosts.shell import Failure, run
 
 # How this machine reaches the package index. Nothing else is inherited.
 _INHERITED = re.compile(

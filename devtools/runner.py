@@ -10,8 +10,8 @@ from collections import Counter
 from pathlib import Path
 from xml.etree import ElementTree
 
-from tests.tools import step
-from tests.tools.parts import PARTS, find_missing, is_ci
+from devtools import step
+from devtools.parts import PARTS, find_missing, is_ci
 
 TIERS = {"check": ("quick",), "test": ("quick", "integration"), "test-all": ("quick", "integration", "long")}
 NO_TESTS = 5  # pytest's exit code

@@ -1,4 +1,4 @@
-"""Hosts from the command line: ``python -m tests.hosts prepare|up|down|kill|start|engine-stop``; Molecule calls it too."""
+"""Hosts from the command line: ``python -m devtools.hosts prepare|up|down|kill|start|engine-stop``; Molecule calls it too."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ import ipaddress
 import sys
 from pathlib import Path
 
-from tests.hosts import engine
-from tests.hosts.hosts import ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
-from tests.hosts.image import Kind
-from tests.hosts.prepare import prepare
-from tests.hosts.shell import Failure, say
+from devtools.hosts import engine
+from devtools.hosts.hosts import ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
+from devtools.hosts.image import Kind
+from devtools.hosts.prepare import prepare
+from devtools.hosts.shell import Failure, say
 
 
 def _host(words: str) -> tuple[int, Kind | None]:

@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from types import MappingProxyType
 
-from tests.hosts import image, images, limits, pki, registry
-from tests.hosts.engine import Engine
-from tests.hosts.shell import Failure, run, say, wait_for
+from devtools.hosts import image, images, limits, pki, registry
+from devtools.hosts.engine import Engine
+from devtools.hosts.shell import Failure, run, say, wait_for
 
 ROOT = Path(__file__).resolve().parents[2]
 LABEL = "org.swarm-agent.hosts"

@@ -10,10 +10,10 @@ import sys
 import time
 from functools import partial
 
-from tests.hosts import engine
-from tests.hosts.hosts import REGISTRY_NAME, ROOT, HostSet
-from tests.hosts.registry import OPEN_PORT
-from tests.hosts.shell import Failure, run, say, wait_for
+from devtools.hosts import engine
+from devtools.hosts.hosts import REGISTRY_NAME, ROOT, HostSet
+from devtools.hosts.registry import OPEN_PORT
+from devtools.hosts.shell import Failure, run, say, wait_for
 
 # What inventories/local names; with other names the demo writes an inventory of its own.
 DEFAULT_PREFIX, DEFAULT_SUBNET = "swarm-demo", "172.30.77.0/24"

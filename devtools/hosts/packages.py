@@ -13,7 +13,7 @@ import zipfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from tests.hosts.shell import Failure, run, say
+from devtools.hosts.shell import Failure, run, say
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "swarm-agent"
 CONDA_FORGE = os.environ.get("SWARM_TEST_CONDA_FORGE", "https://conda.anaconda.org/conda-forge")

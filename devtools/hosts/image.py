@@ -12,10 +12,10 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.hosts.engine import Engine
-from tests.hosts.packages import CACHE, list_sources
-from tests.hosts.shell import Failure, run, say
-from tests.hosts.variants import VARIANTS, apply
+from devtools.hosts.engine import Engine
+from devtools.hosts.packages import CACHE, list_sources
+from devtools.hosts.shell import Failure, run, say
+from devtools.hosts.variants import VARIANTS, apply
 
 HERE = Path(__file__).parent
 ROOTFS = HERE / "rootfs"

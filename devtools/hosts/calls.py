@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-from tests.hosts.swarm import Swarm
+from devtools.hosts.swarm import Swarm
 
 PACE_S = 0.05
 

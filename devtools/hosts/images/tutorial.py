@@ -16,9 +16,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.hosts import image, packages
-from tests.hosts.images import Image, Layer, digest
-from tests.hosts.shell import Failure, run
+from devtools.hosts import image, packages
+from devtools.hosts.images import Image, Layer, digest
+from devtools.hosts.shell import Failure, run
 
 _TRAEFIK = ("traefik-3.7.1-h1266ff2_0", "3b807f754028a8c3df7e3f3abc88c441b33dc6d85601ec14faaca91b106a448a")
 # The host image has curl and the other libraries.

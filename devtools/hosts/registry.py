@@ -13,8 +13,8 @@ from pathlib import Path
 
 import bcrypt
 
-from tests.hosts import images
-from tests.hosts.images import Image
+from devtools.hosts import images
+from devtools.hosts.images import Image
 
 OPEN_PORT = 5000
 LOCKED_PORT = 5001

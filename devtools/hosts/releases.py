@@ -7,8 +7,8 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from tests.hosts.packages import build_once, unpack_conda, unpack_debian
-from tests.hosts.shell import Failure, run
+from devtools.hosts.packages import build_once, unpack_conda, unpack_debian
+from devtools.hosts.shell import Failure, run
 
 SYSTEM_ENGINE = "20.10"  # Debian 12's docker.io
 _SUITES = {"26": "trixie", "28": "forky"}

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import yaml
 
-from tests.hosts import engine, registry
-from tests.hosts.controller import Terminal, extract_commands, snapshot_repository
-from tests.hosts.hosts import REGISTRY_NAME, ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
-from tests.hosts.images import tutorial
+from devtools.hosts import engine, registry
+from devtools.hosts.controller import Terminal, extract_commands, snapshot_repository
+from devtools.hosts.hosts import REGISTRY_NAME, ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
+from devtools.hosts.images import tutorial
 
 HOSTS = (1, 2, 3)
 REGISTRY = f"{REGISTRY_NAME}:{registry.OPEN_PORT}"

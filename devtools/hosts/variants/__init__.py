@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from tests.hosts import packages, releases
-from tests.hosts.engine import Engine
-from tests.hosts.shell import say
+from devtools.hosts import packages, releases
+from devtools.hosts.engine import Engine
+from devtools.hosts.shell import say
 
 # Python and the libraries of which Debian 12's releases are too old for it.
 _PYTHON = {

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.hosts import image, releases
-from tests.hosts.images import tutorial
-from tests.hosts.variants import VARIANTS
+from devtools.hosts import image, releases
+from devtools.hosts.images import tutorial
+from devtools.hosts.variants import VARIANTS
 
 
 def prepare(kinds: Iterable[image.Kind] = ()) -> None:

@@ -19,8 +19,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from tests.hosts.hosts import ROOT, HostSet
-from tests.hosts.shell import Failure, run, wait_for
+from devtools.hosts.hosts import ROOT, HostSet
+from devtools.hosts.shell import Failure, run, wait_for
 
 SOCKET = "/run/swarm-agent/docker.sock"
 _TASK = re.compile(r"^(?:TASK|RUNNING HANDLER) \[(?:[a-z_.]+ : )?(.*?)\] \**$")

@@ -9,9 +9,9 @@ import random
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.hosts.calls import calling
-from tests.hosts.shell import wait_for
-from tests.hosts.swarm import Play, Swarm, cut, play, tasks
+from devtools.hosts.calls import calling
+from devtools.hosts.shell import wait_for
+from devtools.hosts.swarm import Play, Swarm, cut, play, tasks
 
 LEAST_MANAGERS = 3
 LEAST_HOSTS = 4

@@ -15,8 +15,8 @@ import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
-from tests.hosts import traces
-from tests.hosts.shell import Failure, run, say, wait_for
+from devtools.hosts import traces
+from devtools.hosts.shell import Failure, run, say, wait_for
 
 RUN_DIR = Path("/run/swarm-demo-engine")
 DATA_DIR = Path("/var/lib/swarm-demo-engine")

@@ -9,7 +9,7 @@ from typing import NamedTuple
 ENGINE = "root dockerd docker nft conntrack iptables ip gcc busybox openssl curl wireguard-go"
 HOSTS = f"{ENGINE} mmdebstrap ssh"
 BROWSER = "chromium-headless-shell"
-PREPARE = "tests.hosts prepare"
+PREPARE = "devtools.hosts prepare"
 UNPACK = "tests.cluster.programs"
 
 
@@ -67,8 +67,8 @@ _PARTS = (
         "sanity",
         "long",
         10,
-        setup="tests.tools.sanity --prime-venvs",
-        command="tests.tools.sanity",
+        setup="devtools.sanity --prime-venvs",
+        command="devtools.sanity",
         alias="ansible-test sanity",
     ),
     Part("load", "long", 30, ENGINE, timeout=1200),

@@ -13,7 +13,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[1]
 COLLECTION = Path("collections/ansible_collections/swarm/cluster")
 HOME = ROOT / ".cache" / "ansible-test"
 STAND_IN = """\

@@ -14,7 +14,7 @@ import time
 import tomllib
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[1]
 COLLECTION = "collections/ansible_collections/swarm/cluster"
 
 
@@ -51,7 +51,7 @@ def commands() -> dict[str, list[str]]:
         "ruff check": ["ruff", "check", "."],
         "ruff format": ["ruff", "format", "--check", "."],
         "import contracts": ["lint-imports", "--no-cache"],
-        "source rules": [sys.executable, "tests/tools/source_rules.py"],
+        "source rules": [sys.executable, "devtools/source_rules.py"],
         "yamllint": ["yamllint", "--strict", "."],
         "shellcheck": ["shellcheck", *_shell_scripts()],
     }

@@ -1,4 +1,4 @@
-"""``python -m tests.tools.reference`` writes ``docs/reference``: the inventory's variables, the playbooks' options, the modules and ``swarmctl``, from
+"""``python -m devtools.reference`` writes ``docs/reference``: the inventory's variables, the playbooks' options, the modules and ``swarmctl``, from
 what the programs themselves check. A test compares the pages with the code."""
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.sources import Sources
 from swarm_agent.compose.stack import read_stack
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[1]
 COLLECTION = ROOT / "collections/ansible_collections/swarm/cluster"
 PAGES = ROOT / "docs" / "reference"
 FRAGMENTS = COLLECTION / "plugins" / "doc_fragments"
-GENERATED = "This page is generated from the code: `python -m tests.tools.reference`.\n"
+GENERATED = "This page is generated from the code: `python -m devtools.reference`.\n"
 Options = Mapping[str, Mapping[str, Any]]
 
 

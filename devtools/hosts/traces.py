@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 
-from tests.hosts.shell import run
+from devtools.hosts.shell import run
 
 FAMILIES = {"ip": "iptables", "ip6": "ip6tables"}
 BRIDGE = "docker0"

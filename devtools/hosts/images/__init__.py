@@ -16,7 +16,7 @@ import tempfile
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.hosts.shell import Failure, run
+from devtools.hosts.shell import Failure, run
 
 HERE = Path(__file__).parent
 MEDIA_MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
@@ -131,7 +131,7 @@ def _image(
         "created": _EPOCH,
         "config": settings,
         "rootfs": {"type": "layers", "diff_ids": [layer.diff_id for layer in layers]},
-        "history": [{"created": _EPOCH, "created_by": "tests/hosts/images"} for _ in layers],
+        "history": [{"created": _EPOCH, "created_by": "devtools/hosts/images"} for _ in layers],
     }
     return Image(name, json.dumps(config, indent=1).encode(), layers)
 

@@ -47,7 +47,7 @@ def commands() -> dict[str, list[str]]:
     return {
         # The slowest first: the others run beside it.
         "ansible-lint": ["ansible-lint", "--offline", "--profile=production", "--strict", "-q"],
-        "mypy": ["mypy", "swarm_agent", *_typed_collection_files()],
+        "mypy": ["mypy", "swarm_agent", "devtools", *_typed_collection_files()],
         "ruff check": ["ruff", "check", "."],
         "ruff format": ["ruff", "format", "--check", "."],
         "import contracts": ["lint-imports", "--no-cache"],

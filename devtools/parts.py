@@ -25,23 +25,25 @@ class Part(NamedTuple):
     alias: str = ""
 
 
-def _cluster(name, tier="long", minutes=30, setup=PREPARE, env=""):
+def _cluster(name: str, tier: str = "long", minutes: int = 30, setup: str = PREPARE, env: str = "") -> Part:
     alias = "real processes and engines"
     return Part(f"cluster-{name}", tier, minutes, ENGINE, setup, env=env, alias=alias)
 
 
-def _molecule(name, tier="long", minutes=30, scenario="", images="", env=""):
+def _molecule(
+    name: str, tier: str = "long", minutes: int = 30, scenario: str = "", images: str = "", env: str = ""
+) -> Part:
     scenario = scenario or name
     command, alias = f"molecule test --scenario-name {scenario}", f"molecule {scenario}"
     env += " NO_COLOR=1"
     return Part(f"molecule-{name}", tier, minutes, HOSTS, f"{PREPARE} {images}", command, env, alias=alias)
 
 
-def _soak(name, minutes, needs, env, alias):
+def _soak(name: str, minutes: int, needs: str, env: str, alias: str) -> Part:
     return Part(name, "long", minutes, needs, env=env, timeout=2 * 60 * minutes, alias=alias)
 
 
-_BARE = {"scenario": "bare", "images": "bookworm-bare trixie-bare"}
+_bare = functools.partial(_molecule, scenario="bare", images="bookworm-bare trixie-bare")
 _PARTS = (
     Part("unit", "quick", 3, timeout=180),
     Part("sim-quick", "quick", 1, timeout=180),
@@ -58,9 +60,9 @@ _PARTS = (
     _cluster("random", env="SWARM_KILL_ALL=100 SWARM_REAL_SEEDS=20"),
     Part("install", "long", 30, HOSTS, f"{PREPARE} trixie"),
     _molecule("default", images="trixie", env="SWARM_RUNS=25"),
-    _molecule("bare", **_BARE),
-    _molecule("cuts-odd", **_BARE, env="SWARM_CUT_ALL=odd"),
-    _molecule("cuts-even", **_BARE, env="SWARM_CUT_ALL=even"),
+    _bare("bare"),
+    _bare("cuts-odd", env="SWARM_CUT_ALL=odd"),
+    _bare("cuts-even", env="SWARM_CUT_ALL=even"),
     _molecule("reset", images="trixie"),
     _molecule("edges"),
     Part(
@@ -78,12 +80,12 @@ _PARTS = (
 PARTS = {part.name: part for part in _PARTS}
 
 
-def is_ci():
+def is_ci() -> bool:
     return os.environ.get("CI", "").lower() in ("true", "1")
 
 
 @functools.cache
-def find_missing(needs):
+def find_missing(needs: str) -> str:
     """Return why this machine does not meet a part's needs, or an empty string."""
     if "root" in needs.split():
         if os.geteuid():

@@ -7,17 +7,18 @@ import sys
 import tempfile
 import time
 from collections import Counter
+from collections.abc import Iterator
 from pathlib import Path
 from xml.etree import ElementTree
 
 from devtools import step
-from devtools.parts import PARTS, find_missing, is_ci
+from devtools.parts import PARTS, Part, find_missing, is_ci
 
 TIERS = {"check": ("quick",), "test": ("quick", "integration"), "test-all": ("quick", "integration", "long")}
 NO_TESTS = 5  # pytest's exit code
 
 
-def select_parts(command, words):
+def select_parts(command: str, words: list[str]) -> list[Part]:
     """The parts with one of ``words`` in their name; those of the command's own tiers take precedence."""
     own = [part for part in PARTS.values() if part.tier in TIERS[command]]
     selected = [] if words else own
@@ -29,18 +30,18 @@ def select_parts(command, words):
     return list(dict.fromkeys(selected))
 
 
-def read_outcomes(report):
+def read_outcomes(report: Path) -> Iterator[tuple[str, str]]:
     for case in ElementTree.parse(report).iter("testcase") if report.exists() else ():
         name = f"{case.get('classname')}::{case.get('name')}"
         if case.find("failure") is not None or case.find("error") is not None:
             yield "failed", name
         elif (skipped := case.find("skipped")) is not None:
-            yield "skipped", skipped.get("message")
+            yield "skipped", skipped.get("message", "")
         else:
             yield "passed", ""
 
 
-def run_part(part, options):
+def run_part(part: Part, options: list[str]) -> list[tuple[str, str]]:
     """Return (outcome, reason) of each test. A part without a pytest report counts as one test."""
     if reason := find_missing(part.needs):
         return [("failed" if is_ci() else "skipped", f"the whole part {reason}")]
@@ -67,7 +68,7 @@ def run_part(part, options):
     return outcomes or [("passed", "")]
 
 
-def main(command, *arguments):
+def main(command: str, *arguments: str) -> int:
     words = list(itertools.takewhile(lambda word: not word.startswith("-"), arguments))
     options = [word for word in arguments[len(words) :] if word != "--"]
     parts = select_parts(command, words)
@@ -75,7 +76,7 @@ def main(command, *arguments):
         for part in parts:
             print(f"{part.name:20} {part.tier:12} {part.minutes:3} min  {part.env}")
         return 0
-    counts, summary = Counter(), []
+    counts, summary = Counter[str](), []
     for part in parts:
         start = time.monotonic()
         outcomes = run_part(part, options)

@@ -19,7 +19,9 @@ from pathlib import Path
 SILENCE_S = 4.0  # a line at least every five seconds
 
 
-def run(label, command, log_file=None, env=None):
+def run(
+    label: str, command: list[str], log_file: Path | None = None, env: dict[str, str] | None = None
+) -> int:
     """Return the exit code of the command. An interrupt ends it, and this process."""
     start = time.monotonic()
     print(f"== {label}", flush=True)
@@ -44,7 +46,7 @@ def run(label, command, log_file=None, env=None):
         process.stdout.close()
         lines.put(None)
 
-    def terminate(*_):
+    def terminate(*_: object) -> None:
         process.terminate()
         sys.exit(128 + signal.SIGTERM)
 

@@ -98,6 +98,7 @@ from swarm_agent.network.kernel.netlink_format import (
     address_of,
     attribute,
     attributes,
+    derive_link_local,
     family_of,
     ifinfo,
     mac_bytes,
@@ -392,13 +393,14 @@ class Netlink:
 
     # --- addresses
 
-    def addresses(self, device: str) -> set[str]:
-        """Addresses of a device with their prefix lengths, without the IPv6 ones that the kernel itself gives each link."""
+    def addresses(self, device: str, *, link_local: bool = False) -> set[str]:
+        """Addresses of a device with their prefix lengths, without the IPv6 ones that the kernel itself gives each link.
+        With ``link_local``, only those."""
         index = self.index(device)
         found = set()
         for data in self.dump(RTM_GETADDR, struct.pack("=BBBBI", socket.AF_UNSPEC, 0, 0, 0, 0)):
             family, length, _, scope, owner = struct.unpack_from("=BBBBI", data)
-            if owner == index and not (family == socket.AF_INET6 and scope == RT_SCOPE_LINK):
+            if owner == index and link_local == (family == socket.AF_INET6 and scope == RT_SCOPE_LINK):
                 parts = attributes(data[8:])
                 found.add(f"{address_of(parts.get(IFA_LOCAL) or parts[IFA_ADDRESS])}/{length}")
         return found
@@ -427,6 +429,9 @@ class Netlink:
         """Give a device exactly these addresses. If it had none, the first one becomes the primary address."""
         have = self.addresses(device)
         adds = [self.address_message(device, a, add=True) for a in wanted if a not in have]
+        if any(":" in a and a not in have for a in wanted) and not self.addresses(device, link_local=True):
+            # A flush removes it too, and the kernel needs it to find neighbours for forwarded packets.
+            adds.append(self.address_message(device, derive_link_local(self.links()[device].mac), add=True))
         removes = [self.address_message(device, a, add=False) for a in sorted(have - set(wanted))]
         self.do(*adds, *removes)
 

@@ -164,6 +164,12 @@ def mac_of(address: str) -> str:
     return "02:42:" + ":".join(f"{part:02x}" for part in socket.inet_aton(address))
 
 
+def derive_link_local(mac: str) -> str:
+    """The IPv6 link-local address that the kernel gives a link with this MAC (EUI-64), with its prefix."""
+    raw = mac_bytes(mac)
+    return address_of(bytes([0xFE, 0x80, *[0] * 6, raw[0] ^ 2, *raw[1:3], 0xFF, 0xFE, *raw[3:]])) + "/64"
+
+
 def mac_bytes(text: str) -> bytes:
     return bytes.fromhex(text.replace(":", ""))
 

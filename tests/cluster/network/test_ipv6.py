@@ -286,6 +286,7 @@ def test_what_others_remove_comes_back(cluster: Cluster) -> None:
     table = ("nft", "delete", "table", "ip6", "swarm")
     host.space.run(*table)
     host.space.run("ip", "-6", "addr", "flush", "dev", "swarm0")
+    host.space.run("ip", "-6", "neigh", "flush", "dev", "swarm0")  # earlier traffic must not help
     run(*host.in_netns("ov-app"), *table)
 
     def answers(enter: list[str], address: str, port: int) -> bool:

@@ -511,7 +511,7 @@ def _shown_of_node(node: Node) -> tuple[object, ...]:
 def _template_inputs(node: Node) -> tuple[object, ...]:
     """The fields of a node that the host names of its tasks can contain."""
     about = node.description
-    return (about.hostname, about.architecture, about.os, node.spec.labels)
+    return (about.hostname, about.architecture, about.os, frozenset(node.spec.labels.items()))
 
 
 def _count(counted: Counter[Any], key: object, by: int) -> int:

@@ -79,6 +79,13 @@ async def read(home, path):
     return {key: value for key, value in found.items() if key not in ("Id", "Created")}
 
 
+def add_enum_defaults(spec):
+    """The API shows these only once their section exists, which changes no setting."""
+    update = {"FailureAction": "pause", "Order": "stop-first"}
+    sections = {"EndpointSpec": {"Mode": "vip"}, "UpdateConfig": update, "RollbackConfig": update}
+    return spec | {name: values | spec.get(name, {}) for name, values in sections.items()}
+
+
 async def create(home, module, rng):
     """Create a random object through the API. Returns its path, and the options that select it."""
     named = {"Name": "x", "Labels": {"old": "1"}}
@@ -121,7 +128,7 @@ def test_module_changes_only_what_its_diff_shows(module, seed, tmp_path, capsys)
         result = await modules.run(module, labels={"new": "1"}, **options)
         assert result.get("changed"), result
         home.backend.settle()
-        changed = changed_paths(before, await read(home, path))
+        changed = changed_paths(add_enum_defaults(before), add_enum_defaults(await read(home, path)))
         assert ("labels", "new") in changed
         assert changed - changed_paths(result["diff"]["before"], result["diff"]["after"]) == set()
 

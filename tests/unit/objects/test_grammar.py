@@ -170,8 +170,16 @@ def test_insert_defaults_changes_nothing_that_is_there() -> None:
             "RestartPolicy": {"Condition": "none", "Delay": 0, "MaxAttempts": 3, "Window": 9},
             "Resources": {"Limits": {"Pids": 1}},
         },
-        "UpdateConfig": {"Parallelism": 0, "MaxFailureRatio": 0.5},
-        "EndpointSpec": {"Mode": "vip", "Ports": [{"TargetPort": 80}]},
+        "UpdateConfig": {
+            "Parallelism": 0,
+            "MaxFailureRatio": 0.5,
+            "FailureAction": "continue",
+            "Order": "start-first",
+        },
+        "EndpointSpec": {
+            "Mode": "vip",
+            "Ports": [{"TargetPort": 80, "Protocol": "udp", "PublishMode": "host"}],
+        },
     }
     spec = normalise(given, ServiceSpec)
     shown = defaults.with_defaults(spec)

@@ -93,9 +93,12 @@ def test_host_names_resolve_on_all_hosts_of_their_overlay_only(lab):
 def test_container_on_an_overlay_can_join_a_bridge(lab, number):
     host, name = lab[number], f"both{number}"
     host.swarm("network", "create", "--subnet=172.29.0.0/24", "local")
-    host.swarm("run", "--detach", f"--name={name}", "--network=front", *SLEEP)
+    host.swarm(
+        "run", "--detach", f"--name={name}", "--network=front", f"--network-alias=alias{number}", *SLEEP
+    )
     for action in ("connect", "disconnect"):
         host.swarm("network", action, "local", name)
+        until(lambda: resolve(host, name, f"alias{number}"), "a name that only the swarm's DNS has")
         assert "1 packets received" in host.docker("exec", name, "busybox", "ping", "-c1", "10.92.0.254")
 
 

@@ -1,5 +1,5 @@
 """``swarm-agent-net``, the small process that the start of every container depends on: serves the engine's network plugin and DNS, holds published
-ports (``holds``), and runs what must keep running when the daemon fails: the guard of leases (``swarm_agent/netd/lease_watchdog.py``), and who answers at the API's socket
+ports (``port_holds``), and runs what must keep running when the daemon fails: the guard of leases (``swarm_agent/netd/lease_watchdog.py``), and who answers at the API's socket
 meanwhile (``swarm_agent/netd/fallback_proxy.py``).
 
 Owns the plugin socket, the event loop and readiness. It starts before the engine, keeps running while the daemon is down, and answers from the state

@@ -12,7 +12,7 @@ import msgspec
 KIB, MIB = 1 << 10, 1 << 20
 
 
-# --- connections that have not proved themselves yet (``gate``) ---------------------------------------------------------
+# --- connections that have not proved themselves yet (``connection_limiter``) -------------------------------------------
 class GateLimits(msgspec.Struct, frozen=True):
     """``seconds``: from being accepted to a handshake with a member's certificate, or a complete request."""
 

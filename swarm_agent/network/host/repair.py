@@ -1,7 +1,7 @@
 """Checks whether this host's network is still as configured, and repairs what other programs changed.
 
 Owns what the checks found: containers' links that are gone, not on their bridge or without the network's MTU, and which entries other programs
-changed. ``repair_loop`` decides when to check, ``host`` knows what the network should be. A part that is untouched costs only a few reads.
+changed. ``repair_loop`` decides when to check, ``reconciler`` knows what the network should be. A part that is untouched costs only a few reads.
 """
 
 from __future__ import annotations
@@ -157,7 +157,7 @@ class NetworkRepair:
             write_rules(host, *tables, rewrite=rewrite)
 
     def _keep_host(self, node: NodePlan, found: list[Difference]) -> list[str] | None:
-        """Restore the host's own settings, and add them to ``found`` unless they are just being made. Returns as ``firewall.keep_host_sysctls``."""
+        """Restore the host's own settings, and add them to ``found`` unless they are just being made. Returns as ``sysctl_conntrack.keep_host_sysctls``."""
         changed, now = sysctl_conntrack.keep_host_sysctls(node.ipv6), time.monotonic()
         if changed and now - self._host_kept >= _SETTLED_S:
             found += of_settings(changed, "")

@@ -1,6 +1,6 @@
 """A small rtnetlink client: links, addresses, routes, rules, neighbours and forwarding entries of one namespace.
 
-Owns one socket per namespace; ``rtnetlink`` has the format of the messages. Standard library only, because netd uses it too.
+Owns one socket per namespace; ``netlink_format`` has the format of the messages. Standard library only, because netd uses it too.
 A socket stays in the namespace it was opened in, so callers open it under ``namespaces.entered`` and can then use it from anywhere, one thread at a
 time.
 """

@@ -1,7 +1,7 @@
 """Finds the ports that programs of this host use, and decides which published ports the swarm therefore leaves to them.
 
 Reads the host's sockets and the names of their programs. A published port that a program holds is *not taken* on this host: it is neither
-forwarded to a service nor refused, so that the program remains reachable. The rules are in ``rules``; ``holds`` holds ports for the swarm.
+forwarded to a service nor refused, so that the program remains reachable. The rules are in ``rules``; ``netd.port_holds`` holds ports for the swarm.
 
 A program that listens only on a loopback address keeps just that; for all other clients the swarm takes the port, as Docker does.
 A TCP socket counts if it listens, a UDP socket if it is bound and not connected. The swarm takes a port that it left to a program after nobody has

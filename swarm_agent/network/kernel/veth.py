@@ -74,7 +74,7 @@ def join(network: NetworkEntry, endpoint: EndpointEntry) -> str:
 
 def _bind_address(inside: Netlink, network: NetworkEntry, endpoint: EndpointEntry) -> None:
     """Have this host send what is for the address to the container alone, whatever others answer to ARP. The entry may stay when the container has gone: whoever has the
-    address has this MAC (``rtnetlink.mac_of``)."""
+    address has this MAC (``netlink_format.mac_of``)."""
     inside.do(inside.neighbour_message(network.bridge, endpoint.address, endpoint.mac, add=True))
     if not network.default_gateway:
         return

@@ -1,6 +1,6 @@
 """The changes that lead from one plan of a host's network to another, in an order in which each finds what it needs. Pure.
 
-Invariant: ``changes(old, new)`` contains only what differs, and is empty exactly when the plans are equal. ``host`` applies them one by one; after one
+Invariant: ``changes(old, new)`` contains only what differs, and is empty exactly when the plans are equal. ``reconciler`` applies them one by one; after one
 that failed, ``without`` says what may still be assumed.
 """
 

@@ -80,24 +80,27 @@
           ansible.builtin.set_fact:
             cluster_upgrade_failed: true
 
-    - name: Wait for the host
-      ansible.builtin.include_tasks: tasks/wait.yml
-      when: cluster_outdated
+    # Also after a failed upgrade: the former agent may now run on a newer engine.
+    - name: Put the host back into service if it works
+      block:
+        - name: Wait for the host
+          ansible.builtin.include_tasks: tasks/wait.yml
+          when: cluster_outdated
 
-    - name: Gather facts about the upgraded host
-      swarm.cluster.swarm_host_info:
-        engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
-        max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
-      when: cluster_outdated
+        - name: Gather facts about the upgraded host
+          swarm.cluster.swarm_host_info:
+            engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
+            max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
+          when: cluster_outdated
 
-    - name: Run the smoke test
-      ansible.builtin.import_tasks: tasks/smoke_test.yml
+        - name: Run the smoke test
+          ansible.builtin.import_tasks: tasks/smoke_test.yml
 
-    - name: Fill the host again
-      ansible.builtin.include_tasks: tasks/refill.yml
-      when: cluster_outdated
-
-    - name: End here if the upgrade has failed
-      ansible.builtin.fail:
-        msg: "{{ inventory_hostname }} was not upgraded. The reason is above"
-      when: cluster_upgrade_failed is defined
+        - name: Fill the host again
+          ansible.builtin.include_tasks: tasks/refill.yml
+          when: cluster_outdated
+      always:
+        - name: End here if the upgrade has failed
+          ansible.builtin.fail:
+            msg: "{{ inventory_hostname }} was not upgraded. The reason is above"
+          when: cluster_upgrade_failed is defined

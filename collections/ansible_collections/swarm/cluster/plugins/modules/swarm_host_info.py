@@ -134,6 +134,7 @@ SMOKE_TEST_RECORD = "/run/swarm-agent/smoke-test"
 CONFIGURATION = "/etc/swarm-agent/agent.toml"
 UNITS = ("swarm-agent.service", "swarm-agent-net.service")
 ENGINE_UNIT = "docker.service"
+CONTAINERD_STORE = ["driver-type", "io.containerd.snapshotter.v1"]
 
 
 def kernel():
@@ -162,7 +163,8 @@ def listeners(tcp, udp):
                 fields = line.split()
                 port, state, inode = int(fields[1].rpartition(":")[2], 16), fields[3], fields[9]
                 if port in ports and inode != "0" and (kind == "udp" or state == "0A"):
-                    wanted["socket:[%s]" % inode] = (kind, port, _ports.decode_address(fields[1]))
+                    address = _ports.decode_address(fields[1])
+                    wanted["socket:[%s]" % inode] = {"protocol": kind, "port": port, "address": address}
     found = []
     if wanted:
         for link in glob.glob("/proc/[0-9]*/fd/*"):
@@ -176,7 +178,7 @@ def listeners(tcp, udp):
             except OSError:
                 continue
             own = any(name in command for name in ("swarm-agent", "swarm-wg"))
-            found.append(dict(zip(("protocol", "port", "address"), at), pid=int(pid), command=command, own=own))
+            found.append(dict(at, pid=int(pid), command=command, own=own))
     return found
 
 
@@ -252,7 +254,7 @@ def ask_engine(path):
         "root": info.get("DockerRootDir"),
         "components": {part["Name"]: part.get("Version") for part in version.get("Components") or ()},
         "running": info.get("ContainersRunning") or 0,
-        "containerd_store": ["driver-type", "io.containerd.snapshotter.v1"] in (info.get("DriverStatus") or ()),
+        "containerd_store": CONTAINERD_STORE in (info.get("DriverStatus") or ()),
         "pools": pools,
         "pools_lost": any("/" not in pool for pool in pools),
     }

@@ -226,7 +226,7 @@ class Packages:
         commands = self.params["commands"]
         if not self.installed(["containerd.io", *_DOCKER_CE.values()]):
             return commands
-        return {command: [_DOCKER_CE.get(name, name) for name in names] for command, names in commands.items()}
+        return {command: [_DOCKER_CE.get(one, one) for one in names] for command, names in commands.items()}
 
     def install(self, missing):
         commands = self.list_candidates()

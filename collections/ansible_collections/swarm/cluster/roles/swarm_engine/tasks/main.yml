@@ -16,7 +16,8 @@
 
 - name: Install missing commands
   swarm.cluster.swarm_packages:
-    commands: "{{ swarm_engine_commands | combine(swarm_engine_lacking if swarm_engine_from_mirror else {}) }}"
+    commands: >-
+      {{ swarm_engine_commands | combine(swarm_engine_lacking if swarm_engine_from_mirror else {}) }}
     latest: >-
       {{ swarm_engine_packages if swarm_engine_upgrade | bool and not swarm_engine_guest | bool else [] }}
     folder: "{{ swarm_engine_packages_dir or omit }}"

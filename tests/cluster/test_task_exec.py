@@ -104,9 +104,13 @@ def test_a_terminal(lab: Lab) -> None:
         shell.send_signal(signal.SIGWINCH)  # as a terminal does
         os.write(ours, b"until busybox stty size | busybox grep 42; do sleep 0.1; done\n")
         until(lambda: says(b"42 102"), "its new size")
-        os.write(ours, b"echo sle''eps; sleep 100\n")
+        # One process prints and waits, so the interrupt cannot fall between two commands.
+        os.write(ours, b"(echo sle''eps; exec sleep 100)\n")
         until(lambda: says(b"sleeps"), "a program to interrupt")
-        os.write(ours, b"\x03exit 3\n")
+        said = b""
+        os.write(ours, b"\x03")
+        until(lambda: says(b"# "), "the prompt")
+        os.write(ours, b"exit 3\n")
         assert shell.wait(30) == 3, "control-C ends what runs there, not the shell or swarmctl"
     finally:
         shell.kill()

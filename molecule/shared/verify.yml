@@ -14,10 +14,12 @@
           - -m
           - pytest
           - --quiet
-          - --exitfirst
           - -rA
           - "{{ lookup('ansible.builtin.env', 'MOLECULE_SCENARIO_DIRECTORY') }}/tests"
         chdir: "{{ project }}"
+      environment:
+        # The caller's options come last, so that --maxfail overrides this.
+        PYTEST_ADDOPTS: "--exitfirst {{ lookup('ansible.builtin.env', 'PYTEST_ADDOPTS') }}"
       register: tried
       changed_when: true
 

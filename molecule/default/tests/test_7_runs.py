@@ -50,7 +50,7 @@ def test_an_upgrade_costs_no_request(swarm: Swarm, inventory: Path, other_versio
         done = play(inventory, *words, playbook="playbooks/upgrade.yml")
     assert done.code == 0, done.said
     after = _versions(swarm, hosts)
-    assert len(after) == 1
+    assert len({version.partition("-cp")[0] for version in after}) == 1  # hosts differ in their Python
     assert after.isdisjoint(before)
     assert not calls.lost, f"{calls.answered} were answered"
     assert {node["Spec"]["Availability"] for node in swarm.nodes(1).values()} == {"active"}

@@ -133,7 +133,7 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     @property
     def level(self) -> int:
         """The highest feature level this daemon accepts."""
-        return features.latest() if self.feature_level is None else self.feature_level
+        return features.latest() if self.feature_level is None else features.at_most(self.feature_level)
 
     def __post_init__(self) -> None:
         for name in ("join_port", "rpc_port", "raft_port", "wireguard_port"):

@@ -5,8 +5,10 @@ once every manager has reported a higher one, and it never decreases. Record kin
 not written, and a manager whose own level is below the cluster's does not start as a manager. Set ``feature_level`` in agent.toml to hold
 managers at a lower level while a downgrade must stay possible.
 
-Until the first release there is one level, and incompatible changes of the log or the wire format change that one. Each later level declares
-here what it adds and which specs and revisions need it; code that writes anything else new checks ``Store.feature_level`` first.
+A released level never changes. Each new level declares here what it adds and which specs and revisions need
+it; code that writes anything else new checks ``Store.feature_level`` first.
+
+Levels 2 and 3 are retired: state format 1 used the numbers 1 to 3 for parts of what is now level 1.
 """
 
 from __future__ import annotations
@@ -18,6 +20,7 @@ from swarm_agent.objects.records import Revision
 from swarm_agent.objects.specs import ServiceSpec
 
 FIRST = 1
+LEVEL_4 = 4
 
 
 class Level(NamedTuple):
@@ -30,12 +33,25 @@ class Level(NamedTuple):
     """Whether a node needs this level to run tasks of the revision."""
 
 
-LEVELS: dict[int, Level] = {FIRST: Level(("everything of the first release",))}
+LEVELS: dict[int, Level] = {
+    FIRST: Level(("everything of the first release",)),
+    LEVEL_4: Level(
+        (
+            "the build version of each node",
+            # one line for each addition
+        )
+    ),
+}
 
 
 def latest() -> int:
     """The highest level this release knows."""
     return max(LEVELS)
+
+
+def at_most(number: int) -> int:
+    """The highest known level that does not exceed ``number``, which may be a retired one."""
+    return max((n for n in LEVELS if n <= number), default=FIRST)
 
 
 def above(level: int, spec: ServiceSpec) -> tuple[int, str]:

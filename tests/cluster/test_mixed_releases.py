@@ -45,17 +45,17 @@ def has_web(lab: Lab, on: int) -> bool:
 
 
 @pytest.fixture(autouse=True)
-def swarm_at_first_level(lab):
+def swarm_at_latest_level(lab):
     join_managers(lab)
     lab[1].swarm("service", "create", "-d", "--name", "web", "--replicas", "3", f"{IMAGE}:1", "/task", "serve", "web", "7000")  # fmt: skip
     lab.running(1, "web", 3)
-    assert level(lab, 1) == features.FIRST
+    assert level(lab, 1) == features.latest()
 
 
 def test_one_that_is_upgraded_and_taken_back_keeps_its_data(lab: Lab) -> None:
     restart(lab, 3, LATER)
     until(lambda: has_web(lab, 3), "the upgraded manager to serve", 30)
-    assert level(lab, 3) == features.FIRST
+    assert level(lab, 3) == features.latest()
     restart(lab, 3)
     until(lambda: has_web(lab, 3), "the manager that went back to serve", 30)
     lab.running(3, "web", 3)
@@ -68,7 +68,7 @@ def test_the_level_rises_with_the_last_and_then_nobody_goes_back(lab: Lab) -> No
     until(lambda: level(lab, 1) == next_level.NUMBER, "the level to rise", 30)
     restart(lab, 3)
     said = until(lambda: lab[3].get("/info")["Swarm"]["Error"], "it to say why it does not work", 30)
-    assert "feature level 1" in said
+    assert f"feature level {features.latest()}" in said
     assert f"level {next_level.NUMBER}" in said
     assert not serves(lab, 3)
     assert has_web(lab, 1)

@@ -12,7 +12,7 @@ from swarm_agent.objects import features
 from swarm_agent.objects.records import Revision
 from swarm_agent.objects.specs import ServiceSpec
 
-NUMBER = features.FIRST + 1
+NUMBER = features.latest() + 1
 
 
 def _in_spec(spec: ServiceSpec) -> str:

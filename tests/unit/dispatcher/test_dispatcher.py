@@ -292,7 +292,8 @@ def test_a_node_of_an_older_release_is_not_given_what_it_would_leave_out(
         statuses = dispatcher._reports._statuses
         assert {s.state for _, s in statuses.values()} == {TaskState.REJECTED}
         assert (
-            "needs feature level 2, but this node's swarm-agent knows only level 1" in statuses["t0"][1].err
+            f"needs feature level {next_level.NUMBER}, but this node's swarm-agent knows only level 1"
+            in statuses["t0"][1].err
         )
 
     asyncio.run(main())

@@ -33,7 +33,7 @@ def test_the_lowest_manager_decides_and_one_that_is_away_forbids(
 
 
 def test_every_level_says_what_it_brings() -> None:
-    assert sorted(features.LEVELS) == list(range(features.FIRST, features.latest() + 1))
+    assert sorted(features.LEVELS) == [features.FIRST, *range(features.LEVEL_4, features.latest() + 1)]
     assert all(level.brings for level in features.LEVELS.values())
 
 
@@ -55,11 +55,11 @@ def test_what_a_later_level_brought_is_asked_for_by_spec_and_by_task(monkeypatch
 def test_what_is_told_depends_on_what_helps(monkeypatch: pytest.MonkeyPatch) -> None:
     assert features.too_low(2, 2) == ""
     assert features.too_low(3, 2) == ""
-    beyond = features.too_low(features.FIRST, features.FIRST + 1, "host7")
+    beyond = features.too_low(features.FIRST, next_level.NUMBER, "host7")
     assert beyond.startswith("host7 knows")
-    assert f"install a release that knows level {features.FIRST + 1}" in beyond
+    assert f"install a release that knows level {next_level.NUMBER}" in beyond
     monkeypatch.setitem(features.LEVELS, next_level.NUMBER, next_level.NEXT)
-    assert "feature_level in its agent.toml" in features.too_low(features.FIRST, features.FIRST + 1)
+    assert "feature_level in its agent.toml" in features.too_low(features.FIRST, next_level.NUMBER)
 
 
 def test_the_refusal_crosses_the_wire() -> None:
@@ -75,7 +75,8 @@ def load(path: Path, text: str) -> int:
 
 
 def test_a_manager_is_held_by_its_configuration(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert load(tmp_path, "") == features.FIRST
+    assert load(tmp_path, "") == features.latest()
+    assert load(tmp_path, "feature_level = 3") == features.FIRST
     monkeypatch.setitem(features.LEVELS, next_level.NUMBER, next_level.NEXT)
     assert load(tmp_path, "") == next_level.NUMBER
     assert load(tmp_path, "feature_level = 1") == 1

@@ -154,9 +154,11 @@ def test_a_snapshot_above_our_level_is_refused_and_changes_nothing(
     store = Store(level=1)
     do(store, Put(task(1), 0))
     before = rows(store)
-    with pytest.raises(ReleaseTooOld, match=r"level 1, the swarm is at level 2.*agent\.toml"):
+    with pytest.raises(
+        ReleaseTooOld, match=rf"level 1, the swarm is at level {next_level.NUMBER}.*agent\.toml"
+    ):
         store.restore(9, pieces)
-    assert "level 2" in store.refused
+    assert f"level {next_level.NUMBER}" in store.refused
     assert rows(store) == before
     assert store.index == 1
 

@@ -22,6 +22,8 @@ _PROGRAMS = (
 )
 _CLI = "docker-cli-29.5.2-h280c20c_0"
 _CLI_SHA256 = "6b952a650bc9e75b03146765cad68dae96c2adc05b29485ce677bdf430826c86"
+_COMPOSE = "docker-compose-5.5.1-hfc2019e_0"
+_COMPOSE_SHA256 = "3e0d851dd1a79de75ae7b07d4821179dac2724d870a76b207a6832670bec1bc0"
 
 
 def fetch_engine(release: str) -> Path:
@@ -54,3 +56,9 @@ def build_search_path(release: str) -> str:
 def fetch_cli() -> Path:
     """Return the ``docker`` program of release 29."""
     return build_once(f"releases/{_CLI}", lambda root: unpack_conda(_CLI, _CLI_SHA256, root)) / "bin/docker"
+
+
+def fetch_compose() -> Path:
+    """Return the ``docker-compose`` program, which also runs without ``docker``."""
+    root = build_once(f"releases/{_COMPOSE}", lambda root: unpack_conda(_COMPOSE, _COMPOSE_SHA256, root))
+    return next(root.rglob("docker-compose"))

@@ -120,6 +120,8 @@ class EndpointEntry(_Record):
     interface: str = "eth"  # what the name in the container begins with
     sandbox: str = ""  # path of the container's network namespace, once it has joined
     gateway: str = ""  # the endpoint's option ``swarm.gateway``
+    attachment: str = ""  # of a container outside services: the key of its TaskEntry
+    links: tuple[str, ...] = ()  # its ``--link`` options, as "name:alias"
 
 
 @dataclass(frozen=True, slots=True)

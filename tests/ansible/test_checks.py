@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 import yaml
 from ansible.errors import AnsibleActionFail
+from ansible.template import Templar, trust_as_template
 from ansible_collections.swarm.cluster.plugins.action import swarm_host_info, swarm_inventory, swarm_program
 
 COLLECTION = Path(__file__).resolve().parents[2] / "collections/ansible_collections/swarm/cluster"
@@ -113,7 +114,7 @@ def test_unknown_variables_are_named_with_what_was_meant() -> None:
 
 
 def test_known_variables_come_from_the_roles() -> None:
-    known = swarm_inventory.known_variables()
+    known = set(swarm_inventory.load_role_options())
     assert {
         "swarm_agent_socket",
         "swarm_engine_settings",
@@ -173,6 +174,8 @@ def test_defaults_and_argument_specifications_agree(role: str) -> None:
     ]["main"]["options"]
     defaults = COLLECTION / "roles" / role / "defaults/main.yml"
     values = yaml.safe_load(defaults.read_text()) if defaults.exists() else {}
+    templar = Templar()
+    values = {k: templar.template(trust_as_template(v)) if "{{" in str(v) else v for k, v in values.items()}
     assert {name: option["default"] for name, option in options.items() if "default" in option} == values
 
 

@@ -274,7 +274,7 @@ def test_a_diff_shows_the_changed_places_alone() -> None:
         ("networks[0]", {"networks": [3]}),
         ("env[1]", {"env": ["A=1", "B"]}),
         ("env.A", {"env": {"A": True}}),
-        ("env", {"env": "A=1"}),
+        ("env", {"env": "A"}),
         ("env_files[0]", {"env_files": ["/nowhere"]}),
         ("command", {"command": "a 'b"}),
         ("ulimits[0]", {"ulimits": ["nofile"]}),

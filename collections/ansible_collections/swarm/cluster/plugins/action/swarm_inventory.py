@@ -3,26 +3,55 @@
 
 from __future__ import annotations
 
+import contextlib
 import difflib
 import ipaddress
 from pathlib import Path
 
 import yaml
+from ansible.errors import AnsibleError
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.plugins.action import ActionBase
+from ansible.template import trust_as_template
 from ansible.utils.vars import load_extra_vars
 
 ROLES = Path(__file__).resolve().parents[2] / "roles"
 PLAYBOOKS = ROLES.parent / "meta" / "options.yml"
+DEPRECATED = {"swarm_agent_front_door_port": "swarm_agent_join_port"}
+LOOKUP = trust_as_template("hostvars[host][name]")
+ALLOWED = "swarm_allowed_variables"
 
 
-def known_variables(roles=ROLES):
+def load_role_options(roles=ROLES):
     """Every option of every role, from their argument specifications."""
-    found = set()
+    found = {}
     for path in sorted(roles.glob("*/meta/argument_specs.yml")):
         for entry in yaml.safe_load(path.read_text())["argument_specs"].values():
-            found.update(entry.get("options") or ())
+            found.update(entry.get("options") or {})
     return found
+
+
+def check_variables(templar, hostvars, hosts):
+    """Validate the names and values of all roles' variables. Returns (problems, warnings)."""
+    options = load_role_options()
+    invalid, names = {}, {}
+    for host in hosts:
+        variables, values = hostvars[host], {}
+        for name in options.keys() & set(variables):
+            # A value may depend on facts or role defaults. Its role validates it later.
+            with contextlib.suppress(AnsibleError):
+                values[name] = templar.evaluate_expression(LOOKUP, local_variables={"host": host, "name": name})
+        checked = ArgumentSpecValidator(options).validate(values)
+        for message in checked.error_messages:
+            invalid.setdefault(message, []).append(host)
+        allowed = checked.validated_parameters.get(ALLOWED) or ()
+        names[host] = [name for name in variables if name not in allowed]
+    problems = variable_problems(names, set(options))
+    if problems:
+        problems.append("list variables of your own in " + ALLOWED)
+    problems += ["%s (on %s)" % (message, ", ".join(where)) for message, where in invalid.items()]
+    used = set().union(*names.values())
+    return problems, ["variable %s is deprecated; use %s" % pair for pair in DEPRECATED.items() if pair[0] in used]
 
 
 def group_problems(groups, managers, workers, addresses):
@@ -50,7 +79,7 @@ def variable_problems(host_variables, known):
                 unknown.setdefault(name, []).append(host)
     found = []
     for name, hosts in sorted(unknown.items()):
-        near = difflib.get_close_matches(name, sorted(known), 1)
+        near = difflib.get_close_matches(name, sorted(known - set(DEPRECATED)), 1)
         hint = ": did you mean %s?" % near[0] if near else ": the roles' README files list those that exist"
         shown = ", ".join(hosts[:3]) + (" and %d more" % (len(hosts) - 3) if len(hosts) > 3 else "")
         found.append("unknown variable %s (of %s)%s" % (name, shown, hint))
@@ -192,20 +221,23 @@ class ActionModule(ActionBase):
                 ]
             return result
         found = group_problems(groups, managers, workers, addresses)
-        found += variable_problems({host: list(hostvars[host]) for host in hosts}, known_variables())
+        problems, warnings = check_variables(self._templar, hostvars, hosts)
+        found += problems
         keys = {host: self._own(hostvars[host], "ansible_ssh_private_key_file") for host in hosts}
         found += key_problems(keys, next((hint for hint in (self._own(hostvars[host], "inventory_hint") for host in hosts) if hint), ""))
         warning = even_managers(len(groups.get(managers, ())))
         if warning:
-            result["warnings"] = [warning]
+            warnings.append(warning)
+        if warnings:
+            result["warnings"] = warnings
         result.update(changed=False, problems=found)
         if found:
             result.update(failed=True, msg="the inventory needs a correction: " + "; ".join(found))
         return result
 
     def _own(self, variables, name):
-        """A host's variable, with its templates resolved."""
-        return str(self._templar.copy_with_new_env(available_variables=dict(variables)).template(variables.get(name)) or "")
+        """A host's variable, with its templates resolved. The others stay unresolved: they may need facts."""
+        return str(variables.get(name) or "")
 
     def _address(self, variables, host):
         address = variables.get("ansible_host") or host

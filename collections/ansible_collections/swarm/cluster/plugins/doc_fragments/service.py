@@ -55,10 +55,12 @@ options:
     elements: dict
     suboptions:
       published_port:
-        description: The port on the hosts. If omitted, the swarm chooses one.
+        description: Port on the nodes; assigned automatically if omitted. The alias is deprecated.
+        aliases: [published]
         type: int
       target_port:
-        description: The port in the containers.
+        description: Container port. The alias is deprecated.
+        aliases: [target]
         type: int
         required: true
       protocol:
@@ -134,10 +136,9 @@ options:
     elements: dict
     suboptions:
       type:
-        description: Kind of mount.
+        description: Mount type. Defaults to V(bind) if the source is an absolute path, otherwise V(volume).
         type: str
         choices: [bind, volume, tmpfs]
-        default: bind
       source:
         description: Path on the host, or name of the volume.
         type: str
@@ -146,7 +147,8 @@ options:
         type: str
         required: true
       readonly:
-        description: Whether writing is refused.
+        description: Mount read-only. The alias is deprecated.
+        aliases: [read_only]
         type: bool
         default: false
       propagation:
@@ -215,7 +217,8 @@ options:
         description: Memory, such as V(256M); 0 removes the reservation.
         type: str
   restart_config:
-    description: When a task that has ended is replaced.
+    description: Restart policy. The alias is deprecated.
+    aliases: [restart_policy]
     type: dict
     suboptions:
       condition:
@@ -300,11 +303,13 @@ options:
         description: Consecutive failures after which a container is unhealthy.
         type: int
   logging:
-    description: Where the containers' output goes.
+    description: Logging configuration. The alias is deprecated.
+    aliases: [log_driver]
     type: dict
     suboptions:
       driver:
-        description: Name of the log driver.
+        description: Name of the log driver. The alias is deprecated.
+        aliases: [name]
         type: str
       options:
         description: Its options.

@@ -3,10 +3,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 import re
 import shlex
 
+from ansible.module_utils.common.validation import check_type_dict
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, as_set, plain
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, nano_cpus, nanoseconds, size, text, text_map
@@ -144,6 +146,9 @@ def _environment(params, put):
     for i, path in enumerate(params.get("env_files") or ()):
         found.update(_env_file(path, "env_files[%d]" % i))
     env = params.get("env") or {}
+    if isinstance(env, str):  # JSON or "A=1 B=2", as Ansible converts a dict option
+        with contextlib.suppress(TypeError):
+            env = check_type_dict(env)
     if isinstance(env, dict):
         found.update(text_map(env, "env"))
     elif isinstance(env, list):
@@ -321,7 +326,8 @@ def _healthcheck(health, put):
 
 def _health_test(test):
     if isinstance(test, str):
-        return ["CMD-SHELL", test]
+        words = test.split(",")  # as Ansible converts a list option
+        return words if words[0] in ("NONE", "CMD", "CMD-SHELL") else ["CMD-SHELL", test]
     if not isinstance(test, list) or (test and test[0] not in ("NONE", "CMD", "CMD-SHELL")):
         raise Invalid("healthcheck.test", "must be a string, or a list that begins with CMD, CMD-SHELL or NONE, not %r" % (test,))
     return [text(word, "healthcheck.test") for word in test]

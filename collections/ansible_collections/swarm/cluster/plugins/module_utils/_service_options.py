@@ -45,8 +45,8 @@ SPEC = {
         "type": "list",
         "elements": "dict",
         "options": {
-            "published_port": {"type": "int"},
-            "target_port": {"type": "int", "required": True},
+            "published_port": {"type": "int", "aliases": ["published"]},
+            "target_port": {"type": "int", "required": True, "aliases": ["target"]},
             "protocol": {"type": "str", "choices": ["tcp", "udp", "sctp"], "default": "tcp"},
             "mode": {"type": "str", "choices": ["ingress", "host"], "default": "ingress"},
         },
@@ -59,10 +59,10 @@ SPEC = {
         "type": "list",
         "elements": "dict",
         "options": {
-            "type": {"type": "str", "choices": ["bind", "volume", "tmpfs"], "default": "bind"},
+            "type": {"type": "str", "choices": ["bind", "volume", "tmpfs"]},
             "source": {"type": "str"},
             "target": {"type": "str", "required": True},
-            "readonly": {"type": "bool", "default": False},
+            "readonly": {"type": "bool", "default": False, "aliases": ["read_only"]},
             "propagation": {
                 "type": "str",
                 "choices": ["shared", "slave", "private", "rshared", "rslave", "rprivate"],
@@ -88,6 +88,7 @@ SPEC = {
     "limits": {"type": "dict", "options": dict(_RESOURCES, pids={"type": "int"})},
     "reservations": {"type": "dict", "options": _RESOURCES},
     "restart_config": {
+        "aliases": ["restart_policy"],
         "type": "dict",
         "options": {
             "condition": {"type": "str", "choices": ["none", "on-failure", "any"]},
@@ -109,8 +110,9 @@ SPEC = {
         },
     },
     "logging": {
+        "aliases": ["log_driver"],
         "type": "dict",
-        "options": {"driver": {"type": "str"}, "options": {"type": "dict"}},
+        "options": {"driver": {"type": "str", "aliases": ["name"]}, "options": {"type": "dict"}},
     },
     "stop_grace_period": {"type": "str"},
     "stop_signal": {"type": "str"},

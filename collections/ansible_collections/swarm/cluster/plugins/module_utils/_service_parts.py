@@ -39,6 +39,8 @@ def network(option, path):
     if unknown:
         raise Invalid("%s.%s" % (path, sorted(unknown)[0]), "is unknown; known are name, aliases and options")
     aliases = option.get("aliases") or []
+    if isinstance(aliases, str):  # as Ansible converts a list option
+        aliases = aliases.split(",")
     if not isinstance(aliases, list):
         raise Invalid(path + ".aliases", "must be a list")
     return option["name"], [text(alias, path + ".aliases") for alias in aliases], text_map(option.get("options") or {}, path + ".options")
@@ -57,7 +59,8 @@ def reference(kind, option, ids, path):
 
 
 def mount(option, path):
-    kind, source = option["type"], option["source"]
+    source = option["source"]
+    kind = option["type"] or ("bind" if (source or "").startswith("/") else "volume")
     if kind == "bind" and not (source or "").startswith("/"):
         raise Invalid(path + ".source", "a bind mount needs the absolute path of a directory or file on the host")
     if kind == "tmpfs" and source:

@@ -34,6 +34,11 @@ options:
     type: list
     elements: str
     default: []
+  packages:
+    description:
+      - Deprecated. Use O(commands). Maps required commands to the packages that are reported as missing.
+    type: dict
+    default: {}
   tcp_ports:
     description:
       - TCP ports that C(swarm-agent) listens on.
@@ -211,6 +216,13 @@ def inspect_ufw(module):
     return _ports.find_closed_ports(status, ports)
 
 
+def find_missing(module):
+    if module.params["packages"]:
+        module.warn("swarm_host_info: option packages is deprecated; use commands")
+    names = {**{command: command for command in module.params["commands"]}, **module.params["packages"]}
+    return sorted({name for command, name in names.items() if shutil.which(command) is None})
+
+
 def find_missing_recommends():
     """Commands of the packages that Debian's and Ubuntu's engine only recommends."""
     commands = ["update-ca-certificates"]
@@ -352,6 +364,7 @@ def main():
         checks={"type": "list", "elements": "str", "choices": ["engine", "agent", "member"], "default": []},
         engine_socket={"type": "path"},
         commands={"type": "list", "elements": "str", "default": []},
+        packages={"type": "dict", "default": {}},
         tcp_ports={"type": "list", "elements": "int", "default": [2377, 2378, 7946]},
         udp_ports={"type": "list", "elements": "int", "default": [4789]},
         metrics_addr={"type": "str", "default": ""},
@@ -383,7 +396,7 @@ def main():
         "systemd": os.path.isdir("/run/systemd/system"),
         "free_mb": {path: free_mb(path) for path in ("/var/lib/swarm-agent", "/opt/swarm-agent", "/var/lib/docker")},
         "apt": shutil.which("apt-get") is not None,
-        "missing": sorted(command for command in params["commands"] if shutil.which(command) is None),
+        "missing": find_missing(module),
         "kernel": kernel() if "agent" in params["checks"] else {},
         "units": {name: units[name] for name in UNITS},
         "ports": [one for one in listeners(params["tcp_ports"], params["udp_ports"]) if not one["own"]],

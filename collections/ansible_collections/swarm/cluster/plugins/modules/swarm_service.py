@@ -84,6 +84,17 @@ options:
     description:
       - What an earlier run returned as RV(resume) when its time ran out. Then nothing is changed, and this run only goes on waiting.
     type: dict
+  constraints:
+    description: Deprecated. Use O(placement.constraints).
+    type: list
+    elements: str
+  preferences:
+    description: Deprecated list of spread keys. Use O(placement.preferences).
+    type: list
+    elements: str
+  max_replicas_per_node:
+    description: Deprecated. Use O(placement.replicas_max_per_node).
+    type: int
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -148,7 +159,7 @@ import time
 from urllib.parse import quote
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _converge, _outcome, _service, _service_options
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _converge, _deprecated, _outcome, _service, _service_options
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
@@ -167,6 +178,8 @@ class ServiceModule:
         self.missing = []  # what an earlier task may have created, had this not been check mode
 
     def run(self):
+        for warning in _deprecated.migrate_service_options(self.params):
+            self.module.warn(warning)
         _service.check_name(self.name)
         if self.params["resolve_image"] not in ("always", "changed", "never"):
             raise Invalid("resolve_image", "must be always, changed or never")
@@ -385,7 +398,7 @@ def assignments_of(mode):
 
 
 def main():
-    spec = dict(_service_options.SPEC)
+    spec = dict(_service_options.SPEC, **_deprecated.SERVICE_SPEC)
     spec.update(_client.ARGUMENTS)
     spec.update(
         name={"type": "str", "required": True},

@@ -23,7 +23,7 @@ swarm_agent_api_addr: ""
 swarm_agent_api_certificates: ""
 
 # TCP ports, the same on all hosts.
-swarm_agent_join_port: 2377
+swarm_agent_join_port: "{{ swarm_agent_front_door_port | default(2377) }}"
 swarm_agent_rpc_port: 2378
 swarm_agent_raft_port: 7946
 

@@ -39,6 +39,9 @@ argument_specs:
         description: TCP port for joining, also shown in Docker's own fields.
         type: int
         default: 2377
+      swarm_agent_front_door_port:
+        description: Deprecated. Use C(swarm_agent_join_port).
+        type: int
       swarm_agent_rpc_port:
         description: TCP port between the agents.
         type: int

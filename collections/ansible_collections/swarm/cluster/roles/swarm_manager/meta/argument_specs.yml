@@ -11,6 +11,10 @@ argument_specs:
         description: >-
           The address at which the other hosts reach this one. Default: the address of its default route.
         type: str
+      swarm_allowed_variables:
+        description: Your own variables that begin with C(swarm_). The inventory check rejects other unknown names.
+        type: list
+        elements: str
       swarm_data_path_addr:
         description: The address for traffic between containers, if it is not the advertised one.
         type: str

@@ -1,0 +1,29 @@
+"""site.yml rejects invalid variables of any role before it connects to a host."""
+
+import json
+
+from devtools.hosts.swarm import play, tasks
+
+
+def test_variables_are_validated_first(tmp_path):
+    variables = {
+        "swarm_node_availability": "drained",
+        "swarm_subnet_size": "{{ 'large' }}",
+        "swarm_advertise_addr": "{{ ansible_facts.later }}",
+        "swarm_node_labels": {"zone": "{{ ansible_facts.later }}"},
+        "swarm_agent_front_door_port": 2400,
+        "swarm_stack_name": "shop",
+        "swarm_allowed_variables": ["swarm_stack_name"],
+    }
+    # Should the check pass, the run still reaches no host.
+    variables["ansible_ssh_executable"] = "/bin/false"
+    inventory = tmp_path / "hosts.json"
+    inventory.write_text(json.dumps({"managers": {"hosts": {"one": variables}}, "workers": {"hosts": {}}}))
+    result = play(inventory)
+    output = " ".join(result.said.split())
+    assert (result.code, tasks(result.said)[-1]) == (2, "Check groups and variables"), result.said
+    assert "swarm_node_availability must be one of" in output, result.said
+    assert "swarm_subnet_size" in output
+    assert "swarm_agent_front_door_port is deprecated; use swarm_agent_join_port" in output
+    for accepted in ("swarm_stack_name", "swarm_advertise_addr", "swarm_node_labels"):
+        assert accepted not in output

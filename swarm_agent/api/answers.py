@@ -292,6 +292,10 @@ class WarnedView(ApiAnswer, frozen=True, kw_only=True):
     warnings: list[str] | None
 
 
+class ChangedView(ApiAnswer, frozen=True, kw_only=True):
+    changed: bool
+
+
 class PrunedView(ApiAnswer, frozen=True, kw_only=True):
     networks_deleted: list[str] | None
 

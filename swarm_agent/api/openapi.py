@@ -137,6 +137,9 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("POST", "/swarm-agent/rebalance"): Operation("Which tasks would move to even out services; Apply moves them", a.MovesView, RebalanceRequest),
     ("GET", "/swarm-agent/services/{id}/revisions"): Operation("The kept revisions of a service, newest first", list[a.RevisionView]),
     ("POST", "/swarm-agent/services/{id}/rollback"): Operation("Roll back to a revision", query=("to",)),
+    ("POST", "/swarm-agent/services/{id}/registry-auth"): Operation(
+        "Replace only the service's registry credentials", a.ChangedView, headers=LOGIN, dry_run=True
+    ),
     ("POST", "/swarm-agent/services/{id}/pause"): Operation("Have the service's update replace no more tasks; the next update goes on"),
     ("POST", "/swarm-agent/services/{id}/run"): Operation("Run a job now"),
     ("GET", "/swarm-agent/services/{id}/why"): Operation("Why a service is not in its desired state", a.ExplainedView),

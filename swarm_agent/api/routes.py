@@ -134,6 +134,8 @@ ROUTES: tuple[ApiRoute, ...] = (
     _route(Where.MANAGER, "GET", "/swarm-agent/services/{id}/revisions", revisions.list_),
     _route(Where.LEADER, "POST", "/swarm-agent/services/{id}/rollback", revisions.parse_roll_back),
     _route(Where.LEADER, "POST", "/swarm-agent/services/{id}/pause", revisions.parse_pause),
+    _route(Where.LEADER, "POST", "/swarm-agent/services/{id}/registry-auth", revisions.parse_registry_auth),
+    _dry_run("POST", "/swarm-agent/services/{id}/registry-auth", revisions.parse_registry_auth),
     _route(Where.LEADER, "POST", "/swarm-agent/services/{id}/run", revisions.parse_run),
     _route(Where.LEADER, "GET", "/swarm-agent/services/{id}/why", explain.parse_why),
     _route(Where.MANAGER, "GET", "/swarm-agent/progress", progress.of_services),

@@ -49,6 +49,7 @@ class IssueRequest(msgspec.Struct):
     clock: int = 0  # of the joining host, nanoseconds since the epoch
     feature_level: int = features.FIRST  # of the joining host
     host_net: HostNet = HostNet()  # of the joining host
+    used_vxlan_port: int = 0  # by a Docker Swarm on the joining host; older managers ignore it
 
 
 class ReissueRequest(msgspec.Struct):

@@ -71,6 +71,12 @@ class CertificateIssuer:
             raise UserError(f'invalid Availability: "{request.availability}"')
         self._check_clock(request.clock, request.hostname)
         self._check_node_network(cluster, request)
+        if request.used_vxlan_port == cluster.underlay.vxlan_port:
+            raise UserError(
+                f"{hostname or 'this node'} cannot join: its engine is in a Docker Swarm that also uses UDP "
+                f"port {request.used_vxlan_port}. Leave that swarm first, or create this one with another "
+                "--data-path-port (swarm_data_path_port)"
+            )
         too_low = features.too_low(
             request.feature_level, cluster.feature_level, request.hostname or "this node"
         )

@@ -164,9 +164,7 @@ class Enrollment:
         address = self._environment.address
         host = await address(wanted, "advertise address") if wanted else await _address_towards(remotes)
         data_addr = await address(request.data_path_addr or host, "data path address")
-        identity, issued = await self._get_certificate(
-            remotes, token, request.availability or "", str(engine.get("Name", ""))
-        )
+        identity, issued = await self._get_certificate(remotes, token, request.availability or "", engine)
         membership = MembershipRecord(
             cluster_id=issued.cluster_id,
             node_id=issued.node_id,
@@ -180,7 +178,7 @@ class Enrollment:
         return EnrollmentPlan(membership, identity, warnings=issued.warnings)
 
     async def _get_certificate(
-        self, remotes: list[str], token: str, availability: str, hostname: str
+        self, remotes: list[str], token: str, availability: str, engine: dict[str, Any]
     ) -> tuple[NodeIdentity, Issued]:
         """Ask the managers one after another."""
         key, csr = ca.make_request(self._environment.certificates)
@@ -188,7 +186,8 @@ class Enrollment:
             csr=csr,
             token=token,
             availability=availability,
-            hostname=hostname,
+            hostname=str(engine.get("Name", "")),
+            used_vxlan_port=_data_path_port(engine) if other_swarm(engine) else 0,
             clock=self._environment.now(),
             feature_level=self._config.level,
             host_net=msgspec.structs.replace(await self._own_networks(), mtus={}),  # nobody asks for these

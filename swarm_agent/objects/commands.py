@@ -91,6 +91,13 @@ class RemoveService(Command, frozen=True):
     service: str
 
 
+class SetRegistryAuth(Command, frozen=True):
+    """Replace a service's registry credentials and nothing else. Needs feature level 4."""
+
+    service: str
+    registry_auth: str
+
+
 class PauseUpdate(Command, frozen=True):
     """Have the update or rollback of a service replace no more tasks. The next update of the service, even to the same spec, goes on."""
 
@@ -289,6 +296,7 @@ AnyCommand = (
     | RollBackService
     | RollBackToRevision
     | RemoveService
+    | SetRegistryAuth
     | PauseUpdate
     | RunJob
     | Rebalance

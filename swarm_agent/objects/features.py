@@ -38,6 +38,7 @@ LEVELS: dict[int, Level] = {
     LEVEL_4: Level(
         (
             "the build version of each node",
+            "replacing only the registry credentials of a service",
             # one line for each addition
         )
     ),

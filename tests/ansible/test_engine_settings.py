@@ -19,12 +19,15 @@ class _Module:
     def __init__(self, params: dict[str, Any], *, check: bool) -> None:
         self.params, self.check_mode = params, check
 
+    def warn(self, text):
+        print(text)
+
 
 @pytest.fixture
 def run(tmp_path: Path) -> Run:
     def once(state: str = "present", *, check: bool = False, **params: Any) -> dict[str, Any]:
         given = {
-            "state": state, "settings": {}, "certificates": [], "keep": [],
+            "state": state, "settings": {}, "certificates": [], "keep": [], "purge": False,
             "directory": str(tmp_path / "docker"), "record": str(tmp_path / "own" / "before.json"), **params,
         }  # fmt: skip
         found: dict[str, Any] = swarm_engine_settings.SettingsModule(_Module(given, check=check)).run()
@@ -142,3 +145,21 @@ def test_what_systemctl_shows() -> None:
     }
     absent = _process.unit({"LoadState": "not-found", "ActiveState": "inactive"})
     assert (absent["there"], absent["process"]) == (False, None)
+
+
+def test_unlisted_settings_are_restored_except_for_storage(tmp_path, run, capsys):
+    path = tmp_path / "docker/daemon.json"
+    path.parent.mkdir()
+    path.write_text('{"log-driver": "syslog", "mtu": 1400}')
+    settings = {**OURS, "debug": True, "data-root": "/srv/docker"}
+    run(settings=settings, certificates=[{"name": "registry:5000", "content": "PEM"}])
+    fewer = {"settings": {"live-restore": True}, "purge": True}
+    expected = {"log-driver": "syslog", "mtu": 1400, "live-restore": True, "data-root": "/srv/docker"}
+    assert run(check=True, **fewer)["merged"] == expected
+    assert run(**fewer)["settings"] == ["debug", "log-driver"]
+    assert json.loads(path.read_text()) == expected
+    assert "data-root is no longer in swarm_engine_settings" in capsys.readouterr().out
+    assert list(tmp_path.rglob("ca.crt")) == []
+
+    path.write_text(json.dumps({**expected, "debug": True}))  # the user's own setting from now on
+    assert not run(**fewer)["changed"]

@@ -8,8 +8,8 @@ from swarm_agent.api.backend import Backend
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.views import time_text
 from swarm_agent.http.server import HttpError, Request, Response, json_response
-from swarm_agent.objects import defaults
-from swarm_agent.objects.commands import PauseUpdate, Rebalance, RollBackToRevision, RunJob
+from swarm_agent.objects import defaults, features
+from swarm_agent.objects.commands import PauseUpdate, Rebalance, RollBackToRevision, RunJob, SetRegistryAuth
 from swarm_agent.objects.normalise import parse_json
 from swarm_agent.objects.records import Service
 
@@ -52,6 +52,16 @@ async def parse_roll_back(backend: Backend, request: Request, wanted: str) -> Ro
 async def parse_pause(backend: Backend, request: Request, wanted: str) -> PauseUpdate:  # noqa: ARG001
     """``POST /swarm-agent/services/{id}/pause``."""
     return PauseUpdate(wanted)
+
+
+async def parse_registry_auth(backend: Backend, request: Request, wanted: str) -> SetRegistryAuth:
+    """``POST /swarm-agent/services/{id}/registry-auth``."""
+    header = request.header("x-registry-auth")
+    if not header:
+        raise HttpError(400, "the header X-Registry-Auth is required")
+    if backend.store.feature_level < features.LEVEL_4:
+        raise HttpError(501, "changing only registry credentials needs feature level 4: upgrade all managers")
+    return SetRegistryAuth(wanted, header)
 
 
 async def parse_run(backend: Backend, request: Request, wanted: str) -> RunJob:  # noqa: ARG001

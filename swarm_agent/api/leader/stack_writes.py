@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from swarm_agent.api.backend import Backend
-from swarm_agent.api.leader import network_writes, service_rows
+from swarm_agent.api.leader import network_writes, registry_auth, service_rows
 from swarm_agent.api.leader.questions import MAX_TASKS, shown_step
 from swarm_agent.api.leader.secret_writes import removal, version_of
 from swarm_agent.api.resolve import content_of
@@ -154,6 +154,9 @@ class _Draft:
             service, revision = service_rows.updated(backend, view, there, spec, auth or there.registry_auth)
             fields = service_diff(there.spec, spec)
             if not fields and revision.id == there.revision_id:
+                if registry_auth.is_new(auth, there):
+                    there = msgspec.structs.replace(there, registry_auth=auth)
+                    self._note("update", "credentials", spec.name)
                 view.put(there)
                 return
             self._note(

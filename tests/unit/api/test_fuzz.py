@@ -106,6 +106,7 @@ BODIES: dict[str, tuple[Any, ...]] = {
     "/swarm-agent/compose": ({"Name": "new", "Files": ["compose.yml"], "Contents": {"compose.yml": COMPOSE}, "Environment": {"A": "1"}},),
     "/swarm-agent/stacks/{}/plan": (STACK,), "/swarm-agent/stacks/{}/deploy": (STACK,),
     "/swarm-agent/tasks/{}/exec": ({"Cmd": ["sh"], "Tty": True, "AttachStdin": True},),
+    "/swarm-agent/services/{}/registry-auth": ({},),
     "/swarm-agent/services/{}/rollback": ({"Revision": 1},), "/swarm-agent/services/{}/run": ({},), "/swarm-agent/services/{}/pause": ({},),
     "/swarm-agent/logins": ({"Server": "registry.example:5000/team", "Username": "ann", "Password": "hush"},),
     "/swarm-agent/mutes": ({"Code": "NODE_DOWN", "Node": "host2", "For": 3600 * SECOND, "Because": "being repaired"},),

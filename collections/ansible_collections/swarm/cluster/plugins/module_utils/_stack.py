@@ -90,15 +90,18 @@ def _asked(helper, registry):
     return {"username": answer["Username"], "password": answer["Secret"], "serveraddress": registry}
 
 
-def halves(changes):
+def halves(changes, hide_values=False):
     """The changes that the API reports as the two halves of a diff: by kind and name, the fields that differ."""
     before, after = {}, {}
     for change in changes:
         key = "%s %s" % (change["Kind"], change["Name"])
+        fields = change.get("Changes") or ()
+        if hide_values:  # Ansible masks only a secret's current value, not the one that it replaces
+            fields = [dict(field, Before="(old value)", After="(new value)") for field in fields]
         if change["Action"] != "create":
-            before[key] = {field["Path"]: field["Before"] for field in change.get("Changes") or ()}
+            before[key] = {field["Path"]: field["Before"] for field in fields}
         if change["Action"] != "remove":
-            after[key] = {field["Path"]: field["After"] for field in change.get("Changes") or ()}
+            after[key] = {field["Path"]: field["After"] for field in fields}
             moves = ["%s %s" % (step["Action"], step.get("To") or "") for step in change.get("Placement") or () if step["Action"] != "keep"]
             if moves:
                 after[key]["tasks"] = sorted(moves)

@@ -51,6 +51,12 @@ options:
         description: The certificate, in PEM.
         type: str
         required: true
+  purge:
+    description:
+      - With V(present), restore keys and certificates that this module set earlier and that are no longer listed.
+      - Keys that select the engine's storage are kept, with a warning.
+    type: bool
+    default: false
   keep:
     description:
       - With V(absent), keys that are not restored yet.
@@ -88,6 +94,10 @@ paths:
   returned: success
   type: list
   elements: str
+merged:
+  description: All settings after the change.
+  returned: when O(purge=true)
+  type: dict
 ours:
   description: The keys in the file that this module has set.
   returned: success
@@ -106,6 +116,9 @@ import tempfile
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _process
+
+# Reverting one of these would hide the host's images, containers and volumes.
+STORAGE_KEYS = ("data-root", "graph", "storage-driver", "storage-opts", "userns-remap")
 
 
 def nothing():
@@ -200,6 +213,7 @@ class SettingsModule:
             self.apply(record, noted)
         keys = sorted(key for key in set(before) | set(after) if before.get(key) != after.get(key))
         return {
+            **({"merged": after} if self.params["purge"] else {}),
             "changed": bool(self.changes),
             "paths": [path for path, _was, _content in self.changes],
             "settings": keys,
@@ -224,13 +238,36 @@ class SettingsModule:
         if was != content:
             self.changes.append((path, was, content))
 
+    def certificate_path(self, certificate):
+        return os.path.join(self.params["directory"], "certs.d", certificate["name"], "ca.crt")
+
+    def purge(self, settings, record):
+        """Restore what is no longer listed. Returns (the settings, the record without those entries)."""
+        keep = set(self.params["settings"])
+        for key, note in record["settings"].items():
+            storage = key in STORAGE_KEYS or (key == "features" and "containerd-snapshotter" in note["set"])
+            if storage and key not in keep and settings.get(key) == note["set"]:
+                keep.add(key)
+                self.module.warn(
+                    "%s is no longer in swarm_engine_settings, but stays in %s because it selects the engine's "
+                    "storage. List it again, or remove it from the file" % (key, self.settings_path)
+                )
+        listed = {self.settings_path, *map(self.certificate_path, self.params["certificates"])}
+        for path, note in record["files"].items():
+            if path not in listed and read(path) == note["set"]:
+                self.change(path, note["was"])
+        files = {path: note for path, note in record["files"].items() if path in listed}
+        return take_back(settings, dict(record, files=files), keep)
+
     def present(self, before, record):
         after, noted = put(before, self.params["settings"], record)
+        if self.params["purge"]:
+            after, noted = self.purge(after, noted)
         noted = dict(noted, files=dict(noted["files"]), directories=list(noted["directories"]))
         if before != after:
             noted["files"].setdefault(self.settings_path, {"was": read(self.settings_path)})
         for certificate in self.params["certificates"]:
-            path = os.path.join(self.params["directory"], "certs.d", certificate["name"], "ca.crt")
+            path = self.certificate_path(certificate)
             if read(path) != certificate["content"]:
                 note = noted["files"].get(path) or {"was": read(path)}
                 noted["files"][path] = dict(note, set=certificate["content"])
@@ -253,13 +290,17 @@ class SettingsModule:
         return after, nothing()
 
     def apply(self, record, noted):
-        if self.params["state"] == "present" and noted != record:
-            write(self.params["record"], json.dumps(noted, indent=2) + "\n", 0o600)
+        # Purged entries leave the record last, so that an interrupted run still has them.
+        both = dict(noted, **{part: {**record[part], **noted[part]} for part in ("settings", "files")})
+        if self.params["state"] == "present" and both != record:
+            write(self.params["record"], json.dumps(both, indent=2) + "\n", 0o600)
         for path, _was, content in self.changes:
             if content is None:
                 os.unlink(path)
             else:
                 write(path, content)
+        if self.params["state"] == "present" and noted != both:
+            write(self.params["record"], json.dumps(noted, indent=2) + "\n", 0o600)
         if self.params["state"] == "absent" and not self.params["keep"]:
             for directory in sorted(record["directories"], key=len, reverse=True):
                 if os.path.isdir(directory) and not os.listdir(directory):
@@ -279,6 +320,7 @@ def main():
                 "default": [],
                 "options": {"name": {"type": "str", "required": True}, "content": {"type": "str", "required": True}},
             },
+            "purge": {"type": "bool", "default": False},
             "keep": {"type": "list", "elements": "str", "default": [], "no_log": False},
             "directory": {"type": "path", "default": "/etc/docker"},
             "record": {"type": "path", "default": "/etc/swarm-agent/engine-before.json"},

@@ -53,8 +53,8 @@ options:
     default: changed
   registry_auth:
     description:
-      - Credentials for the image's registry, which are passed to the nodes that pull the image. They are stored when the service is created or
-        changed otherwise; new ones alone are no change. C(swarmctl registry login) stores a login for all services, which can be renewed.
+      - Credentials for the image's registry, passed to the nodes that pull it. Changing them restarts no task.
+      - C(swarmctl registry login) stores credentials for all services.
     type: dict
     suboptions:
       username:
@@ -258,7 +258,20 @@ class ServiceModule:
             "diff": _compare.diff(before, after, changed),
             "service": dict(service, Spec=after),
         }
+        if not changed and self.params["registry_auth"] and self.replace_credentials(service["ID"]):
+            result.update(changed=True, changes=["RegistryAuth"])
         return self.settle(service["ID"], result, stale)
+
+    def replace_credentials(self, service_id):
+        """Return whether the stored registry credentials differed."""
+        path = "/swarm-agent/services/%s/registry-auth" % service_id
+        try:
+            return self.client.change("POST", path, headers=self.auth_header())["Changed"]
+        except ApiError as error:
+            if error.status not in (404, 501):
+                raise
+        self.module.warn("until all managers are upgraded, a change of registry_auth alone needs force_update")
+        return False
 
     def create(self, replaces=None):
         if self.params["image"] is None:

@@ -11,7 +11,7 @@ version_added: 0.1.0
 description:
   - Deploys or removes a stack, all at once or not at all, and waits until its services have converged.
   - What it deploys is the same as with C(docker stack deploy) and C(swarmctl stack deploy), so all three can be used on one stack.
-  - Variables in the files come from the task's C(environment).
+  - Variables in the files come from O(secret_variables) and the task's C(environment).
   - Must run on a manager.
 extends_documentation_fragment:
   - swarm.cluster.connection
@@ -43,6 +43,12 @@ options:
       - Relative paths in a file begin at the first file's directory, those in a first mapping at C(/).
     type: list
     elements: raw
+  secret_variables:
+    description:
+      - Variables for the Compose files whose values are not logged, and are masked in the result.
+      - They override the task's C(environment), which C(sudo) writes to the host's journal and C(-vvv) prints.
+      - The diff then names the changed fields without their values.
+    type: dict
   profiles:
     description:
       - Profiles whose services are included.
@@ -97,6 +103,8 @@ EXAMPLES = r"""
     compose:
       - /srv/shop/compose.yaml
     prune: true
+    secret_variables:
+      DB_PASSWORD: "{{ vault_db_password }}"
   environment:
     TAG: "1.4"
 
@@ -144,9 +152,10 @@ import time
 from urllib.parse import quote
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.common.parameters import remove_values
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _stack
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
+from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
 
 class StackModule:
@@ -183,11 +192,14 @@ class StackModule:
             if set(self.params["resume"]) != {"changed"}:
                 raise Invalid("resume", "is not what an earlier run has returned")
             result = {"changed": False, "changes": []}
-            return dict(result, services=self.settle(set(self.params["resume"]["changed"]), result))
+            # Ansible has masked the parts of these names that equal a secret.
+            masked, secrets = self.params["resume"]["changed"], self.module.no_log_values
+            changed = {s["Name"] for s in self.services() if remove_values(s["Name"], secrets) in masked}
+            return dict(result, services=self.settle(changed, result))
         project = _stack.read(
             self.client,
             self.params["compose"],
-            dict(os.environ),
+            {**os.environ, **text_map(self.params["secret_variables"] or {}, "secret_variables")},
             Name=self.params["name"],
             Profiles=self.params["profiles"],
             Digests=self.params["resolve_image"] == "always",
@@ -209,7 +221,7 @@ class StackModule:
             "changed": bool(answer["Changes"]),
             "changes": ["%s %s %s" % (c["Action"], c["Kind"], c["Name"]) for c in answer["Changes"]],
             "services": [],
-            "diff": _stack.halves(answer["Changes"]),
+            "diff": _stack.halves(answer["Changes"], hide_values=bool(self.params["secret_variables"])),
         }
         if not self.module.check_mode:
             changed = {change["Name"] for change in answer["Changes"] if change["Kind"] == "service"}
@@ -252,6 +264,7 @@ def main():
         name={"type": "str", "required": True},
         state={"type": "str", "choices": ["present", "absent"], "default": "present"},
         compose={"type": "list", "elements": "raw"},
+        secret_variables={"type": "dict", "no_log": True},
         profiles={"type": "list", "elements": "str", "default": []},
         prune={"type": "bool", "default": False},
         resolve_image={"type": "str", "choices": ["always", "never"], "default": "always"},

@@ -13,6 +13,8 @@
   swarm.cluster.swarm_engine_settings:
     settings: "{{ swarm_engine_wanted }}"
     certificates: "{{ swarm_engine_certificates }}"
+    purge: "{{ not swarm_engine_guest | bool }}"
+  register: swarm_engine_written
 
 - name: Install missing commands
   swarm.cluster.swarm_packages:

@@ -66,7 +66,9 @@ swarm_engine_reloadable:
 
 # Records which settings the engine's process has applied. It does not survive a reboot.
 swarm_engine_record: /run/swarm-agent/engine.json
-swarm_engine_merged: "{{ ansible_facts.cluster_host.daemon_json.settings | combine(swarm_engine_wanted) }}"
+swarm_engine_merged: >-
+  {{ swarm_engine_written.merged | default(ansible_facts.cluster_host.daemon_json.settings)
+     | combine(swarm_engine_wanted) }}
 # null if no engine runs; its settings are null if they are unknown.
 swarm_engine_taken_up: "{{ ansible_facts.cluster_host.engine.taken_up }}"
 swarm_engine_differing: >-

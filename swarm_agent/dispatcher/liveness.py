@@ -7,7 +7,7 @@ the other managers that it still leads, and gives the nodes as much time as a ne
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection
 
 SILENCE = 0.7  # heartbeat periods (of five beats each) without a beat after which a node is lost
 OVERDUE = 0.35  # periods without a beat after which a node counts as silent together with a lost one
@@ -73,7 +73,7 @@ class Liveness:
             return now
         return min([*self._deadline.values(), *(at + after for at in self._heard.values())], default=now)
 
-    def in_doubt(self, lost: Iterable[str], now: float, period: float) -> bool:
+    def in_doubt(self, lost: Collection[str], now: float, period: float) -> bool:
         """Whether the fault is probably this manager's own, given the nodes that seem ``lost``. Resets the count of attempts if it is not."""
         overdue = {n for n, at in self._heard.items() if now - at > period * OVERDUE} - self._excused
         overdue |= set(lost)
@@ -81,7 +81,10 @@ class Liveness:
             return self._asking < AGAIN
         if len(overdue) > 1 and 2 * len(overdue) > len(self._deadline):
             return self._asking < 1
-        self._asking = 0
+        # Nodes that were never heard are not overdue while their extension runs.
+        # A reset then would extend it forever.
+        if lost or self._deadline.keys() <= self._heard.keys():
+            self._asking = 0
         return False
 
     def ask(self, now: float, period: float) -> None:

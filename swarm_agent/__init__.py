@@ -3,4 +3,4 @@
 ``docs/design/rooms.md`` describes the packages and which may import which.
 """
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import logging
 import os
 import re
 import tomllib
@@ -12,10 +13,13 @@ from typing import Literal
 import msgspec
 
 from swarm_agent.log_format import LOG_LEVELS
+from swarm_agent.migrations.files import RENAMED_KEYS, rename_keys
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.records import Generic
 from swarm_agent.objects.underlay import WIREGUARD_PORT
+
+log = logging.getLogger(__name__)
 
 _KIND = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 _ENTRY = re.compile(r"[0-9]+:[0-9a-f]{16}")
@@ -239,13 +243,15 @@ def parse_config(path: Path, text: str) -> AgentConfig:
         raw = tomllib.loads(text)
     except tomllib.TOMLDecodeError as err:
         raise InvalidSpec(f"{path}: {err}") from err
+    for old in RENAMED_KEYS.keys() & raw.keys():
+        log.warning("%s: %s is deprecated, use %s", path, old, RENAMED_KEYS[old])
     # The role sets the variable, because a release that does not know the key would refuse the file.
     if value := os.environ.get("SWARM_AGENT_TASK_SOCKET"):
         if value not in ("swarm", "engine"):
             raise InvalidSpec(f"SWARM_AGENT_TASK_SOCKET: {value!r} is neither swarm nor engine")
         raw.setdefault("task_socket", value)
     try:
-        return msgspec.convert(raw, AgentConfig)
+        return msgspec.convert(rename_keys(raw), AgentConfig)
     except (msgspec.ValidationError, ValueError) as err:
         known = ", ".join(f.name for f in msgspec.structs.fields(AgentConfig))
         raise InvalidSpec(f"{path}: {err}. Known keys: {known}") from err

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import gc
+import getpass
 import hashlib
 import logging
 import os
@@ -16,9 +17,9 @@ import sys
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
 from pathlib import Path
 
+import msgspec
 import uvloop
 
-from swarm_agent import __version__
 from swarm_agent.agent.attachments import Attachments
 from swarm_agent.agent.engine_client import EngineClient
 from swarm_agent.api.access import TcpAccess
@@ -44,6 +45,7 @@ from swarm_agent.network.model.contract import NetworkView, NodeNetwork
 from swarm_agent.network.state_files import StateFiles
 from swarm_agent.node.member import LocalMember
 from swarm_agent.node.node import LocalNode
+from swarm_agent.node.state_check import check_state
 from swarm_agent.objects.errors import (
     InvalidSpec,
     NoLeader,
@@ -58,7 +60,8 @@ from swarm_agent.observe.server import ObserveServer
 from swarm_agent.rpc.grpc import Grpc, keep_thread
 from swarm_agent.rpc.messages import CommandReply, ManagerHealth, Order
 from swarm_agent.service_manager import notify
-from swarm_agent.store import ApplyResult, Group, Store
+from swarm_agent.store import ApplyResult, CannotApply, Group, Store
+from swarm_agent.version import compute_version
 
 log = logging.getLogger(__name__)
 
@@ -320,7 +323,7 @@ async def run(config: AgentConfig, make_network: MakeNetwork) -> None:
     daemon = Daemon(config, engine, make_network(config, engine), rng)
     await daemon.start()
     watchdog = asyncio.create_task(_watchdog())
-    log.info("swarm-agent %s is serving %s", __version__, config.socket)
+    log.info("swarm-agent %s is serving %s", compute_version(), config.socket)
     notify("READY=1")
     gc.collect()
     gc.freeze()
@@ -350,6 +353,17 @@ async def _host_is_stopping() -> bool:
     return said.strip() == b"stopping"
 
 
+def _report_state(config: AgentConfig) -> None:
+    def read_unlock_key() -> str:
+        return getpass.getpass("Unlock key: ") if sys.stdin.isatty() else sys.stdin.readline()
+
+    try:
+        report = check_state(config, read_unlock_key)
+    except (SwarmError, CannotApply, OSError, ValueError) as err:
+        sys.exit(f"swarm-agent: cannot read {config.state_dir}: {err}")
+    sys.stdout.write(msgspec.json.encode(report).decode() + "\n")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(
         prog="swarm-agent", description="A self-healing cluster of Docker Engines."
@@ -357,12 +371,21 @@ def main() -> None:
     parser.add_argument(
         "--config", type=Path, help=f"configuration file (default: {DEFAULT_PATH}, if it exists)"
     )
-    parser.add_argument("--version", action="version", version=f"swarm-agent {__version__}")
+    parser.add_argument("--version", action="version", version=f"swarm-agent {compute_version()}")
+    parser.add_argument(
+        "--check-state",
+        action="store_true",
+        help="check that this version can read the configuration and the state, print a JSON summary and exit; "
+        "with autolock, pass the unlock key on standard input",
+    )
     arguments = parser.parse_args()
     path = arguments.config or DEFAULT_PATH
     try:
         text = read_config(path, must_exist=arguments.config is not None)
         config = parse_config(path, text)
+        if arguments.check_state:
+            _report_state(config)
+            return
         check_devices(config)
     except InvalidSpec as err:
         sys.exit(f"swarm-agent: {err}")

@@ -8,13 +8,13 @@ import re
 from collections.abc import AsyncIterator
 from typing import Any, NamedTuple
 
-from swarm_agent import __version__
 from swarm_agent.agent.engine_client import Engine, EngineError, json_lines
 from swarm_agent.agent.resources import reported
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.objects.encryption import PLUGIN
 from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.records import EnginePlugin, Generic, HeldPort, HostNet, NodeDescription
+from swarm_agent.version import compute_version
 
 log = logging.getLogger(__name__)
 
@@ -96,7 +96,7 @@ async def describe(
         cert_issuer_subject=certified.subject,
         cert_issuer_public_key=certified.public_key,
         trust_root=certified.trust_root,
-        agent_version=__version__,
+        agent_version=compute_version(),
         held_ports=held_ports,
         subnets=host_net.subnets,
         addresses=host_net.addresses,

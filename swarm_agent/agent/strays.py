@@ -2,7 +2,7 @@
 
 The swarm's containers carry a label with the cluster's id. One that carries it without belonging to a task of this node is removed, whatever its
 origin: a task removed while the daemon was down, a node that this host was before it lost its state, or a person who copied labels. Containers
-without the label are never touched, even if they have Docker's own swarm labels. Containers of assigned tasks are handled by ``runner``.
+without the label are never touched, unless Docker's node label names this very node. Containers of assigned tasks are handled by ``runner``.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any, NamedTuple
 
-from swarm_agent.agent.container import LABEL_CLUSTER, LABEL_TASK
+from swarm_agent.agent.container import LABEL_CLUSTER, LABEL_NODE, LABEL_TASK
 from swarm_agent.agent.engine_client import Engine, EngineError
 from swarm_agent.objects.errors import SwarmError
 
@@ -45,16 +45,28 @@ def strays(
 class Strays:
     """``gone`` is called with the ids of each removed container and its task."""
 
-    def __init__(self, engine: Engine, cluster_id: str, gone: Callable[[str, str], Awaitable[None]]) -> None:
+    def __init__(
+        self, engine: Engine, cluster_id: str, node_id: str, gone: Callable[[str, str], Awaitable[None]]
+    ) -> None:
         self._engine = engine
         self._filters = json.dumps({"label": [f"{LABEL_CLUSTER}={cluster_id}"]})
+        # State format 1 had no cluster label. None: no container of that release is left.
+        self._legacy_filters: str | None = json.dumps({"label": [f"{LABEL_NODE}={node_id}"]})
         self._gone = gone
+
+    async def _list(self, filters: str) -> list[dict[str, Any]]:
+        return (
+            await self._engine.call("GET", "/containers/json", query={"all": "1", "filters": filters}) or []
+        )
 
     async def look(self) -> list[LabelledContainer]:
         """All containers with the cluster's label. Raises the errors of the engine client."""
-        listed: list[dict[str, Any]] | None = await self._engine.call(
-            "GET", "/containers/json", query={"all": "1", "filters": self._filters}
-        )
+        legacy = []
+        if self._legacy_filters is not None:
+            legacy = [c for c in await self._list(self._legacy_filters) if LABEL_CLUSTER not in c["Labels"]]
+            if not legacy:
+                self._legacy_filters = None
+        listed = legacy + await self._list(self._filters)
         return [
             LabelledContainer(
                 c["Id"],
@@ -63,7 +75,7 @@ class Strays:
                 c.get("State") in ("running", "paused"),
                 c.get("Created", 0),
             )
-            for c in listed or ()
+            for c in listed
         ]
 
     async def remove(self, container: LabelledContainer) -> bool:

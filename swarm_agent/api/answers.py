@@ -117,6 +117,7 @@ class NodeDescriptionView(ApiAnswer, frozen=True, kw_only=True):
     engine: EngineView
     tls_info: TLSInfoView = msgspec.field(name="TLSInfo")
     held_ports: Maybe[list[HeldPortView]] = UNSET
+    agent_version: Maybe[str] = UNSET
 
 
 class NodeStatusView(ApiAnswer, frozen=True, kw_only=True):

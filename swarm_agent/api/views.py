@@ -14,7 +14,7 @@ import msgspec
 
 from swarm_agent.ca.ca import Issuer, as_issuer
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.objects import defaults, encryption, name_servers
+from swarm_agent.objects import defaults, encryption, go_types, name_servers
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.ipv6 import ipv6_of, subnet_for
 from swarm_agent.objects.local_networks import config_of, is_local
@@ -60,7 +60,7 @@ def _second_text(seconds: int) -> str:
 
 
 def builtins(value: Any) -> Any:
-    return msgspec.to_builtins(value)
+    return go_types.hide_invalid(msgspec.to_builtins(value))
 
 
 def _meta(row: Any) -> Json:
@@ -157,6 +157,7 @@ def node(record: Node, roots: Mapping[str, bytes], health: ManagerHealth | None)
             "Engine": engine,
             "TLSInfo": tls_info(roots.get(about.trust_root, b""), issuer),
             **_held_ports(about.held_ports),
+            **({"AgentVersion": about.agent_version} if about.agent_version else {}),
         },
         "Status": {"State": record.status.state.word, "Addr": record.status.addr},
     }

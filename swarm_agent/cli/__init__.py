@@ -7,7 +7,6 @@ import os
 import signal
 import sys
 
-from swarm_agent import __version__
 from swarm_agent.cli import (
     audit,
     backups,
@@ -20,11 +19,13 @@ from swarm_agent.cli import (
     stacks,
     tasks,
     top,
+    versions,
     what_if,
 )
 from swarm_agent.cli.client import SSH, Failed, add_command, call
 from swarm_agent.config import AgentConfig
 from swarm_agent.log_format import LOG_LEVELS
+from swarm_agent.version import compute_version
 
 
 def status(path: str, arguments: argparse.Namespace) -> None:  # noqa: ARG001
@@ -68,10 +69,14 @@ def arguments_parser() -> argparse.ArgumentParser:
         help=f"the local agent's socket (default {AgentConfig().socket}, or SWARM_AGENT_SOCKET if set)",
     )
     parser.add_argument(
-        "--version", action="version", version=f"swarmctl {__version__}", help="show the version and exit"
+        "--version",
+        action="version",
+        version=f"swarmctl {compute_version()}",
+        help="show the version and exit",
     )
     commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND", title="commands")
     add_command(commands, "status", "show the state, role and managers of this node", status)
+    versions.register(commands)
     services.register(commands)
     tasks.register(commands)
     backups.register(commands)

@@ -80,6 +80,8 @@ def revise(
         and entries == _skipped_entries(service.spec.task_template)
     ):
         # The update changes no container, so it must not replace tasks.
+        if _digest(current, current.template) == _digest(revision, revision.template):
+            return msgspec.structs.replace(revision, id=current.id)  # format 1 derived ids differently
         return _assign_id(revision, suffix=_has_suffix(current))
     ambiguous = any(
         not _has_suffix(other) and _core(other) == _core(revision) and _skipped_entries(other.template)

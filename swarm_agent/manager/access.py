@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from swarm_agent.ca.ca import Presented, Subject
+from swarm_agent.migrations.certificates import is_last_certificate
 from swarm_agent.objects.errors import NodeRemoved, PermissionDenied
 from swarm_agent.raft import RaftStatus
 from swarm_agent.store import Store
@@ -58,7 +59,7 @@ class AccessControl:
         if self.was_off and (status is None or status.leader is None):
             return
         node = self._store.nodes.get(peer.subject.node_id)
-        if node is None or peer.key not in node.cert_keys:
+        if node is None or not (peer.key in node.cert_keys or is_last_certificate(node, peer.ends)):
             raise PermissionDenied(
                 f"Permission denied: the certificate of node {peer.subject.node_id} has expired"
             )

@@ -16,6 +16,7 @@ from swarm_agent.ca.tokens import role_of
 from swarm_agent.control import subnets
 from swarm_agent.dispatcher import claims
 from swarm_agent.dispatcher.assignments import managers
+from swarm_agent.migrations.certificates import is_last_certificate
 from swarm_agent.objects import defaults, features
 from swarm_agent.objects.enums import AVAILABILITIES
 from swarm_agent.objects.errors import (
@@ -78,7 +79,7 @@ class CertificateIssuer:
                 "--data-path-port (swarm_data_path_port)"
             )
         too_low = features.too_low(
-            request.feature_level, cluster.feature_level, request.hostname or "this node"
+            request.feature_level, self._store.feature_level, request.hostname or "this node"
         )
         if role == "manager" and too_low:
             raise ReleaseTooOld(f"this node cannot join as a manager: {too_low}")
@@ -135,7 +136,11 @@ class CertificateIssuer:
         node = self._store.nodes.get(subject.node_id)
         if node is None:
             raise NodeRemoved(f"Permission denied: node {subject.node_id} was removed from swarm")
-        if not proven or key not in node.cert_keys:
+        known = key in node.cert_keys or (
+            is_last_certificate(node, ca.life_of(request.cert).ends)
+            and ca.issued_by(request.cert, cluster.root_ca.cert)
+        )
+        if not proven or not known:
             raise PermissionDenied(
                 f"Permission denied: this is not the last certificate of node {node.id}. If its host was restored from an older copy, let it leave the "
                 "swarm and join again"

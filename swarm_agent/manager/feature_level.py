@@ -13,10 +13,12 @@ from typing import NamedTuple
 
 import msgspec
 
+from swarm_agent.migrations import records as migration
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.records import Cluster, Node
 from swarm_agent.raft import RaftNode
 from swarm_agent.store import ApplyResult, Change, Group, Put, Store
+from swarm_agent.store.uniqueness import ingress_network
 
 log = logging.getLogger(__name__)
 
@@ -44,7 +46,11 @@ class FeatureLevelManager:
     """``levels``: the levels that nodes reported in their open sessions, by node id."""
 
     def __init__(
-        self, store: Store, raft: RaftNode, propose: Propose, levels: Callable[[], Mapping[str, int]]
+        self,
+        store: Store,
+        raft: RaftNode,
+        propose: Propose,
+        levels: Callable[[], Mapping[str, int]],
     ) -> None:
         self._store = store
         self._raft = raft
@@ -90,11 +96,24 @@ class FeatureLevelManager:
         managers |= {m.node_id for m in self._raft.status().members}
         return outlook({i: told.get(i) for i in managers})
 
+    async def _complete_migration(self, cluster: Cluster) -> bool:
+        converted, ingress = migration.build_completion(cluster)
+        writes = [Put(converted, cluster.version)]
+        if ingress_network(self._store.networks) is None:
+            writes.append(Put(ingress, 0))
+        barrier = Group("barrier", (Put(migration.build_barrier(), -1),))  # no row has this version
+        result = await self._propose((Group(migration.COMPLETION, tuple(writes)), barrier))
+        if result.accepted[0]:
+            log.info("migrated the swarm's state from format 1")
+        return result.accepted[0]
+
     async def _raise(self) -> bool:
         """False if it has to be tried again."""
         cluster = self._store.cluster
         if cluster is None:
             return True
+        if migration.is_format_1(cluster):
+            return await self._complete_migration(cluster)
         level = self.outlook().level
         if level <= cluster.feature_level:
             return True

@@ -27,6 +27,7 @@ from swarm_agent.environment import Environment
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.http.server import HttpError
 from swarm_agent.manager.backup import Recovery, unseal
+from swarm_agent.migrations import records as migration
 from swarm_agent.node.bootstrap import ManagerAddresses, bootstrap, recover
 from swarm_agent.node.membership import MembershipRecord
 from swarm_agent.objects import features
@@ -130,7 +131,7 @@ class Enrollment:
         """Reads and checks the whole backup."""
         await self._check_engine()
         head, meta, pieces = unseal(data, key)
-        if why := features.too_low(self._config.level, head.feature_level):
+        if why := features.too_low(self._config.level, migration.convert_level(head.feature_level)):
             raise HttpError(400, f"this backup cannot be recovered here: {why}")
         state = Store(self._config.level)
         state.restore(meta.index, pieces)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from pathlib import Path
 from typing import Literal
 
@@ -9,6 +10,7 @@ import msgspec
 
 from swarm_agent.ca.join_server import ManagerAddress
 from swarm_agent.durable_files import read_written, remove_written, write_atomically
+from swarm_agent.migrations.files import rename_keys
 from swarm_agent.objects.errors import UNDECODABLE, InvalidSpec
 
 Phase = Literal["joining", "member", "leaving"]
@@ -41,13 +43,22 @@ def load_membership(state_dir: Path) -> MembershipRecord | None:
     """None if there is no file. Raises InvalidSpec if it cannot be parsed."""
     path = state_dir / "membership.json"
     try:
-        return msgspec.json.decode(read_written(path), type=MembershipRecord)
+        document = msgspec.json.decode(read_written(path), type=dict[str, object])
+        return msgspec.convert(rename_keys(document), MembershipRecord)
     except FileNotFoundError:
         return None
-    except UNDECODABLE as err:
+    except (*UNDECODABLE, ValueError) as err:
         raise InvalidSpec(
             f"{path}: {err}: restore it from a backup, or remove {state_dir} to leave the swarm"
         ) from err
+
+
+def upgrade_membership(state_dir: Path, membership: MembershipRecord) -> None:
+    """Rewrite a file of format 1: the playbooks identify hosts that need the migration by its keys."""
+    document = msgspec.json.decode(read_written(state_dir / "membership.json"))
+    if rename_keys(document) != document:
+        with contextlib.suppress(OSError):  # on a full disk; the next start retries
+            save_membership(state_dir, membership)
 
 
 def forget_membership(state_dir: Path) -> None:

@@ -16,7 +16,6 @@ from typing import Any, cast
 
 import msgspec
 
-from swarm_agent import __version__
 from swarm_agent.addresses import split_addr
 from swarm_agent.agent.engine_client import EngineClient
 from swarm_agent.api.docker.swarm import ALREADY, NOT_LOCKED, NOT_PART
@@ -34,11 +33,12 @@ from swarm_agent.network.model.contract import NodeNetwork
 from swarm_agent.node.enrollment import Enrollment, EnrollmentPlan, PlainUnavailable
 from swarm_agent.node.lifecycle import MEMBER_RUNS, Action, Conditions, Event, State
 from swarm_agent.node.member import LocalMember
-from swarm_agent.node.membership import MembershipRecord, load_membership, save_membership
+from swarm_agent.node.membership import MembershipRecord, load_membership, save_membership, upgrade_membership
 from swarm_agent.node.runner import LifecycleRunner
 from swarm_agent.node.state import NodeStateFiles, begin, forget
 from swarm_agent.objects.errors import NoLeader, SwarmError, Unavailable
 from swarm_agent.objects.specs import InitRequest, JoinRequest, RecoverOptions
+from swarm_agent.version import compute_version
 
 log = logging.getLogger(__name__)
 
@@ -139,6 +139,7 @@ class LocalNode:
         if membership.phase != "member":
             log.warning("a change of this host's membership was interrupted (phase: %s)", membership.phase)
             return Event.FOUND_REMAINS
+        upgrade_membership(self._state_dir, membership)
         membership = self._readdressed(membership)
         keys = load_keys(self._state_dir, self._environment.certificates.entropy)
         if isinstance(keys, LockedKeys) and membership.role == "worker" and self._drop_a_workers_lock():
@@ -292,7 +293,7 @@ class LocalNode:
             created=self._environment.now(),
             index=meta.index,
             feature_level=manager.store.feature_level,
-            release=__version__,
+            release=compute_version(),
             salt=self._environment.certificates.entropy(16),
         )
 

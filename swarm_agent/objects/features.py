@@ -37,7 +37,6 @@ LEVELS: dict[int, Level] = {
     FIRST: Level(("everything of the first release",)),
     LEVEL_4: Level(
         (
-            "the build version of each node",
             "replacing only the registry credentials of a service",
             # one line for each addition
         )

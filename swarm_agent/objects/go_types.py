@@ -45,6 +45,25 @@ def check(spec: Spec, before: Spec | None = None) -> None:
             raise InvalidSpec(f"{path}: {reason}", path)
 
 
+def hide_invalid(value: Any) -> Any:
+    """Remove from a spec's builtins, in place, the undecodable values that earlier releases have stored."""
+    if type(value) is tuple:
+        for item in value:
+            hide_invalid(item)
+    elif type(value) is dict:
+        for key, item in tuple(value.items()):
+            if type(item) is int:
+                if item not in _UNSIGNED.get(key, _INT64):
+                    del value[key]
+            elif key == "Privileges" and type(item) is dict:
+                for name in tuple(item):
+                    if any(_find_invalid(item[name], f"TaskTemplate.ContainerSpec.Privileges.{name}")):
+                        del item[name]
+            elif type(item) is not str:
+                hide_invalid(item)
+    return value
+
+
 def _find_invalid(value: Any, path: str) -> Iterator[tuple[str, str]]:
     if value is not None and (match := _UNTYPED.fullmatch(path)):
         if not isinstance(value, str):

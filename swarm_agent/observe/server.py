@@ -11,7 +11,6 @@ from typing import Protocol
 import h11
 from prometheus_client import Metric as Family
 
-from swarm_agent import __version__
 from swarm_agent.connection_limiter import Gate, Visitor, open_streams, tcp_listener
 from swarm_agent.http_connection import ServerConnection
 from swarm_agent.manager.manager import Manager
@@ -23,6 +22,7 @@ from swarm_agent.observe import metrics
 from swarm_agent.observe.losses import Losses
 from swarm_agent.raft.latency import BOUNDS_S, LatencyHistogram
 from swarm_agent.store import Store
+from swarm_agent.version import compute_version
 
 log = logging.getLogger(__name__)
 
@@ -135,7 +135,7 @@ class ObserveServer:
         """The current samples of the metrics that this node serves."""
         observed = self._observed
         out = [
-            metrics.AGENT_INFO.sample(1, version=__version__),
+            metrics.AGENT_INFO.sample(1, version=compute_version()),
             metrics.LOOP_LAG_WORST.sample(round(self.worst_lag_s, 6)),
             metrics.LOOP_STALLS.sample(self.stalls),
             metrics.NODE_MANAGER.sample(int(observed.is_manager)),

@@ -14,6 +14,7 @@ from hashlib import blake2b
 
 import msgspec
 
+from swarm_agent.migrations import records as migration
 from swarm_agent.objects import features
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.errors import UNDECODABLE
@@ -94,22 +95,32 @@ def read_snapshot(pieces: Iterable[bytes]) -> tuple[SnapshotHeader, Iterator[lis
     """
     stream = _Stream(pieces)
     try:
+        if stream.peek() == migration.ARRAY_SNAPSHOT:
+            index, rows, now = msgspec.msgpack.decode(
+                stream.rest(), type=tuple[int, list[migration.Row], int]
+            )
+            return SnapshotHeader(index, now, len(rows)), iter([migration.convert_rows(rows)])
         if stream.peek() != MARK:
             raise DamagedSnapshot("this is not a snapshot: it has the wrong first byte")
         number = stream.take(2)[1]
-        if number != FORMAT:
+        if number not in (FORMAT, migration.FRAMED_SNAPSHOT):
             raise NewerFormat(f"the snapshot has format {number}, but this release reads format {FORMAT}")
         head = msgspec.msgpack.decode(stream.frame(), type=SnapshotHeader)
     except UNDECODABLE as err:
         raise DamagedSnapshot(f"the snapshot cannot be read: {err}") from err
-    return head, _rows(stream, head.rows)
+    return head, _rows(stream, head.rows, convert=number != FORMAT)
 
 
-def _rows(stream: _Stream, left: int) -> Iterator[list[AnyRecord]]:
+def _rows(stream: _Stream, left: int, *, convert: bool) -> Iterator[list[AnyRecord]]:
     decoder = msgspec.msgpack.Decoder(list[AnyRecord])
     while left > 0:
         try:
-            rows = decoder.decode(stream.frame())
+            if convert:
+                rows = migration.convert_rows(
+                    msgspec.msgpack.decode(stream.frame(), type=list[migration.Row])
+                )
+            else:
+                rows = decoder.decode(stream.frame())
         except UNDECODABLE as err:
             raise DamagedSnapshot(f"a row of the snapshot cannot be read: {err}") from err
         left -= len(rows)
@@ -145,6 +156,9 @@ class _Stream:
             self._at += len(part)
             count -= len(part)
         return parts[0] if len(parts) == 1 else b"".join(parts)
+
+    def rest(self) -> bytes:
+        return b"".join((self._piece[self._at :], *self._pieces))
 
     def frame(self) -> bytes:
         return self.take(int.from_bytes(self.take(_LENGTH), "big"))

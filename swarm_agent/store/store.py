@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import force_setattr
 
+from swarm_agent.migrations import records as migration
 from swarm_agent.objects import features
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.errors import ReleaseTooOld
@@ -151,7 +152,7 @@ class Store:
     def feature_level(self) -> int:
         """The cluster's feature level, which limits what may be written."""
         cluster = self.cluster
-        return features.FIRST if cluster is None else cluster.feature_level
+        return features.FIRST if cluster is None else migration.convert_level(cluster.feature_level)
 
     # --- state machine -----------------------------------------------------------------------------------------
     def apply(self, index: int, term: int, data: bytes) -> ApplyResult:  # noqa: ARG002 - the log's signature
@@ -196,7 +197,7 @@ class Store:
 
     def _apply(self, index: int, data: bytes) -> tuple[ApplyResult, list[Change]]:
         try:
-            entry = decode_entry(data)
+            entry = decode_entry(migration.convert_entry(data, self.cluster))
         except UnknownEntry as err:
             raise self._refusal(
                 f"log entry {index} holds a kind of write or record that this release does not know ({err})"
@@ -246,7 +247,7 @@ class Store:
         self.jumped = False
 
     def _check_level(self, level: int) -> None:
-        why = features.too_low(self.level, level)
+        why = features.too_low(self.level, migration.convert_level(level))
         if why:
             self.refused = why
             raise ReleaseTooOld(why)
@@ -289,7 +290,8 @@ class Store:
             if not self._is_current(write):
                 return False
             claiming = claiming or (type(write) is Put and type(write.record) in _WITH_CLAIMS)
-        if claiming and not self._is_unique(group):
+        # Format 1 had no such check, and a replay must accept what was accepted then.
+        if claiming and not migration.is_format_1(self.cluster) and not self._is_unique(group):
             return False
         for write in group.writes:
             if isinstance(write, Put):
@@ -336,7 +338,9 @@ class Store:
         if kind is Task:
             self._sharing.task(record, old)
         elif kind in _WITH_SPEC_VERSION:
-            if old is not None and old.spec == record.spec:
+            # Format 1 kept none for these, so a replay must arrive at the value that its snapshots are given.
+            untracked = kind in (Secret, Config) and migration.is_format_1(self.cluster)
+            if old is not None and old.spec == record.spec and not untracked:
                 force_setattr(record, "spec", old.spec)
                 force_setattr(record, "spec_version", old.spec_version)
             else:

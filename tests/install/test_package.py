@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from swarm_agent import __version__
+from swarm_agent.version import compute_version
 from tests.lib.distribution import UserShell
 
 
@@ -26,6 +26,6 @@ def test_commands_are_installed(tmp_path, repository, downloads, installer, sour
     shell = UserShell(tmp_path, downloads / "venv", repository)
     shell.environment |= {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(downloads / "wheels")}
     shell.run(f"{installer} install {source}")
-    assert shell.run(".local/bin/swarmctl --version") == f"swarmctl {__version__}\n"
+    assert shell.run(".local/bin/swarmctl --version") == f"swarmctl {compute_version()}\n"
     for command in ("swarm-agent", "swarm-agent-net"):
         assert f"usage: {command} " in shell.run(f".local/bin/{command} --help")

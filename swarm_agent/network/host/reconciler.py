@@ -20,6 +20,7 @@ from typing import TypeVar
 
 import msgspec
 
+from swarm_agent.migrations.network import has_unzoned_connections, record_sandboxes
 from swarm_agent.network.dns import hosts_file, resolvconf
 from swarm_agent.network.dns.dnsserver import answers as dns_answers
 from swarm_agent.network.host import address_report, entries
@@ -136,6 +137,7 @@ class HostNetwork:
         self._uplinks: frozenset[str] = frozenset()  # those of them that lead to other hosts
         self._journal = journal or StateFiles()
         self._engine = EngineNetworks(engine, self._journal)
+        self._engine_api = engine
         self._loaders = loaders
         self._spaces: Spaces | None = None
         self._worker: ThreadPoolExecutor | None = None
@@ -162,6 +164,7 @@ class HostNetwork:
         if self._worker is None:
             self._worker = ThreadPoolExecutor(1, thread_name_prefix="swarm-network")
         await self._run(self._start)
+        await record_sandboxes(self._engine_api, self._journal)
         await self._repair_loop.start(self._s.news.fileno())
 
     async def apply(self, view: NetworkView) -> None:
@@ -354,6 +357,8 @@ class HostNetwork:
         if self._spaces is None:
             self._spaces = Spaces(self._loaders or Loaders())
         self._kernel = sysctl_conntrack.able(self._s.host().nft)
+        if has_unzoned_connections(self._s):
+            self._kernel = msgspec.structs.replace(self._kernel, zones=False)
 
     def _host_ipv6(self) -> HostIPv6:
         if not self._kernel.ipv6:

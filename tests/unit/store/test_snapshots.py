@@ -138,7 +138,7 @@ def test_what_comes_after_the_end_or_in_an_unknown_format_is_refused() -> None:
 
 def test_what_does_not_begin_like_a_snapshot_is_refused() -> None:
     with pytest.raises(DamagedSnapshot, match="this is not a snapshot"):
-        restored((b"\x93\x01\x90\x00",))
+        restored((b"{}",))
 
 
 def test_an_empty_store_has_a_snapshot_too() -> None:
@@ -174,7 +174,7 @@ def test_a_later_releases_snapshot_is_refused_before_its_rows_are_read() -> None
 def test_an_entry_that_goes_above_our_level_is_refused_before_anything_is_done() -> None:
     store = Store(level=1)
     do(store, Put(a_cluster(1), 0))
-    raised = msgspec.structs.replace(a_cluster(2))
+    raised = msgspec.structs.replace(a_cluster(features.LEVEL_4))
     entry = StoreEntry(9, (Group("x", (Put(task(1), 0),)), Group("feature level", (Put(raised, 1),))))
     with pytest.raises(ReleaseTooOld):
         store.apply(2, 1, encode_entry(entry))

@@ -1,0 +1,46 @@
+"""The released commits, from which upgrades are tested.
+
+python -m devtools.released COMMIT    # write its fixture in tests/fixtures/releases
+"""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+from devtools.hosts.hosts import ROOT
+from devtools.hosts.packages import build_once
+from devtools.hosts.shell import run
+
+FORMAT_1 = "5006597"
+FORMAT_2 = "b37b323"
+LATEST = "8125750"
+FIXTURES = ROOT / "tests" / "fixtures" / "releases"
+
+
+def is_available(commit: str) -> bool:
+    """False in a shallow clone or a source archive."""
+    return run(["git", "-C", str(ROOT), "cat-file", "-e", commit], check=False).returncode == 0
+
+
+def check_out(commit: str) -> Path:
+    """Return a cached directory with the commit's files."""
+
+    def extract(directory: Path) -> None:
+        archive = subprocess.check_output(["git", "-C", str(ROOT), "archive", commit])
+        subprocess.run(["tar", "-x", "-C", str(directory)], input=archive, check=True)
+
+    return build_once(f"released/{commit}", extract)
+
+
+def write_fixtures(commit: str) -> None:
+    checkout = check_out(commit)
+    # Held at level 1, format 1 has other snapshots, and the same level number as format 2.
+    variants = {commit: "0", f"{commit}-level-1": "1"} if commit == FORMAT_1 else {commit: "0"}
+    for name, level in variants.items():
+        command = [sys.executable, str(FIXTURES / "record.py"), str(FIXTURES / f"{name}.msgpack.xz"), level]
+        subprocess.run(command, cwd=checkout, env={**os.environ, "PYTHONPATH": str(checkout)}, check=True)
+
+
+if __name__ == "__main__":
+    write_fixtures(sys.argv[1])

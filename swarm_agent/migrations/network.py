@@ -1,0 +1,45 @@
+"""Adopts the kernel state and the running containers of an agent of format 1."""
+
+from __future__ import annotations
+
+import dataclasses
+import logging
+
+from swarm_agent.network.host.engine_networks import EngineApi
+from swarm_agent.network.kernel import namespaces
+from swarm_agent.network.kernel.namespace_handles import Spaces
+from swarm_agent.network.model.contract import NODE_NETNS
+from swarm_agent.network.state_files import EndpointEntry, StateFiles
+from swarm_agent.objects.errors import SwarmError
+
+log = logging.getLogger(__name__)
+
+
+def has_unzoned_connections(spaces: Spaces) -> bool:
+    """Whether the node network runs without conntrack zones.
+
+    Adding zones would reset the open connections to published ports, so they wait for the next boot.
+    """
+    if not namespaces.usable(NODE_NETNS):
+        return False
+    table = spaces.get(NODE_NETNS).tables().get("ip swarm", "")
+    return "map nodes" in table and "map zones" not in table
+
+
+async def record_sandboxes(engine: EngineApi, files: StateFiles) -> None:
+    """Add the container's namespace to endpoints that lack it. IPv6 and MTU changes need it."""
+    entries = (files.get(EndpointEntry, key) for key in files.keys(EndpointEntry))
+    incomplete = {entry.endpoint for entry in entries if entry is not None and not entry.sandbox}
+    if not incomplete:
+        return
+    try:
+        status, containers = await engine.request("GET", "/containers/json")
+        for container in containers if status == 200 else ():
+            networks = container["NetworkSettings"]["Networks"] or {}
+            for endpoint in incomplete & {network.get("EndpointID") for network in networks.values()}:
+                status, details = await engine.request("GET", f"/containers/{container['Id']}/json")
+                if status == 200 and (entry := files.get(EndpointEntry, endpoint)):
+                    sandbox = details["NetworkSettings"]["SandboxKey"]
+                    files.put(endpoint, dataclasses.replace(entry, sandbox=sandbox))
+    except (OSError, SwarmError) as error:
+        log.warning("cannot inspect containers of an earlier release; the next start retries: %s", error)

@@ -1,0 +1,18 @@
+"""Compares API responses from before and after an upgrade."""
+
+VOLATILE = {"Version", "UpdatedAt", "Leader", "AgentVersion", "Timestamp", "PID", "Peers", "Containers"}
+CORRECTED = {("routed", "overlay")}  # the driver that format 1 showed for the ingress network
+
+
+def find_losses(before, after, path=""):
+    """Yield what ``after`` lacks or has changed. It may have more keys and items, and omit empty values."""
+    if isinstance(before, dict) and isinstance(after, dict):
+        for key in before.keys() - VOLATILE:
+            yield from find_losses(before[key], after.get(key), f"{path}.{key}")
+    elif isinstance(before, list) and after:
+        for item in before:
+            yield from min((list(find_losses(item, other, f"{path}[]")) for other in after), key=len)
+    elif before != after and before not in (None, "", [], {}) and (before or after):
+        if (str(before), str(after)) in CORRECTED:
+            return
+        yield f"{path}: {before!r} became {after!r}"

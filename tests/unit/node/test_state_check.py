@@ -1,0 +1,60 @@
+"""The state check, and the configuration files, against what released commits wrote."""
+
+from pathlib import Path
+
+import pytest
+
+from devtools.released import FORMAT_1, LATEST
+from swarm_agent.config import AgentConfig, parse_config
+from swarm_agent.node.state_check import StateReport, check_state
+from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.raft.errors import LogCorrupt
+from tests.lib.released_state import RELEASES, load_fixture, write_files
+
+
+def install(directory, host):
+    write_files(directory, host["files"])
+    write_files(directory / "raft", host["raft"])
+    return AgentConfig(state_dir=str(directory))
+
+
+def read_files(directory):
+    return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
+
+
+@pytest.mark.parametrize("name", ["m1", "m2"])
+@pytest.mark.parametrize("release", RELEASES)
+def test_check_reads_every_record_and_changes_nothing(tmp_path, release, name):
+    fixture = load_fixture(release)
+    config = install(tmp_path, fixture["hosts"][name])
+    assert any(tmp_path.glob("raft/*.snap")) == (name == "m2")
+    before = read_files(tmp_path)
+    report = check_state(config, str)
+    assert report.records == sum(map(len, fixture["rows"].values()))
+    assert report.required_level == (4 if release.startswith(FORMAT_1) else 1)
+    assert read_files(tmp_path) == before
+
+
+def test_hosts_without_a_log_pass(tmp_path):
+    assert check_state(AgentConfig(state_dir=str(tmp_path)), str) == StateReport("none")
+    assert check_state(install(tmp_path, load_fixture(FORMAT_1)["hosts"]["w1"]), str) == StateReport("worker")
+
+
+def test_damaged_log_fails(tmp_path):
+    config = install(tmp_path, load_fixture(LATEST)["hosts"]["m1"])
+    segment = max(tmp_path.glob("raft/*.wal"))
+    segment.write_bytes(segment.read_bytes()[:-50])
+    with pytest.raises(LogCorrupt, match="damaged"):
+        check_state(config, str)
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_released_configuration_is_read(release):
+    config = parse_config(Path("agent.toml"), load_fixture(release)["agent.toml"])
+    assert (config.join_port, config.level) == (2400, 1)
+
+
+def test_former_key_warns_and_must_agree(caplog):
+    with pytest.raises(InvalidSpec, match="remove front_door_port"):
+        parse_config(Path("agent.toml"), "front_door_port = 1\njoin_port = 2")
+    assert "front_door_port is deprecated, use join_port" in caplog.text

@@ -13,7 +13,15 @@ from swarm_agent.agent.resources import reported
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.objects.encryption import PLUGIN
 from swarm_agent.objects.errors import FailedPrecondition
-from swarm_agent.objects.records import EnginePlugin, Generic, HeldPort, HostNet, NodeDescription
+from swarm_agent.objects.records import (
+    EnginePlugin,
+    Generic,
+    HeldPort,
+    HostNet,
+    NodeDescription,
+    VolumeDetails,
+)
+from swarm_agent.objects.volumes import classify
 from swarm_agent.version import compute_version
 
 log = logging.getLogger(__name__)
@@ -21,6 +29,7 @@ log = logging.getLogger(__name__)
 OLDEST_ENGINE = (20, 10)
 _ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 AGAIN_S = 1.0
+VOLUME_PLUGIN_TIMEOUT_S = 2.0
 _PLUGIN_TYPES = {
     "docker.volumedriver": "Volume",
     "docker.networkdriver": "Network",
@@ -82,6 +91,7 @@ async def describe(
     if host_net.tunnel_key:
         plugins.append(EnginePlugin(type=PLUGIN[0], name=PLUGIN[1]))
     labels = dict(label.partition("=")[::2] for label in info.get("Labels") or ())
+    volumes, volume_details = await _volumes(engine, plugins)
     return NodeDescription(
         hostname=info.get("Name", ""),
         architecture=info.get("Architecture", ""),
@@ -92,7 +102,8 @@ async def describe(
         engine_labels=labels,
         plugins=tuple(plugins),
         generic=reported(info, configured),
-        volumes=await _volumes(engine),
+        volumes=volumes,
+        volume_details=volume_details,
         cert_issuer_subject=certified.subject,
         cert_issuer_public_key=certified.public_key,
         trust_root=certified.trust_root,
@@ -127,11 +138,21 @@ async def _list_managed_plugins(engine: Engine) -> list[EnginePlugin]:
     return [EnginePlugin(type=kind, name=name) for kind, name in sorted(found)]
 
 
-async def _volumes(engine: Engine) -> tuple[str, ...]:
-    """Names of the local volumes, without anonymous ones."""
+async def _volumes(
+    engine: Engine, plugins: list[EnginePlugin]
+) -> tuple[tuple[str, ...], dict[str, VolumeDetails]]:
+    """Names of the local driver's volumes, and details of all that are not plain. Omits anonymous ones."""
     found = await engine.call("GET", "/volumes", query={"filters": '{"driver":["local"]}'})
-    names = [v["Name"] for v in found.get("Volumes") or () if v.get("Driver") == "local"]
-    return tuple(sorted(name for name in names if not _ANONYMOUS.fullmatch(name)))
+    if any(plugin.type == "Volume" and plugin.name != "local" for plugin in plugins):
+        try:  # the engine asks every plugin, and waits long for a broken one
+            async with asyncio.timeout(VOLUME_PLUGIN_TIMEOUT_S):
+                found = await engine.call("GET", "/volumes")
+        except (TimeoutError, EngineError) as err:
+            log.debug("cannot list the volumes of plugins: %r", err)
+    named = {v["Name"]: v for v in found.get("Volumes") or () if not _ANONYMOUS.fullmatch(v["Name"])}
+    details = {name: classify(v["Driver"], v.get("Options") or {}) for name, v in sorted(named.items())}
+    local = tuple(name for name in details if named[name]["Driver"] == "local")
+    return local, {name: one for name, one in details.items() if one.digest}
 
 
 async def volume_events(engine: Engine) -> AsyncIterator[None]:

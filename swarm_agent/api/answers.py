@@ -337,6 +337,7 @@ class PlanView(ApiAnswer, frozen=True, kw_only=True):
     new_revision: bool
     tasks: dict[str, int]
     placement: list[StepView]
+    warnings: Maybe[list[str]] = UNSET
 
 
 class TaskExplainedView(ApiAnswer, frozen=True, kw_only=True):

@@ -9,6 +9,7 @@ from typing import Any
 
 from swarm_agent.objects import defaults
 from swarm_agent.objects.records import Config, Network, Node, Secret, Service, Task
+from swarm_agent.objects.volumes import VOLUME_MOVED
 from swarm_agent.store import Change, Store
 
 Event = dict[str, Any]
@@ -21,7 +22,6 @@ _KINDS: dict[type[Any], str] = {
     Secret: "secret",
     Config: "config",
 }
-VOLUME_MOVED = "volume-moved"
 
 
 class EventListener:
@@ -62,7 +62,7 @@ class ClusterEvents:
 
     def _warning(self, task: Task) -> Event:
         """An event that Docker does not have: a task was placed on a node without its volume, and starts
-        with an empty one. It is about the service, because Docker has no events about tasks."""
+        with an empty or older one. It is about the service, as Docker has no events about tasks."""
         text = next(r.text for r in task.reasons if r.code == VOLUME_MOVED)
         attributes = {"name": task.service_name, "task": task.id, "reason": text}
         return self._made("service", VOLUME_MOVED, task.service_id, attributes)
@@ -99,7 +99,7 @@ def _goes_astray(change: Change) -> bool:
     return (
         new is not None
         and bool(new.reasons)
-        and (old is None or old.reasons != new.reasons)
+        and (old is None or all(r.code != VOLUME_MOVED for r in old.reasons))
         and any(r.code == VOLUME_MOVED for r in new.reasons)
     )
 

@@ -15,10 +15,12 @@ from swarm_agent import __version__
 from swarm_agent.api import answers as a
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.docker.info import LogLevel
+from swarm_agent.api.extensions import volumes
 from swarm_agent.api.extensions.backup import BackupRequest
 from swarm_agent.api.extensions.logins import LoginRequest
 from swarm_agent.api.extensions.mutes import MuteRequest
 from swarm_agent.api.extensions.stacks import ComposeRequest
+from swarm_agent.api.volume_views import SwarmVolumeView, VolumeClaimView
 from swarm_agent.control.diagnostics.what_if import Outcome
 from swarm_agent.dashboard.facts import SwarmFacts
 from swarm_agent.http.server import Request, Response, json_response
@@ -154,6 +156,13 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("GET", "/swarm-agent/logins"): Operation("List logins to registries", list[a.LoginView]),
     ("POST", "/swarm-agent/logins"): Operation("Give all nodes a login to a registry", a.LoggedInView, LoginRequest),
     ("DELETE", "/swarm-agent/logins/{id}"): Operation("Take a login away", status=204),
+    ("GET", "/swarm-agent/volumes"): Operation(
+        "List the named volumes of all nodes", list[SwarmVolumeView], query=("node",)),
+    ("GET", "/swarm-agent/volumes/{id}"): Operation("Inspect a volume's copies", SwarmVolumeView),
+    ("POST", "/swarm-agent/volumes/{id}/use"): Operation(
+        "Switch to the copy on a node", list[VolumeClaimView], volumes.UseVolumeRequest),
+    ("POST", "/swarm-agent/volumes/{id}/accept"): Operation(
+        "Keep the copy that is in use", list[VolumeClaimView], volumes.AcceptVolumeRequest),
     ("GET", "/swarm-agent/audit"): Operation("Who changed what in the swarm: the last thousand entries, oldest first", list[AuditEntry]),
     ("GET", "/swarm-agent/doctor"): Operation("Examine all nodes", a.DiagnosisView),
     ("GET", "/swarm-agent/ports/{id}/trace"): Operation("Where a request from outside to a published port ends", list[a.HopView], query=("client", "protocol")),

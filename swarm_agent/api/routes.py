@@ -33,6 +33,7 @@ from swarm_agent.api.extensions import (
     revisions,
     stacks,
     task_exec,
+    volumes,
     what_if,
 )
 
@@ -149,6 +150,10 @@ ROUTES: tuple[ApiRoute, ...] = (
     _route(Where.MANAGER, "GET", "/swarm-agent/logins", logins.list_),
     _route(Where.LEADER, "POST", "/swarm-agent/logins", logins.parse_set),
     _route(Where.LEADER, "DELETE", "/swarm-agent/logins/{id}", logins.parse_remove),
+    _route(Where.MANAGER, "GET", "/swarm-agent/volumes", volumes.list_),
+    _route(Where.MANAGER, "GET", "/swarm-agent/volumes/{id}", volumes.inspect),
+    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/use", volumes.parse_use),
+    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/accept", volumes.parse_accept),
     _route(Where.MANAGER, "GET", "/swarm-agent/audit", audit.list_),
     _route(Where.LEADER, "GET", "/swarm-agent/doctor", explain.parse_doctor),
     _route(Where.LEADER, "GET", "/swarm-agent/ports/{id}/trace", explain.parse_trace),

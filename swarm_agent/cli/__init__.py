@@ -20,6 +20,7 @@ from swarm_agent.cli import (
     tasks,
     top,
     versions,
+    volumes,
     what_if,
 )
 from swarm_agent.cli.client import SSH, Failed, add_command, call
@@ -82,6 +83,7 @@ def arguments_parser() -> argparse.ArgumentParser:
     backups.register(commands)
     stacks.register(commands)
     secrets.register(commands)
+    volumes.register(commands)
     logins.register(commands)
     doctor.register(commands)
     what_if.register(commands)

@@ -41,12 +41,14 @@ def plan(path: str, arguments: argparse.Namespace) -> None:
     for change in answer["Changes"]:
         print(f"  {change['Path']}: {_shown(change['Before'])} -> {_shown(change['After'])}")
     for step in answer["Placement"]:
-        if step["Action"] == "keep":
+        if step["Action"] == "keep" and not step.get("Reasons"):
             continue
         where = " -> ".join(filter(None, (step.get("From"), step.get("To")))) or "-"
         print(f"  .{step.get('Slot', step.get('Node'))}  {step['Action']}  {where}")
         for line in _reasons(step):
             print(line)
+    for warning in answer.get("Warnings", ()):
+        print(f"warning: {warning}", file=sys.stderr)
     if answer["Index"]:
         print(f"based on version {answer['Index']} of the service")
 

@@ -219,6 +219,8 @@ def _show(answer: Json, *, would: bool) -> None:
             if step["Action"] != "keep":
                 where = " -> ".join(filter(None, (step.get("From"), step.get("To")))) or "-"
                 print(f"  .{step.get('Slot', step.get('Node'))}  {step['Action']}  {where}")
+                for reason in step.get("Reasons") or ():
+                    print(f"    {reason['Code']}: {reason['Text']}")
 
 
 def _shown(value: Any) -> str:

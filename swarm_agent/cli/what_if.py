@@ -70,6 +70,7 @@ def told(outcome: dict[str, Any]) -> list[str]:
         f"waits   {_slot(one)}: {'; '.join(one['Reasons']) or 'no node takes it'}"
         for one in outcome["Stranded"]
     ]
+    lines += [f"data    {one['Text']}" for one in outcome.get("Volumes", ())]
     for one in outcome["Interrupted"]:
         how_long = (
             "until a lost host is back" if one["Seconds"] is None else f"for about {one['Seconds']:g} s"
@@ -115,6 +116,8 @@ def _table(outcomes: list[dict[str, Any]]) -> None:
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     for row in rows:
         print("  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
+    for text in dict.fromkeys(volume["Text"] for one in outcomes for volume in one.get("Volumes", ())):
+        print(f"data at risk: {text}")
 
 
 def _slot(one: dict[str, Any]) -> str:

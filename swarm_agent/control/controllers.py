@@ -25,6 +25,7 @@ from swarm_agent.control.scheduler.placement import PlacementController
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import runs_on
 from swarm_agent.control.transaction import MAX_WRITES, RESCHEDULE, Key, KeyKind, Transaction
+from swarm_agent.control.volumes.controllers import VolumeClaimController, VolumeController
 from swarm_agent.control.work_queue import Quarantine, WorkQueue
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.records import Service, Task
@@ -34,6 +35,8 @@ MAX_KEYS = 200  # keys per pass; the rest waits for the next one
 MAX_BOOKED = 5000  # tasks per call while a new leader computes the usage
 
 CONTROLLERS: tuple[type[Controller], ...] = (
+    VolumeClaimController,
+    VolumeController,
     ServiceController,
     SlotController,
     RebalanceController,

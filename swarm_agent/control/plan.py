@@ -141,6 +141,5 @@ def _step(slot_key: int | str, before: Task | None, after: Task | None) -> PlanS
         return PlanStep(slot_key, action, before.node_id, after.node_id, after.reasons)
     if not after.node_id:
         return PlanStep(slot_key, "wait", before.node_id, "", after.reasons)
-    return PlanStep(
-        slot_key, "replace" if before.node_id == after.node_id else "move", before.node_id, after.node_id
-    )
+    action = "replace" if before.node_id == after.node_id else "move"
+    return PlanStep(slot_key, action, before.node_id, after.node_id, after.reasons)

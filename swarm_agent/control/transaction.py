@@ -29,6 +29,8 @@ class KeyKind(StrEnum):
     REBALANCE = "rebalance"  # a service that is being rebalanced
     EVEN = "even"  # a service whose policy starts rebalancing
     DRAIN = "drain"  # a draining node
+    CLAIM = "claim"  # a service with named volumes; ``slot_key`` is the slot
+    VOLUME = "volume"  # the name of a volume
     PENDING = "pending"  # "": all tasks that wait for a node; or what may help some of them (``scheduler.placement``)
 
 

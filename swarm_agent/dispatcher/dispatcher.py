@@ -203,6 +203,8 @@ class Dispatcher:
                 return  # considered lost, or replaced by a newer session: ignore outdated messages
             if not session.leaving:
                 self._beat(node_id, session.period_s)
+            if self._lacks_volume_details(session):
+                await self._change_node(node_id, functools.partial(self._described, session.description))
             await self._keep_pace(node_id, claims.units(message))
             match message:
                 case Beat(number, answer):
@@ -472,7 +474,7 @@ class Dispatcher:
             manages = node.role == "manager"
             return msgspec.structs.replace(
                 node,
-                description=claims.description(hello.description, node, self._store.nodes.all()),
+                description=self._described(hello.description, node).description,
                 data_addr=addr,
                 manager_addr=(hello.manager_addr if manages else "") or node.manager_addr,
                 rpc_addr=(hello.rpc_addr if manages else "") or node.rpc_addr,
@@ -485,7 +487,19 @@ class Dispatcher:
 
     def _described(self, description: NodeDescription, node: Node) -> Node:
         taken = claims.description(description, node, self._store.nodes.all())
+        if self._store.feature_level < features.LEVEL_4:
+            taken = msgspec.structs.replace(taken, volume_details=None)
         return msgspec.structs.replace(node, description=taken)
+
+    def _lacks_volume_details(self, session: NodeSession) -> bool:
+        """Whether the node reported them before the feature level allowed storing them."""
+        node = self._store.nodes.get(session.node_id)
+        return (
+            node is not None
+            and node.description.volume_details is None
+            and session.description.volume_details is not None
+            and self._store.feature_level >= features.LEVEL_4
+        )
 
     def _with_state(self, node: Node, state: NodeState, message: str) -> Node:
         since = 0

@@ -28,6 +28,7 @@ from swarm_agent.objects.records import (
     Secret,
     Service,
     Stack,
+    VolumeClaim,
 )
 from swarm_agent.store import Change, Store
 
@@ -38,7 +39,7 @@ MOST_BYTES = 8 << 20  # of a file; then the next one begins
 REMEMBERED = 1000  # entries that the API shows
 MOST_FIELDS = 20  # named in an entry for each change
 
-_AUDITED: Final = (Cluster, Node, Service, Network, Secret, Config, Stack, Login)
+_AUDITED: Final = (Cluster, Node, Service, Network, Secret, Config, Stack, Login, VolumeClaim)
 _STAMPS: Final = frozenset(("version", "created_at", "updated_at", "spec_version"))
 
 

@@ -280,6 +280,16 @@ class AddConfigVersion(Command, frozen=True):
     data: bytes
 
 
+class SelectVolumeCopy(Command, frozen=True):
+    """Switch to the copy on ``node``, or without one, accept the current copy (feature level 4)."""
+
+    volume: str
+    service: str = ""
+    slot: int | None = None
+    node: str = ""
+    allow_empty: bool = False
+
+
 class DryRun(Command, frozen=True):
     """Check the command and answer as if it had been carried out, but change nothing."""
 
@@ -323,5 +333,6 @@ AnyCommand = (
     | UnmuteFinding
     | SetLogin
     | RemoveLogin
+    | SelectVolumeCopy
     | DryRun
 )

@@ -38,6 +38,7 @@ LEVELS: dict[int, Level] = {
     LEVEL_4: Level(
         (
             "replacing only the registry credentials of a service",
+            "volume claims, and the details of each node's volumes",
             # one line for each addition
         )
     ),

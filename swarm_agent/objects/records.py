@@ -141,6 +141,13 @@ class HostNet(Part, frozen=True, kw_only=True):
     tunnel_port: int = 0
 
 
+class VolumeDetails(Part, frozen=True, kw_only=True):
+    """How a volume was created. The defaults describe a plain local volume."""
+
+    shared: bool = False  # its data does not depend on the node
+    digest: str = ""  # of its driver and options
+
+
 class NodeDescription(Part, frozen=True, kw_only=True):
     hostname: str = ""
     architecture: str = ""
@@ -152,6 +159,8 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     plugins: tuple[EnginePlugin, ...] = ()
     generic: tuple[Generic, ...] = ()  # other reservable resources, including devices
     volumes: tuple[str, ...] = ()  # names of its local volumes, sorted
+    # by name, except plain local volumes; None: not reported (feature level 4)
+    volume_details: dict[str, VolumeDetails] | None = None
     cert_issuer_subject: bytes = b""  # DER
     cert_issuer_public_key: bytes = b""  # DER
     trust_root: str = ""  # ``RootCA.digest`` of the root that it trusts
@@ -294,7 +303,7 @@ class TaskStatus(Part, frozen=True, kw_only=True):
 class Reason(Part, frozen=True, kw_only=True):
     """Why a task is not placed: a filter, how many nodes it rejected, and the nearest miss.
 
-    A placed task can have one too: "volume-moved" if its node does not hold its volume.
+    A placed task can have one too: "volume-moved" if it has an empty or older copy of a volume.
     """
 
     code: str
@@ -446,6 +455,30 @@ class Login(Record, frozen=True, kw_only=True, tag="login"):
         return f"Login(id={self.id})"
 
 
+class VolumeCopy(Part, frozen=True, kw_only=True):
+    """A local volume on one node."""
+
+    node_id: str
+    hostname: str  # outlives the node's record
+    deleted: bool = False
+
+
+class VolumeClaim(Record, frozen=True, kw_only=True, tag="volumeclaim"):
+    """The copy of a local volume that a slot last used (feature level 4).
+
+    ``id`` is ``<service>/<slot>/<volume>``, by names, so that the claim outlives its service.
+    """
+
+    volume: str
+    service: str
+    slot: int
+    current: VolumeCopy
+    previous: tuple[VolumeCopy, ...] = ()  # left behind, oldest first; a warning until an operator chooses
+    used_at: int = 0  # tasks created up to this time are accounted for, nanoseconds
+    confirmed: bool = False  # the node has reported the copy, so its absence means that it was deleted
+    pending: bool = False  # an operator chose ``current``, and no task has run there yet
+
+
 AnyRecord = (
     Cluster
     | Node
@@ -459,4 +492,5 @@ AnyRecord = (
     | Content
     | Stack
     | Login
+    | VolumeClaim
 )

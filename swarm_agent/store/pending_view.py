@@ -20,6 +20,7 @@ from swarm_agent.objects.records import (
     Service,
     Stack,
     Task,
+    VolumeClaim,
 )
 from swarm_agent.store.tables import INDEXES, Table
 from swarm_agent.store.writes import Delete, Group, Put, SetStatus, Write
@@ -209,6 +210,10 @@ class PendingView:
     @property
     def logins(self) -> _Rows[Login]:
         return self._rows[Login]
+
+    @property
+    def volume_claims(self) -> _Rows[VolumeClaim]:
+        return self._rows[VolumeClaim]
 
     @property
     def cluster(self) -> Cluster | None:

@@ -27,6 +27,7 @@ from swarm_agent.objects.records import (
     Service,
     Stack,
     Task,
+    VolumeClaim,
 )
 from swarm_agent.store.pending_view import PendingView
 from swarm_agent.store.sharing import Sharing
@@ -143,6 +144,10 @@ class Store:
     @property
     def logins(self) -> Table[Login]:
         return self.tables[Login]
+
+    @property
+    def volume_claims(self) -> Table[VolumeClaim]:
+        return self.tables[VolumeClaim]
 
     @property
     def cluster(self) -> Cluster | None:

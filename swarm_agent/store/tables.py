@@ -23,6 +23,7 @@ from swarm_agent.objects.records import (
     Service,
     Stack,
     Task,
+    VolumeClaim,
 )
 
 _RUNNING, _COMPLETE = TaskState.RUNNING, TaskState.COMPLETE
@@ -48,6 +49,11 @@ INDEXES: dict[type[Record], dict[str, KeyOf]] = {
     Content: {"owner": attrgetter("owner")},
     Stack: {},
     Login: {},
+    VolumeClaim: {
+        "volume": attrgetter("volume"),
+        "service": attrgetter("service"),
+        "slot": attrgetter("service", "slot"),
+    },
 }
 
 MULTI_INDEXES: dict[type[Record], dict[str, KeysOf]] = {Service: {"port": published_ports}}
@@ -258,5 +264,7 @@ class View(Protocol):
     def stacks(self) -> Rows[Stack]: ...
     @property
     def logins(self) -> Rows[Login]: ...
+    @property
+    def volume_claims(self) -> Rows[VolumeClaim]: ...
     @property
     def cluster(self) -> Cluster | None: ...

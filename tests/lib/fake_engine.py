@@ -265,9 +265,9 @@ class FakeEngine:
         self._drop_volume(name)
         return Answer(204, (), b"")
 
-    def _make_volume(self, name: str) -> dict[str, Any]:
+    def _make_volume(self, name: str, options: Any = None) -> dict[str, Any]:
         if name not in self.volumes:
-            self.volumes[name] = {"Name": name, "Driver": "local", "Scope": "local"}
+            self.volumes[name] = {"Name": name, "Driver": "local", "Scope": "local", "Options": options}
             self._tell("volume", "create", name, {"driver": "local"})
         return self.volumes[name]
 
@@ -308,7 +308,9 @@ class FakeEngine:
             if mount["Type"] == "volume":
                 source = mount.get("Source") or f"{self._rng.getrandbits(256):064x}"
                 container.volumes[source] = not mount.get("Source")
-                self._make_volume(source)
+                self._make_volume(
+                    source, mount.get("VolumeOptions", {}).get("DriverConfig", {}).get("Options")
+                )
         self.containers[name] = container
         self._emit(container, "create")
         return _json(201, {"Id": container.id, "Warnings": []})

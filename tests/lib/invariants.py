@@ -10,6 +10,7 @@ healthy task when it writes that a task that runs is to stop. So each promise is
 - start-first ends a healthy task only beside another that runs;
 - what moves (a drain, a rebalance) is between in one slot of a service at a time, but where there is no other place for it;
 - ``volume-affinity: require``: no task is given to a node without the volume once somebody has been known for a while to hold it;
+- a slot that writes to a local volume changes its node only with a warning, or by an operator's choice;
 - ``depends-on``: nobody is started that waits for a job whose present run is not complete.
 
 ``Decisions.watch`` a store, of each manager; ``trouble`` says what was broken first.
@@ -19,11 +20,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from swarm_agent.objects import defaults
+from swarm_agent.objects import defaults, features
 from swarm_agent.objects.constraints import node_matches
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.options import options
-from swarm_agent.objects.records import Node, Revision, Service, Task
+from swarm_agent.objects.records import Node, Revision, Service, Task, VolumeClaim
 from swarm_agent.store import Change, Store, slot_index_key
 
 SlotKey = int | str
@@ -38,6 +39,8 @@ class Decisions:
     def __init__(self) -> None:
         self.trouble = ""
         self._index = 0
+        # (service name, slot, volume) -> the host on which a task last started with it, and when
+        self._used: dict[tuple[str, int, str], tuple[str, int]] = {}
         self._between: dict[
             str, dict[SlotKey, Task]
         ] = {}  # service id -> slot -> the healthy task an update ended
@@ -74,6 +77,9 @@ class Decisions:
                     if change.new is not None:
                         self._placed(store, change)
                         self._started(store, change)
+                        self._check_copy(store, change)
+                case VolumeClaim() as claim if claim.pending or change.new is None:
+                    self._used.pop((claim.service, claim.slot, claim.volume), None)
                 case _:
                     pass
         for service_id, of_it in touched.items():
@@ -181,6 +187,37 @@ class Decisions:
                 self._fail(
                     f"{task.name} requires volume {name} and was given to {task.node_id}, which has none"
                 )
+
+    def _check_copy(self, store: Store, change: Change) -> None:
+        task, before = change.new, change.old
+        service, revision = store.services.get(task.service_id), store.revisions.get(task.revision_id)
+        if store.feature_level < features.LEVEL_4 or service is None or revision is None:
+            return
+        if (
+            not defaults.is_replicated(service.spec)
+            or options(service.spec.labels).volume_affinity == "ignore"
+        ):
+            return
+        for mount in defaults.container(revision.template).mounts or ():
+            if mount.type != "volume" or not mount.source or mount.read_only or mount.volume_options:
+                continue
+            node = store.nodes.get(task.node_id)
+            host = (
+                node.description.hostname if node else task.node_id
+            )  # a host keeps its disk when it rejoins
+            key = (task.service_name, task.slot, mount.source)
+            if task.status.state == TaskState.RUNNING and (
+                task.ready or not before or not before.status.started_at
+            ):
+                if self._used.get(key, ("",))[0] != host:
+                    self._used[key] = (host, store.now)
+                if not task.ready:  # a late report: the order of the starts is unknown
+                    del self._used[key]
+            elif key in self._used and task.node_id and not (before and before.node_id):
+                used, since = self._used[key]
+                warned = any(reason.code == "volume-moved" for reason in task.reasons)
+                if host != used and since < store.now - KNOWN_NS and not warned:
+                    self._fail(f"{task.name} silently left its copy of volume {mount.source} on {used}")
 
     # --- what waits for others -----------------------------------------------------------------------------------------------
     def _started(self, store: Store, change: Change) -> None:

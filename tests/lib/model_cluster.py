@@ -9,7 +9,7 @@ from swarm_agent.control.model import ClusterModel
 from swarm_agent.control.orchestrator import jobs
 from swarm_agent.control.orchestrator.update import going
 from swarm_agent.control.revisions import revision_of
-from swarm_agent.control.scheduler.feasibility import local_volumes
+from swarm_agent.control.volumes.claims import get_mounts
 from swarm_agent.objects import defaults, features
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import NodeState, TaskState
@@ -174,8 +174,8 @@ class ModelCluster(ClusterModel):
 
     def _tell_volumes(self, made: list[Task]) -> None:
         for task in made:
-            revision, node = self.store.revisions.get(task.revision_id), self.node(task.node_id)
-            held = {*node.description.volumes, *(local_volumes(revision) if revision is not None else ())}
+            node = self.node(task.node_id)
+            held = {*node.description.volumes, *get_mounts(self.store, task)}
             if len(held) > len(node.description.volumes):
                 about = msgspec.structs.replace(node.description, volumes=tuple(sorted(held)))
                 self.write(msgspec.structs.replace(node, description=about))

@@ -12,7 +12,7 @@ import pytest
 from swarm_agent.control.orchestrator import slot_index
 from swarm_agent.control.orchestrator.rebalance import suggest
 from swarm_agent.control.scheduler.feasibility import local_volumes
-from swarm_agent.objects import defaults
+from swarm_agent.objects import defaults, features
 from swarm_agent.objects.constraints import node_matches
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import NodeState, TaskState
@@ -41,7 +41,7 @@ DEEDS = 60
 class Story:
     def __init__(self, seed: int) -> None:
         self.rng = random.Random(seed)
-        self.c = ModelCluster(seed=seed)
+        self.c = ModelCluster(seed=seed, level=features.latest())
         self.c.keeps_volumes = True
         self.c.outcome = lambda task: TaskState.FAILED if self._image(task) == "bad" else TaskState.RUNNING
         self.c.prepares = lambda task: self._image(task) != "missing"

@@ -15,6 +15,8 @@
 ``leader``               another manager leads
 ``gap D``                for so long nobody leads; then another manager does
 ``tasks S``              the tasks that are meant to run, and where; ``all`` shows those that ended too
+``level N``              the swarm's feature level; from here on, nodes report the volumes of their containers
+``use V N``/``accept V`` as ``swarmctl volume use`` and ``accept``
 ``status S``             update status, job status
 =======================  ==========================================================================================
 """
@@ -27,6 +29,7 @@ from typing import Any
 
 import msgspec
 
+from swarm_agent.control.volumes.selection import accept_copies, select_claims, use_copy
 from swarm_agent.objects import defaults, validate
 from swarm_agent.objects.durations import duration_text, parse_duration
 from swarm_agent.objects.enums import NodeState, TaskState
@@ -140,6 +143,18 @@ class Script:
         name, count = rest.split()
         service = self.cluster.service(self._ids[name])
         self.cluster.write(msgspec.structs.replace(service, rebalancing=int(count)))
+
+    def _do_level(self, rest: str) -> None:
+        self.cluster.keeps_volumes = True
+        self.cluster.write(msgspec.structs.replace(self.cluster.store.cluster, feature_level=int(rest)))
+
+    def _do_use(self, rest: str) -> None:
+        volume, node = rest.split()
+        store, usage = self.cluster.store, self.cluster.controllers.usage
+        self.cluster.write(*use_copy(store, usage, select_claims(store, volume), self.cluster.node(node)))
+
+    def _do_accept(self, volume: str) -> None:
+        self.cluster.write(*accept_copies(select_claims(self.cluster.store, volume)))
 
     # --- containers ----------------------------------------------------------------------------------------------------
     def _do_image(self, rest: str) -> None:

@@ -291,6 +291,18 @@ async def a_volume_is_on_a_node_that_is_down(c: SimCluster) -> None:
     host.start()
 
 
+async def a_database_is_drained_twice(c: SimCluster) -> None:
+    """The second drain takes it back to its older copy."""
+    await c.create("db", 1, Container={"Mounts": [{"Type": "volume", "Source": "data", "Target": "/data"}]})
+    for _ in range(2):
+        await c.until_running("db", 1)
+        await asyncio.sleep(6)
+        host = c.host_of(c.running("db")[0].node_id)
+        await c.set_node(host.name, Availability="drain")
+        await asyncio.sleep(15)
+        await c.set_node(host.name, Availability="active")
+
+
 async def a_service_waits_for_a_job(c: SimCluster) -> None:
     """The leader is lost meanwhile, and the job fails once."""
     await c.create("setup", 0, "batch:1", Mode={"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 6}})

@@ -100,6 +100,21 @@ def test_the_level_rises_after_the_last_manager() -> None:
     play(story)
 
 
+def test_volumes_are_recorded_once_the_level_allows() -> None:
+    async def story(c: SimCluster) -> None:
+        await c.create("db", 1, Container={"Mounts": [{"Type": "volume", "Source": "data", "Target": "/d"}]})
+        await c.until_running("db", 1)
+        for name in ("m1", "m2", "m3"):
+            assert not len(c.store.volume_claims)
+            assert all(n.description.volume_details is None for n in c.store.nodes.all())
+            await upgrade(c, name)
+        await settle()
+        assert [one.current.node_id for one in c.store.volume_claims.all()] == [c.running("db")[0].node_id]
+        assert all(n.description.volume_details == {} for n in c.store.nodes.all())
+
+    play(story)
+
+
 def test_a_new_cluster_is_at_the_level_of_its_founder() -> None:
     async def story(c: SimCluster) -> None:
         assert level(c) == NEXT

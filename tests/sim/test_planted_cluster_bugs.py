@@ -48,6 +48,7 @@ from tests.lib.sim_checks import ClusterChecks, unsettled
 from tests.lib.sim_cluster import SimCluster, simulation
 from tests.sim.planted_stories import (
     a_daemon_is_killed_while_it_cleans_up,
+    a_database_is_drained_twice,
     a_job_loses_a_node,
     a_job_runs_twice,
     a_leaders_disk_is_full,
@@ -324,6 +325,10 @@ def nodes_that_are_unknown_join_anew(m: pytest.MonkeyPatch) -> None:
     m.setattr(node, "note_join", note)
 
 
+def any_copy_of_a_volume_will_do(m: pytest.MonkeyPatch) -> None:
+    m.setattr("swarm_agent.control.volumes.claims.derive_claims", lambda view, task: [])
+
+
 def required_volumes_are_preferred(m: pytest.MonkeyPatch) -> None:
     def lax(labels: Any) -> Any:
         found = options(labels)
@@ -395,6 +400,7 @@ CASES: tuple[tuple[Patch, Story], ...] = (
     (steps_of_an_update_are_never_forgotten, an_update_meets_a_lost_node),
     (joins_are_remembered_by_the_leader_alone, a_node_joins_and_the_leader_is_lost),
     (nodes_that_are_unknown_join_anew, leaders_follow_each_other),
+    (any_copy_of_a_volume_will_do, a_database_is_drained_twice),
     (required_volumes_are_preferred, a_volume_is_on_a_node_that_is_down),
     (nobody_waits_for_others, a_service_waits_for_a_job),
     (one_completion_is_enough, a_service_waits_for_a_job),
@@ -407,6 +413,7 @@ SAYS: dict[Patch, str] = {
     whoever_has_begun_has_come_to_run: "ended healthy tasks in",
     start_first_stops_at_once: "nothing runs in its place",
     updates_begin_with_the_first_slot: "ended healthy tasks in",
+    any_copy_of_a_volume_will_do: "silently left its copy",
     required_volumes_are_preferred: "requires volume data",
     nobody_waits_for_others: "setup is not complete",
     one_completion_is_enough: "setup is not complete",

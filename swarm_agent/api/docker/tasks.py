@@ -9,6 +9,7 @@ from swarm_agent.api.backend import Backend
 from swarm_agent.api.filters import Filters, keep, label_matches, one_of, parse_filters
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.admission import held_ingress
+from swarm_agent.control.diagnostics.volumes import format_task_warning
 from swarm_agent.control.revisions import up_to_date
 from swarm_agent.http.server import Request, Response, json_list, json_response
 from swarm_agent.objects.enums import TaskState
@@ -46,7 +47,7 @@ async def inspect(backend: Backend, request: Request, wanted: str) -> Response: 
 
 
 def _view(backend: Backend, rows: list[Task]) -> Callable[[Task], views.Json]:
-    """Shows any of these tasks as Docker's JSON, with the problems of its service's published ports."""
+    """Shows any of these tasks as Docker's JSON, with the problems of its volumes or published ports."""
     store = backend.store
     not_taken: dict[str, str] = {}
     for service_id in {t.service_id for t in rows if t.node_address}:
@@ -56,7 +57,10 @@ def _view(backend: Backend, rows: list[Task]) -> Callable[[Task], views.Json]:
     # they may be removed while a long list is made
     revisions = {id_: store.revisions.get(id_) for id_ in {task.revision_id for task in rows}}
     return lambda task: views.task(
-        task, revisions[task.revision_id], store, not_taken.get(task.service_id, "")
+        task,
+        revisions[task.revision_id],
+        store,
+        format_task_warning(store, task) or not_taken.get(task.service_id, ""),
     )
 
 

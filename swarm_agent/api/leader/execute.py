@@ -22,6 +22,7 @@ from swarm_agent.api.leader import (
     service_writes,
     stack_writes,
     swarm_writes,
+    volume_writes,
 )
 from swarm_agent.http.server import Request, Response, error_response
 from swarm_agent.objects import commands
@@ -72,6 +73,7 @@ EXECUTE: dict[type[Any], Callable[[Backend, Any], Awaitable[Response]]] = {
     commands.UnmuteFinding: mute_writes.unmute,
     commands.SetLogin: login_writes.set_,
     commands.RemoveLogin: login_writes.remove,
+    commands.SelectVolumeCopy: volume_writes.select_copy,
     commands.DryRun: lambda backend, dry: EXECUTE[type(dry.command)](
         dry_run.without_writing(backend), dry.command
     ),

@@ -12,7 +12,7 @@ from swarm_agent.api import views
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.resolve import resolve
-from swarm_agent.control.diagnostics import mutes
+from swarm_agent.control.diagnostics import mutes, volumes
 from swarm_agent.control.diagnostics import trace as tracing
 from swarm_agent.control.diagnostics.explain import standing
 from swarm_agent.control.diagnostics.findings import Finding
@@ -52,6 +52,7 @@ async def plan(backend: Backend, command: PlanService) -> Response:
         after, revision = service_rows.updated(backend, store, now, spec, now.registry_auth)
     found = forecast(store, backend.controllers.memory, backend.now(), backend.new_id, [(after, revision)])
     steps = found[after.id]
+    warnings = volumes.list_warnings(store, after)
     changes = service_diff(now.spec if now is not None else None, spec)
     if now is None:
         action = "create"
@@ -66,6 +67,7 @@ async def plan(backend: Backend, command: PlanService) -> Response:
             "NewRevision": now is None or now.revision_id != revision.id,
             "Tasks": dict(Counter(s.action for s in steps)),
             "Placement": [shown_step(backend, s) for s in steps],
+            **({"Warnings": warnings} if warnings else {}),
         }
     )
 

@@ -7,6 +7,7 @@ import msgspec
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.admission import held, must_be_free, must_not_be_the_swarms
+from swarm_agent.control.diagnostics import volumes
 from swarm_agent.control.diagnostics.explain import updates_without_room
 from swarm_agent.control.orchestrator import jobs
 from swarm_agent.control.orchestrator.dependencies import cycle
@@ -170,6 +171,7 @@ def warnings(view: View, usage: ClusterUsage, service: Service) -> list[str]:
         + name_servers.list_warnings(service.spec)
         + held(view, service.spec)
         + updates_without_room(view, usage, service)
+        + volumes.list_warnings(view, service)
     )
 
 

@@ -14,6 +14,7 @@ from swarm_agent.api.leader import network_writes, registry_auth, service_rows
 from swarm_agent.api.leader.questions import MAX_TASKS, shown_step
 from swarm_agent.api.leader.secret_writes import removal, version_of
 from swarm_agent.api.resolve import content_of
+from swarm_agent.control.diagnostics import volumes
 from swarm_agent.control.plan import forecast
 from swarm_agent.http.server import HttpError, Response, json_response
 from swarm_agent.objects import contents, defaults
@@ -158,6 +159,7 @@ class _Draft:
                     there = msgspec.structs.replace(there, registry_auth=auth)
                     self._note("update", "credentials", spec.name)
                 view.put(there)
+                self.warnings += volumes.list_warnings(view, there)
                 return
             self._note(
                 "update",

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 
 from swarm_agent.control import allocator, subnets
 from swarm_agent.control.admission import ingress_holders
+from swarm_agent.control.diagnostics import volumes
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import lost_node
@@ -56,6 +57,8 @@ def findings(
         yield None
     for service in sorted(view.services.all(), key=lambda s: s.spec.name or ""):
         yield from _service(view, service, now)
+        yield from volumes.find_moves(view, service)
+        yield from volumes.find_ignored_options(view, service)
         yield None
 
 

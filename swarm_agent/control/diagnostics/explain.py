@@ -6,11 +6,13 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from swarm_agent.control.admission import held_ingress
+from swarm_agent.control.diagnostics import volumes
 from swarm_agent.control.orchestrator import dependencies, global_, jobs
 from swarm_agent.control.orchestrator.restart import ended_at, ran_long
 from swarm_agent.control.scheduler.feasibility import demand_of, preferences_of
 from swarm_agent.control.scheduler.rejections import ADDRESS, Explanation, explain, refusal_of
 from swarm_agent.control.scheduler.usage import ClusterUsage
+from swarm_agent.control.scheduler.volume_affinity import choose_node
 from swarm_agent.control.tasks import at_work, draining, live, lost_node, moved_from
 from swarm_agent.control.work_queue import Quarantine
 from swarm_agent.objects import defaults
@@ -90,6 +92,10 @@ def _explained(
         return None
     replaced = moved_from(view, task)
     key = (task.revision_id, "" if replaced is None else replaced.node_id, task.preset)
+    if any(reason.code == "volume" for reason in task.reasons):
+        preferences = preferences_of(revision, service, view, usage, key[1])
+        if wait := choose_node(view, usage, task, demand_of(revision, view), preferences).wait:
+            return Explanation(0, wait)
     if key not in seen:
         seen[key] = explain(view, usage, revision, service, key[1], key[2])
     return seen[key]
@@ -111,6 +117,7 @@ def _service(view: View, service: Service, tasks: list[Task], now: int) -> list[
     if waits:
         out.append(waits)
     out += held_ingress(view, service)
+    out += volumes.list_warnings(view, service)
     alive = [t for t in tasks if at_work(t)]
     if defaults.is_job(service.spec):
         out += _job(service, tasks, now)
@@ -234,7 +241,8 @@ def updates_without_room(view: View, usage: ClusterUsage, service: Service) -> l
     suitable |= {
         node.id for node in usage.rows.values() if not refusal_of(usage, requirements, preferences, node)
     }
-    if not defaults.is_global(spec) and len(suitable) > defaults.replicas(spec):
+    stays = defaults.is_global(spec) or any(view.volume_claims.by("service", spec.name))
+    if not stays and len(suitable) > defaults.replicas(spec):
         return []
     which = f"port{'s' if len(ports) > 1 else ''} {' and '.join(ports)}"
     said = (
@@ -264,6 +272,7 @@ _CAUSES = {
     "node removed": "created because the previous task's node was removed",
     "drain": "created because the previous task's node is being drained",
     "rebalance": "created to rebalance the service",
+    "volume": "created to switch to another copy of its volume",
     "run": "created for another run of the job",
 }
 

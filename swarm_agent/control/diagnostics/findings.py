@@ -176,6 +176,16 @@ CODES: Final[dict[str, Code]] = {
         "swarmctl why {service}; then update it with a better spec, or docker service rollback {service}",
     ),
     "SERVICE_SHORT": Code("the others wait, fail or are being replaced", "swarmctl why {service}"),
+    # volumes
+    "VOLUME_MOVED": Code(
+        "the task cannot see the data in the other copy, and copies are never merged",
+        "to go back: swarmctl volume use {name} {previous}{scope}; "
+        "to keep this copy: swarmctl volume accept {name}{scope}",
+    ),
+    "VOLUME_OPTIONS_DIFFER": Code(
+        "Docker applies a volume's driver and options only when it creates the volume",
+        "use a new volume name, or back up the data and run docker volume rm {name} on each of those nodes",
+    ),
 }
 
 _UNKNOWN = Code("this manager's release does not know this code", "upgrade it")

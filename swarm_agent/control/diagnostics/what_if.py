@@ -17,11 +17,13 @@ import msgspec
 
 from swarm_agent.control.model import ClusterModel
 from swarm_agent.control.tasks import live
+from swarm_agent.control.volumes import claims
 from swarm_agent.objects import defaults
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.leases import FENCE_S
-from swarm_agent.objects.records import Node, Service, Task
+from swarm_agent.objects.records import Node, Service, Task, VolumeClaim
+from swarm_agent.objects.volumes import has_copy
 from swarm_agent.store import Store
 
 HORIZON_S: Final = (
@@ -76,9 +78,20 @@ class Interrupted(msgspec.Struct, frozen=True, rename="pascal"):
     seconds: float | None
 
 
+class StrandedVolume(msgspec.Struct, frozen=True, rename="pascal"):
+    """Data that would stay on a lost or drained node. ``after``: where the task would run without it."""
+
+    volume: str
+    service: str
+    slot: int
+    node: str
+    after: str
+    text: str
+
+
 class Outcome(msgspec.Struct, frozen=True, rename="pascal"):
     """``lost``, ``added``: host names. ``managers``: how many would work, of ``managers_of``; ``quorum``: whether the swarm could still be changed.
-    ``harm``: whether something would stay down, or could not be changed, until a host is back."""
+    ``harm``: whether something would stay down, lack its data, or could not be changed, until a host is back."""
 
     lost: tuple[str, ...]
     added: str
@@ -89,6 +102,7 @@ class Outcome(msgspec.Struct, frozen=True, rename="pascal"):
     managers_of: int
     quorum: bool
     harm: bool
+    volumes: tuple[StrandedVolume, ...] = ()
 
 
 class Present(NamedTuple):
@@ -139,6 +153,7 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
     gone = {node.id for node in lost}
     left = gone | {question.drain}
     ended = {key: task for id_ in left for key, task in before.on.get(id_, {}).items()}
+    at_risk = [c for c in store.volume_claims.all() if _has_data_on(c, left) and claims.is_active(store, c)]
     after: dict[Slot, Task] = {}
     if quorum:  # else nobody replaces anything
         model.advance(HORIZON_S)
@@ -168,8 +183,24 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
         managers=up,
         managers_of=len(managers),
         quorum=quorum,
-        harm=bool(stranded) or not quorum or any(one.seconds is None for one in interrupted),
+        harm=bool(stranded or at_risk) or not quorum or any(one.seconds is None for one in interrupted),
+        volumes=tuple(_strand_volume(store, c, left) for c in sorted(at_risk, key=lambda c: c.id)),
     )
+
+
+def _has_data_on(claim: VolumeClaim, node_ids: set[str]) -> bool:
+    return claim.current.node_id in node_ids and not claim.current.deleted
+
+
+def _strand_volume(store: Store, claim: VolumeClaim, unavailable: set[str]) -> StrandedVolume:
+    host = claim.current.hostname
+    text = f'the only current copy of volume "{claim.volume}" is on {host}'
+    moved = (t.node_id for t in claims.list_tasks(store, claim) if live(t) and t.node_id not in unavailable)
+    node = store.nodes.get(next(moved, ""))
+    if node is not None:
+        copy = "an older copy" if has_copy(node, claim.volume) else "an empty volume"
+        text += f"; {claim.service}.{claim.slot} would start with {copy} on {_name(node)}"
+    return StrandedVolume(claim.volume, claim.service, claim.slot, host, _name(node) if node else "", text)
 
 
 Slot = tuple[str, int | str]
@@ -270,7 +301,9 @@ def _down(node: Node) -> Node:
 
 def _another(like: Node, node_id: str, name: str) -> Node:
     """A new worker that is equal to this one, and holds nothing yet."""
-    about = msgspec.structs.replace(like.description, hostname=name, volumes=(), tunnel_key=b"")
+    about = msgspec.structs.replace(
+        like.description, hostname=name, volumes=(), volume_details=None, tunnel_key=b""
+    )
     spec = msgspec.structs.replace(like.spec, role="worker", availability="active")
     status = msgspec.structs.replace(like.status, state=NodeState.READY, fenced=False)
     return Node(id=node_id, spec=spec, description=about, status=status, feature_level=like.feature_level)

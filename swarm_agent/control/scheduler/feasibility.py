@@ -17,6 +17,7 @@ from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.options import Options, options
 from swarm_agent.objects.records import Generic, HeldPort, Node, Revision, Service
+from swarm_agent.objects.volumes import classify_mount, list_mounts
 from swarm_agent.store import View
 
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv6l": "arm", "armv7l": "arm"}
@@ -128,13 +129,8 @@ def _plugins(revision: Revision, view: View) -> set[tuple[str, str]]:
 
 def local_volumes(revision: Revision) -> tuple[str, ...]:
     """Names of the local volumes, except templated names, which differ from task to task."""
-    names = []
-    for mount in defaults.container(revision.template).mounts or ():
-        config = mount.volume_options and mount.volume_options.driver_config
-        driver = (config and config.name) or "local"
-        if mount.type == "volume" and mount.source and driver == "local" and "{{" not in mount.source:
-            names.append(mount.source)
-    return tuple(sorted(set(names)))
+    names = {m.source or "" for m in list_mounts(revision.template) if not classify_mount(m).shared}
+    return tuple(sorted(name for name in names if "{{" not in name))
 
 
 def options_of(service: Service | None) -> Options:

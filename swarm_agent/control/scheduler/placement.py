@@ -26,7 +26,9 @@ TASK_ENDED = Key(KeyKind.PENDING, "task-ended")
 OTHERS_CHANGED = Key(KeyKind.PENDING, "others-changed")
 """A service, a network or an attached container came, went or changed, or a task that others wait to be placed beside has a node."""
 _HELPS: Mapping[Key, frozenset[str]] = {
-    TASK_ENDED: frozenset(("resources", "ports", "addresses", "max-replicas", "affinity", "moves", ADDRESS)),
+    TASK_ENDED: frozenset(
+        ("resources", "ports", "addresses", "max-replicas", "affinity", "moves", "volume", ADDRESS)
+    ),
     OTHERS_CHANGED: frozenset(("affinity", "addresses", ADDRESS)),
 }
 """The codes of the reasons that each of these may take away. Whatever is not listed depends on nodes alone."""

@@ -12,6 +12,7 @@ import msgspec
 
 from swarm_agent.control.allocator import allocate_task
 from swarm_agent.control.names import names_itself
+from swarm_agent.control.scheduler import volume_affinity
 from swarm_agent.control.scheduler.feasibility import (
     Preferences,
     Requirements,
@@ -32,6 +33,7 @@ from swarm_agent.control.tasks import moved_from
 from swarm_agent.control.transaction import PLACING, Transaction
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.records import Node, Reason, Revision, Service, Task
+from swarm_agent.objects.volumes import VOLUME_MOVED, list_mounts
 
 _ASSIGNED = "scheduler assigned task to node"
 _CONFIRMED = "scheduler confirmed task can run on preassigned node"
@@ -49,6 +51,8 @@ def place(p: Transaction, tasks: list[Task], *, in_any_case: bool = False) -> li
             continue
         replaced = moved_from(p.view, task)
         avoid = "" if replaced is None else replaced.node_id
+        if _place_with_data(p, task, avoid, left):  # first, so that other tasks do not fill its node
+            continue
         if replaced is not None:
             moving.setdefault(avoid, []).append(replaced)
         groups.setdefault((task.revision_id, avoid), []).append(task)
@@ -74,6 +78,30 @@ def place(p: Transaction, tasks: list[Task], *, in_any_case: bool = False) -> li
 
 
 # --- tasks without a preset node ------------------------------------------------------------------------------------------
+def _place_with_data(p: Transaction, task: Task, avoid: str, left: list[Task]) -> bool:
+    """Assign a task to the node that has its data, or let it wait for that node. False if neither applies."""
+    revision = p.view.revisions.get(task.revision_id)
+    if revision is None or not list_mounts(revision.template):
+        return False
+    if not p.room_for(task):
+        left.append(task)
+        return True
+    p.charge(1)
+    p.view.group(task.service_id)
+    requirements = p.memory.rankings.requirements(revision, p.view)
+    preferences = preferences_of(revision, p.view.services.get(task.service_id), p.view, p.usage, avoid)
+    node, wait = volume_affinity.choose_node(p.view, p.usage, task, requirements, preferences)
+    if wait:
+        p.memory.rankings.awaited.update(preferences.with_hard)
+        _pend(p, task, wait)
+    elif node is not None:
+        try:
+            _assign(p, task, node, revision, requirements, preferences, _ASSIGNED)
+        except Exhausted as err:
+            pend(p, task, str(err))
+    return bool(wait or node)
+
+
 def _place_group(p: Transaction, revision: Revision, avoid: str, tasks: list[Task]) -> list[Task]:
     service = p.view.services.get(revision.service_id)
     rankings = p.memory.rankings
@@ -139,20 +167,21 @@ def _assign(
         task,
         node_id=node.id,
         status=status,
-        reasons=_moved(p, preferences, node) if preferences.preferred else (),
+        reasons=_moved(p, task, preferences, node) if list_mounts(revision.template) else (),
         generic=generic,
     )
     allocate_task(p, placed, revision)
 
 
-def _moved(p: Transaction, preferences: Preferences, node: Node) -> tuple[Reason, ...]:
-    """A warning for a task that is placed away from its volume, and so starts with an empty one."""
-    elsewhere = [v for v in preferences.preferred if node.id not in p.usage.volumes.get(v, ())]
-    if not elsewhere:
-        return ()
+def _moved(p: Transaction, task: Task, preferences: Preferences, node: Node) -> tuple[Reason, ...]:
+    """A warning for a task that starts with an empty or older copy of a volume."""
+    warnings = volume_affinity.list_warnings(p.view, task, node)
     here = node.description.hostname or node.id
-    text = "; ".join(f"{where(p.usage, v)}, so the task starts without it on {here}" for v in elsewhere)
-    return (Reason(code="volume-moved", nodes=0, text=text),)
+    for name in preferences.preferred:
+        if name not in warnings and node.id not in p.usage.volumes.get(name, ()):
+            warnings[name] = f"{where(p.usage, name)}, so the task starts without it on {here}"
+    text = "; ".join(filter(None, warnings.values()))
+    return (Reason(code=VOLUME_MOVED, nodes=0, text=text),) if text else ()
 
 
 # --- tasks with a preset node ---------------------------------------------------------------------------------------------

@@ -113,6 +113,8 @@ def test_every_change_has_one() -> None:
         "/swarm-agent/stacks/x/deploy",
         "/swarm-agent/logins",
         "/swarm-agent/logins/x",
+        "/swarm-agent/volumes/x/use",
+        "/swarm-agent/volumes/x/accept",
         "/swarm-agent/mutes",
         "/swarm-agent/mutes/x",
     }

@@ -109,6 +109,8 @@ BODIES: dict[str, tuple[Any, ...]] = {
     "/swarm-agent/services/{}/registry-auth": ({},),
     "/swarm-agent/services/{}/rollback": ({"Revision": 1},), "/swarm-agent/services/{}/run": ({},), "/swarm-agent/services/{}/pause": ({},),
     "/swarm-agent/logins": ({"Server": "registry.example:5000/team", "Username": "ann", "Password": "hush"},),
+    "/swarm-agent/volumes/{}/use": ({"Node": "host2", "Service": "web", "Slot": 1, "AllowEmpty": True},),
+    "/swarm-agent/volumes/{}/accept": ({"Service": "web", "Slot": 1},),
     "/swarm-agent/mutes": ({"Code": "NODE_DOWN", "Node": "host2", "For": 3600 * SECOND, "Because": "being repaired"},),
     "/swarm-agent/rebalance": ({"Services": ["web"], "Apply": True},), "/swarm-agent/log-level": ({"Level": "info"},),
 }  # fmt: skip

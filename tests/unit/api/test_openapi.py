@@ -13,7 +13,7 @@ from swarm_agent.api.openapi import CALLS, document
 from swarm_agent.api.routes import ROUTES
 from swarm_agent.control.diagnostics.findings import finding
 from swarm_agent.manager.doctor import Diagnosis
-from swarm_agent.objects.records import Login
+from swarm_agent.objects.records import Login, VolumeClaim, VolumeCopy
 from tests.unit.api.backend_double import NODE_ID, House, play
 from tests.unit.api.test_fuzz import BODIES, COMPOSE, ENGINE, JOB, answering, shape
 
@@ -100,6 +100,8 @@ def test_answers_fit(tmp_path: Path) -> None:
         await post("/swarm-agent/stacks/{id}/deploy", {"Spec": stack["Spec"]}, "shop")
         home.backend.settle()
 
+        copy = VolumeCopy(node_id=NODE_ID, hostname="host1")
+        home.backend.put(VolumeClaim(id="web/1/web", volume="web", service="web", slot=1, current=copy))
         task = (await home.get("/tasks"))[0]["ID"]
         names = {"nodes": NODE_ID, "tasks": task, "secrets": "key", "configs": "key", "networks": "net", "stacks": "shop", "ports": "8080"}  # fmt: skip
         asked = 0

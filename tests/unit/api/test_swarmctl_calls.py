@@ -284,11 +284,26 @@ def test_a_task_that_goes_where_its_volume_is_not_is_told_of(
         assert [r["Code"] for r in planned["Placement"][0]["Reasons"]] == ["volume-moved"]
         await create(home, spec)
         said = await swarmctl(home, capsys, "why", "web")
-        assert said.startswith(".1  running, but on host1")
-        assert 'volume "data" is on node host2' in said
+        assert ".1  running, but on host1" in said
+        assert "swarmctl volume use data host2" in said
         (event,) = [e for e in home.backend.events.past if e["Action"] == "volume-moved"]
         assert event["Type"] == "service"
         assert 'volume "data" is on node host2' in event["Actor"]["Attributes"]["reason"]
+        assert "empty or older copy" in (await home.get("/tasks"))[0]["Status"]["Err"]
+        assert "host2  previous  web" in await swarmctl(home, capsys, "volume", "ls", "--node", "host2")
+        for name, node, error in (
+            ("data", "", "Node is missing"),
+            ("data", "host9", "node host9 not found"),
+            ("data", "host2", "host2 is paused"),
+            ("other", "host1", "no task has used a local volume named other"),
+        ):
+            _, refusal = await home.ask("POST", f"/swarm-agent/volumes/{name}/use", {"Node": node})
+            assert error in refusal["message"]
+        assert "keeps the copy of data on host1" in await swarmctl(home, capsys, "volume", "accept", "data")
+        home.backend.settle()
+        (task,) = await home.get("/tasks")
+        assert "Err" not in task["Status"]
+        assert "Reasons" not in task
 
     play(tmp_path, story)
 

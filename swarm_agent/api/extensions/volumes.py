@@ -1,0 +1,65 @@
+"""``/swarm-agent/volumes``: the named volumes of all nodes, and the choice between their copies."""
+
+from __future__ import annotations
+
+import msgspec
+
+from swarm_agent.api.backend import Backend
+from swarm_agent.api.resolve import resolve
+from swarm_agent.api.volume_views import list_volumes
+from swarm_agent.control.volumes import claims
+from swarm_agent.http.server import HttpError, Request, Response, json_response
+from swarm_agent.objects.base import Spec
+from swarm_agent.objects.commands import SelectVolumeCopy
+from swarm_agent.objects.errors import Unimplemented
+from swarm_agent.objects.normalise import normalise, parse_json
+from swarm_agent.objects.records import Node
+from swarm_agent.store import Store
+
+
+class AcceptVolumeRequest(Spec, frozen=True, kw_only=True):
+    service: str | None = None
+    slot: int | None = None
+
+
+class UseVolumeRequest(AcceptVolumeRequest, frozen=True, kw_only=True):
+    node: str | None = None
+    allow_empty: bool | None = None
+
+
+async def list_(backend: Backend, request: Request) -> Response:
+    """With ``node``, only volumes that have a copy on that node."""
+    found = list_volumes(backend.store)
+    if "node" in request.query:
+        node = resolve(backend.store, Node, request.query["node"])
+        found = [volume for volume in found if any(copy.node_id == node.id for copy in volume.copies)]
+    return json_response(msgspec.to_builtins(found))
+
+
+async def inspect(backend: Backend, request: Request, wanted: str) -> Response:  # noqa: ARG001
+    for volume in list_volumes(backend.store):
+        if volume.name == wanted:
+            return json_response(msgspec.to_builtins(volume))
+    raise HttpError(404, f"volume {wanted} not found")
+
+
+async def parse_use(backend: Backend, request: Request, wanted: str) -> SelectVolumeCopy:
+    body = normalise(parse_json(await request.body()), UseVolumeRequest)
+    if not body.node:
+        raise HttpError(400, "Node is missing: it names the node whose copy to use")
+    _check_level(backend.store)
+    return SelectVolumeCopy(wanted, body.service or "", body.slot, body.node, bool(body.allow_empty))
+
+
+async def parse_accept(backend: Backend, request: Request, wanted: str) -> SelectVolumeCopy:
+    body = normalise(parse_json(await request.body() or b"{}"), AcceptVolumeRequest)
+    _check_level(backend.store)
+    return SelectVolumeCopy(wanted, body.service or "", body.slot)
+
+
+def _check_level(store: Store) -> None:
+    if not claims.is_enabled(store):  # the leader may not know the command
+        raise Unimplemented(
+            f"volume tracking needs feature level 4, and this swarm is at level {store.feature_level}: "
+            "upgrade every manager"
+        )

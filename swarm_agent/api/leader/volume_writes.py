@@ -1,0 +1,34 @@
+"""Stores an operator's choice between the copies of a volume."""
+
+from __future__ import annotations
+
+import msgspec
+
+from swarm_agent.api.backend import Backend
+from swarm_agent.api.leader.writes import write_until
+from swarm_agent.api.resolve import resolve
+from swarm_agent.api.volume_views import show_claim
+from swarm_agent.control.volumes import selection
+from swarm_agent.http.server import Response, json_response
+from swarm_agent.objects.commands import SelectVolumeCopy
+from swarm_agent.objects.records import Node, VolumeClaim
+from swarm_agent.store import Put
+
+
+async def select_copy(backend: Backend, command: SelectVolumeCopy) -> Response:
+    """Responds with the affected claims on the volume."""
+    await backend.read_barrier()
+    store, usage = backend.store, backend.controllers.usage
+    changed: list[VolumeClaim] = []
+
+    def decide() -> list[Put]:
+        selected = selection.select_claims(store, command.volume, command.service, command.slot)
+        if command.node:
+            node = resolve(store, Node, command.node)
+            changed[:] = selection.use_copy(store, usage, selected, node, allow_empty=command.allow_empty)
+        else:
+            changed[:] = selection.accept_copies(selected)
+        return [Put(claim, claim.version) for claim in changed]
+
+    await write_until(backend, f"volume/{command.volume}", decide)
+    return json_response(msgspec.to_builtins([show_claim(c) for c in changed if c.volume == command.volume]))

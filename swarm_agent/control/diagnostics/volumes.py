@@ -1,0 +1,87 @@
+"""Findings about volumes: unresolved moves, and options that an existing volume ignores. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from swarm_agent.control.diagnostics.findings import Finding, finding
+from swarm_agent.control.volumes import claims
+from swarm_agent.objects import defaults, volumes
+from swarm_agent.objects.constraints import node_matches
+from swarm_agent.objects.records import Service, Task
+from swarm_agent.objects.specs import STACK_LABEL, Mount
+from swarm_agent.store import View
+
+
+def find_moves(view: View, service: Service) -> Iterator[Finding]:
+    for claim in sorted(view.volume_claims.by("service", service.spec.name), key=lambda c: (c.slot, c.id)):
+        if not claim.previous or not claims.is_active(view, claim):
+            continue
+        slot = f"{claim.service}.{claim.slot}"
+        alone = all(c.id == claim.id for c in view.volume_claims.by("volume", claim.volume))
+        kept = (c for c in claim.previous if not c.deleted)
+        back = (c.hostname for c in kept if volumes.has_copy(view.nodes.get(c.node_id), claim.volume))
+        yield finding(
+            "VOLUME_MOVED",
+            claim.current.hostname,
+            f"volume {claim.volume} of {slot}",
+            f"{slot}: {claims.format_warning([claim])}",
+            degree=len(claim.previous),
+            service=claim.service,
+            name=claim.volume,
+            previous=next(back, "NODE"),
+            scope="" if alone else f" --service {claim.service} --slot {claim.slot}",
+        )
+
+
+def find_ignored_options(view: View, service: Service) -> Iterator[Finding]:
+    template = service.spec.task_template
+    if not any(map(_defines_volume, volumes.list_mounts(template))):
+        return
+    name = service.spec.name or ""
+    mounts: dict[str, Mount] = {}
+    for slot in {1, *(claim.slot for claim in view.volume_claims.by("service", name))}:
+        mounts |= volumes.resolve_mounts(template, claims.sketch_task(service, slot))
+    nodes = [n for n in view.nodes.all() if node_matches(defaults.constraints(template), n)]
+    for volume, mount in sorted(mounts.items()):
+        allowed = (None, volumes.classify_mount(mount))
+        hosts = sorted(
+            n.description.hostname for n in nodes if volumes.find_details(n, volume) not in allowed
+        )
+        if hosts and _defines_volume(mount):
+            yield finding(
+                "VOLUME_OPTIONS_DIFFER",
+                hosts[0] if len(hosts) == 1 else "",
+                f"volume {volume}",
+                f'volume "{volume}" already exists on {", ".join(hosts)} with a different driver or options, '
+                f"so those of service {name} are ignored there",
+                degree=len(hosts),
+                service=name,
+                name=volume,
+            )
+
+
+def _defines_volume(mount: Mount) -> bool:
+    """Whether a mount has options to compare. An external volume has none, and templates vary by task."""
+    options = mount.volume_options
+    if options is None:
+        return False
+    config = options.driver_config
+    if config is None or not (config.name or config.options):
+        return STACK_LABEL in (options.labels or {})
+    return not any("{{" in value for value in (config.options or {}).values())
+
+
+def list_warnings(view: View, service: Service) -> list[str]:
+    """Both kinds of findings with their remedies, for ``why`` and the response to a deployment."""
+    found = (*find_moves(view, service), *find_ignored_options(view, service))
+    return [f"{one.what}; {one.do}" for one in found]
+
+
+def format_task_warning(view: View, task: Task) -> str:
+    """The error that ``docker service ps`` shows for a running task; "" if there is none."""
+    if not task.reasons or not task.ready:
+        return ""
+    mounts = claims.get_mounts(view, task)
+    stored = view.volume_claims.by("slot", (task.service_name, task.slot))
+    return claims.format_warning(claim for claim in stored if claim.volume in mounts)

@@ -1,0 +1,200 @@
+"""Derives a slot's volume claims from the stored ones and from the tasks that have run since. Pure.
+
+The controller stores the result. The scheduler derives it too, so it never acts on a claim that lags behind.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from swarm_agent.control.scheduler.feasibility import options_of
+from swarm_agent.objects import defaults, features, volumes
+from swarm_agent.objects.constraints import node_matches
+from swarm_agent.objects.enums import NodeState, TaskState
+from swarm_agent.objects.records import Node, Service, Task, VolumeClaim, VolumeCopy
+from swarm_agent.objects.specs import Mount
+from swarm_agent.objects.volumes import VOLUME_MOVED, has_copy, is_shared
+from swarm_agent.store import View, slot_index_key
+
+MAX_PREVIOUS = 8  # copies per claim
+
+
+def is_enabled(view: View) -> bool:
+    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_4
+
+
+def is_tracked(service: Service) -> bool:
+    """Whether slots keep their data. Global tasks never move, and the slots of a batch job are arbitrary."""
+    if defaults.is_global(service.spec) or options_of(service).volume_affinity == "ignore":
+        return False
+    return not defaults.is_job(service.spec) or has_one_slot(service)
+
+
+def has_one_slot(service: Service) -> bool:
+    spec = service.spec
+    return (defaults.job(spec).total if defaults.is_job(spec) else defaults.replicas(spec)) <= 1
+
+
+def get_mounts(view: View, task: Task) -> dict[str, Mount]:
+    revision = view.revisions.get(task.revision_id)
+    return {} if revision is None else volumes.resolve_mounts(revision.template, task)
+
+
+def find_service(view: View, claim: VolumeClaim) -> Service | None:
+    return next(view.services.by("name", claim.service.lower()), None)
+
+
+def list_tasks(view: View, claim: VolumeClaim) -> list[Task]:
+    service = find_service(view, claim)
+    return [] if service is None else list(view.tasks.by("slot", slot_index_key(service.id, claim.slot)))
+
+
+def sketch_task(service: Service, slot: int) -> Task:
+    """Enough of a slot's next task to resolve its mounts."""
+    return Task(
+        id="",
+        service_id=service.id,
+        service_name=service.spec.name or "",
+        service_labels=service.spec.labels,
+        revision_id=service.revision_id,
+        slot=slot,
+    )
+
+
+def is_declared(view: View, claim: VolumeClaim) -> bool:
+    """Whether the claim's service exists and still writes to the volume, with however many replicas."""
+    service = find_service(view, claim)
+    if service is None or not is_tracked(service):
+        return False
+    tasks = (sketch_task(service, claim.slot), *(task for task in list_tasks(view, claim) if task.ready))
+    return any((m := get_mounts(view, task).get(claim.volume)) and not m.read_only for task in tasks)
+
+
+def is_active(view: View, claim: VolumeClaim) -> bool:
+    """As :func:`is_declared`, except for the surplus slots of a service that was scaled down but not to 0."""
+    service = find_service(view, claim)
+    if service is None or not is_declared(view, claim):
+        return False
+    return bool(list_tasks(view, claim)) or not any(view.tasks.by("service", service.id))
+
+
+def make_copy(view: View, node_id: str) -> VolumeCopy:
+    node = view.nodes.get(node_id)
+    return VolumeCopy(node_id=node_id, hostname=(node and node.description.hostname) or node_id)
+
+
+def derive_claims(view: View, task: Task) -> list[VolumeClaim]:
+    """The up-to-date claims of a task's slot on the volumes that the task writes to."""
+    slot = view.tasks.by("slot", slot_index_key(task.service_id, task.slot))
+    ran = [t for t in slot if t.ready or t.status.started_at or t.status.state == TaskState.COMPLETE]
+    ran.sort(key=lambda t: (t.ready, t.created_at, t.version))
+    found = []
+    for name, mount in get_mounts(view, task).items():
+        users = [t for t in ran if name in get_mounts(view, t)]
+        if not mount.read_only and (claim := _derive_claim(view, task, name, users)):
+            found.append(claim)
+    return found
+
+
+def _derive_claim(view: View, task: Task, name: str, users: list[Task]) -> VolumeClaim | None:
+    stored = view.volume_claims.get(_make_id(task, name))
+    claim = stored and refresh(view, stored)
+    for user in users:
+        if claim is None:
+            claim = _create_claim(view, user, name)
+        elif user.created_at > claim.used_at or (user.ready and user is users[-1]):
+            claim = _record_use(view, claim, user)
+    if claim is not None and stored is None:  # from task history: skip moves that were cleaned up since
+        kept = tuple(c for c in claim.previous if has_copy(view.nodes.get(c.node_id), name))
+        claim = replace(claim, previous=kept)
+    return claim and refresh(view, claim)
+
+
+def _make_id(task: Task, name: str) -> str:
+    return f"{task.service_name}/{task.slot}/{name}"
+
+
+def _create_claim(view: View, task: Task, name: str) -> VolumeClaim | None:
+    if is_shared(view.nodes.get(task.node_id), name, get_mounts(view, task)[name]):
+        return None
+    service = view.services.get(task.service_id)
+    missed: list[Node] = []
+    # a new replica, or a service that is constrained to other nodes, is meant to get a copy of its own
+    if service is not None and has_one_slot(service) and _was_moved(task, name):
+        constraints = defaults.constraints(service.spec.task_template)
+        others = (n for n in view.nodes.all() if n.id != task.node_id and has_copy(n, name))
+        missed = [n for n in others if node_matches(constraints, n)]
+    return VolumeClaim(
+        id=_make_id(task, name),
+        volume=name,
+        service=task.service_name,
+        slot=task.slot,
+        current=make_copy(view, task.node_id),
+        previous=tuple(make_copy(view, n.id) for n in missed[:MAX_PREVIOUS]),
+        used_at=task.created_at,
+    )
+
+
+def _was_moved(task: Task, name: str) -> bool:
+    return any(r.code == VOLUME_MOVED and f'"{name}"' in r.text for r in task.reasons)
+
+
+def _record_use(view: View, claim: VolumeClaim, task: Task) -> VolumeClaim:
+    same_node = task.node_id == claim.current.node_id
+    used_at = max(claim.used_at, task.created_at)
+    if claim.pending:  # a task elsewhere is about to be replaced
+        return replace(claim, pending=False, used_at=used_at) if same_node else claim
+    if same_node and not (claim.current.deleted and task.created_at > claim.used_at):
+        return replace(claim, used_at=used_at)
+    current = make_copy(view, task.node_id)
+    left = [c for c in dict.fromkeys((*claim.previous, claim.current)) if c != current]
+    del left[1 : 1 - MAX_PREVIOUS]  # the first one has the original data
+    return replace(claim, current=current, previous=tuple(left), confirmed=False, used_at=used_at)
+
+
+def refresh(view: View, claim: VolumeClaim) -> VolumeClaim | None:
+    """Apply what nodes report about the volume. None if it turns out to be shared."""
+    name = claim.volume
+    node = _find_rejoined(view, claim) or view.nodes.get(claim.current.node_id)
+    if node is None:
+        return claim
+    if is_shared(node, name) and all(is_shared(view.nodes.get(c.node_id), name) for c in claim.previous):
+        return None
+    exists = has_copy(node, name)
+    # stays set when the name reappears: preparing the next task creates an empty volume
+    deleted = claim.current.deleted or (claim.confirmed and not exists)
+    current = replace(make_copy(view, node.id), deleted=deleted)
+    return replace(claim, current=current, confirmed=claim.confirmed or exists)
+
+
+def _find_rejoined(view: View, claim: VolumeClaim) -> Node | None:
+    """The claim's host under a new node id, if it brought the volume along."""
+    old = view.nodes.get(claim.current.node_id)
+    if old is not None and old.status.state != NodeState.DOWN:
+        return None
+    for node in view.nodes.by("hostname", claim.current.hostname.lower()):
+        if (
+            node.id != claim.current.node_id
+            and node.created_at > claim.used_at
+            and (old is None or old.status.addr == node.status.addr)
+            and has_copy(node, claim.volume)
+            and not any(_was_moved(t, claim.volume) for t in view.tasks.by("node", node.id))
+        ):
+            return node
+    return None
+
+
+def format_warning(claims: Iterable[VolumeClaim]) -> str:
+    """The warning for claims with an unresolved move; "" if there are none."""
+    return "; ".join(
+        f'empty or older copy of volume "{claim.volume}" in use on {claim.current.hostname}: '
+        f"earlier data {' and '.join(map(_format_previous, claim.previous))}"
+        for claim in claims
+        if claim.previous
+    )
+
+
+def _format_previous(copy: VolumeCopy) -> str:
+    return f"was {'deleted from' if copy.deleted else 'left on'} {copy.hostname}"

@@ -1,0 +1,165 @@
+"""Stores volume claims, moves tasks to the copy that an operator chose, and deletes obsolete claims."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from msgspec.structs import replace
+
+from swarm_agent.control.controller import Controller, PerServiceController, Wanted
+from swarm_agent.control.orchestrator.slot import is_current
+from swarm_agent.control.tasks import aim, at_work, make, shifted
+from swarm_agent.control.transaction import RESCHEDULE, Key, KeyKind, Transaction
+from swarm_agent.control.volumes import claims
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.records import Cluster, Node, Reason, Service, Task, VolumeClaim
+from swarm_agent.objects.volumes import VOLUME_MOVED, list_mounts
+from swarm_agent.store import Change
+
+MAX_REMOVED_SERVICES = 16  # per volume: how many removed services keep their claims
+
+
+class VolumeClaimController(PerServiceController):
+    """Reconciles the claims of one slot."""
+
+    kind = KeyKind.CLAIM
+    watches = (Cluster, Service, VolumeClaim)
+    early = True  # before the tasks that it reads are reaped
+
+    def everything(self) -> Iterable[Wanted]:
+        return [key for service in self.store.services.all() for key in self._list_keys(service.id)]
+
+    def _list_keys(self, service_id: str) -> list[Key]:
+        revisions = self.store.revisions.by("service", service_id)
+        if not claims.is_enabled(self.store) or not any(list_mounts(r.template) for r in revisions):
+            return []
+        slots = {task.slot for task in self.store.tasks.by("service", service_id) if not task.preset}
+        return [Key(self.kind, service_id, slot) for slot in sorted(slots)]
+
+    def interests(self, change: Change) -> Iterator[Wanted]:
+        old, new = change.old, change.new
+        if old is None:
+            return
+        if isinstance(old, VolumeClaim):
+            if service := claims.find_service(self.store, old):
+                yield Key(self.kind, service.id, old.slot)
+            if new is None or new.pending or new.current != old.current:
+                yield RESCHEDULE
+        elif isinstance(new, Cluster) and old.feature_level != new.feature_level:
+            yield from self.everything()
+        elif isinstance(new, Service) and claims.is_tracked(old) != claims.is_tracked(new):
+            yield from self._list_keys(new.id)
+
+    @property
+    def heeds_tasks(self) -> bool:
+        return claims.is_enabled(self.store)
+
+    def of_task(self, change: Change, service: Service | None) -> Iterable[Wanted]:  # noqa: ARG002
+        task = change.new
+        revision = task and self.store.revisions.get(task.revision_id)
+        if revision and list_mounts(revision.template) and not task.preset and shifted(change):
+            return (Key(self.kind, task.service_id, task.slot),)
+        return ()
+
+    def again(self, subject: Key) -> Iterable[Key]:
+        return self._list_keys(subject.id) if subject.kind == KeyKind.SERVICE else ()
+
+    def reconcile(self, p: Transaction, key: Key) -> None:
+        p.view.group(key.id)
+        service = p.view.services.get(key.id)
+        tasks = p.at(key.id, key.slot_key)
+        p.charge(len(tasks))
+        if service is not None and not claims.is_tracked(service):
+            for task in filter(at_work, tasks):
+                _set_warning(p, task, "")
+            return
+        chosen = ""
+        for task in tasks:
+            if not task.ready and service is not None and task.revision_id != service.revision_id:
+                continue
+            found = claims.derive_claims(p.view, task)
+            for claim in found:
+                if claim != p.view.volume_claims.get(claim.id):
+                    p.put(claim)
+                if claim.pending:
+                    chosen = claim.current.node_id
+            if task.ready and any(not m.read_only for m in claims.get_mounts(p.view, task).values()):
+                _set_warning(p, task, claims.format_warning(found))
+        if chosen and service is not None:
+            _move_slot(p, service, key.slot_key, chosen)
+
+
+def _set_warning(tx: Transaction, task: Task, text: str) -> None:
+    reasons = tuple(r for r in task.reasons if r.code != VOLUME_MOVED)
+    if text:
+        reasons = (Reason(code=VOLUME_MOVED, nodes=0, text=text), *reasons)
+    if reasons != task.reasons:
+        tx.put(replace(task, reasons=reasons))
+
+
+def _move_slot(tx: Transaction, service: Service, slot: int | str, node_id: str) -> None:
+    """Stop the slot's tasks on other nodes first: whatever they still write would be left behind."""
+    active = [task for task in tx.at(service.id, slot) if at_work(task)]
+    elsewhere = [task for task in active if task.node_id not in ("", node_id)]
+    for task in elsewhere:
+        aim(tx, task, TaskState.SHUTDOWN)
+    if elsewhere and len(elsewhere) == len(active):
+        old = max(elsewhere, key=lambda task: task.status.state)
+        revision_id = service.revision_id if is_current(tx, service, old) else old.revision_id
+        make(tx, service, slot, ready=True, cause="volume", revision_id=revision_id)
+
+
+class VolumeController(Controller):
+    """Reconciles all claims on one volume with the nodes and services that exist."""
+
+    kind = KeyKind.VOLUME
+    watches = (Node, Service, VolumeClaim)
+
+    def everything(self) -> Iterable[Wanted]:
+        return [Key(self.kind, name) for name in self.store.volume_claims.keys("volume")]
+
+    def interests(self, change: Change) -> Iterable[Wanted]:
+        table, row = self.store.volume_claims, change.row
+        names: set[str] = set()
+        if isinstance(row, VolumeClaim):
+            # a node's report may have been committed between the decision and this write
+            if change.new and (
+                claims.refresh(self.store, row) != row or not claims.find_service(self.store, row)
+            ):
+                names = {row.volume}
+        elif isinstance(row, Service):
+            if change.new is None or change.old is None or change.old.spec != row.spec:
+                names = {claim.volume for claim in table.by("service", row.spec.name)}
+        elif len(table):
+            names = {name for name, _ in _list_reported(change.old) ^ _list_reported(change.new)}
+        return [Key(self.kind, name) for name in sorted(names) if table.has("volume", name)]
+
+    def reconcile(self, p: Transaction, key: Key) -> None:
+        p.view.group(f"{key.kind}/{key.id}")
+        stored = sorted(p.view.volume_claims.by("volume", key.id), key=lambda c: (-c.used_at, c.id))
+        p.charge(len(stored))
+        removed = list(dict.fromkeys(c.service for c in stored if claims.find_service(p.view, c) is None))
+        for claim in stored:
+            if p.full:
+                p.more(key)
+                return
+            fresh = claims.refresh(p.view, claim)
+            if fresh is None or claim.service in removed[MAX_REMOVED_SERVICES:] or _is_obsolete(p, claim):
+                p.delete(claim)
+            elif fresh != claim:
+                p.put(fresh)
+
+
+def _list_reported(node: Node | None) -> set[tuple[str, bool]]:
+    """The names of a node's volumes, and whether each has details."""
+    if node is None:
+        return set()
+    details = node.description.volume_details or {}
+    return {(name, name in details) for name in (*node.description.volumes, *details)}
+
+
+def _is_obsolete(tx: Transaction, claim: VolumeClaim) -> bool:
+    service = claims.find_service(tx.view, claim)
+    if service is not None and not claims.is_tracked(service):
+        return True
+    return claim.volume not in tx.usage.volumes and not claims.is_declared(tx.view, claim)

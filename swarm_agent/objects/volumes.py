@@ -1,0 +1,80 @@
+"""Classifies named volumes: which ones a task mounts, and whether their data is local to a node. Pure."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from hashlib import blake2b
+
+from swarm_agent.objects import defaults, templates
+from swarm_agent.objects.gotemplate import TemplateError, expand
+from swarm_agent.objects.records import Node, Task, VolumeDetails
+from swarm_agent.objects.specs import Mount, NodeSpec, TaskTemplate
+
+MAINTENANCE_LABEL = "swarm-agent.maintenance"
+"""Node label. While it is "true", tasks whose data is on the node wait for it instead of moving."""
+VOLUME_MOVED = "volume-moved"
+"""Code of the reason of a task that runs on an empty or older copy."""
+
+# tmpfs is not shared, but has no data to leave behind either
+_SHARED_TYPES = frozenset(
+    ("nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "lustre", "beegfs", "gfs2", "ocfs2", "tmpfs")
+)
+_ANY_NODE = Node(id="", spec=NodeSpec())
+
+
+def classify(driver: str, options: Mapping[str, str]) -> VolumeDetails:
+    """Summarise a volume's driver and options. Options may hold a password, so only a digest is kept."""
+    if driver == "local" and not options:
+        return VolumeDetails()
+    shared = driver != "local" or options.get("type", "").removeprefix("fuse.") in _SHARED_TYPES
+    text = json.dumps([driver.removesuffix(":latest"), sorted(options.items())])
+    return VolumeDetails(shared=shared, digest=blake2b(text.encode(), digest_size=4).hexdigest())
+
+
+def classify_mount(mount: Mount) -> VolumeDetails:
+    """The volume that a mount creates on a node that has none of its name."""
+    config = mount.volume_options and mount.volume_options.driver_config
+    return classify((config and config.name) or "local", (config and config.options) or {})
+
+
+def find_details(node: Node | None, name: str) -> VolumeDetails | None:
+    """A node's volume as it exists; None if the node has none, or its agent reports no details."""
+    if node is None or node.description.volume_details is None:
+        return None
+    plain = VolumeDetails() if has_copy(node, name) else None
+    return node.description.volume_details.get(name, plain)
+
+
+def has_copy(node: Node | None, name: str) -> bool:
+    return node is not None and name in node.description.volumes
+
+
+def is_shared(node: Node | None, name: str, mount: Mount | None = None) -> bool:
+    """Whether the data is independent of the node. The engine ignores a mount's options if the volume
+    exists."""
+    details = find_details(node, name) or (classify_mount(mount) if mount else None)
+    return details is not None and details.shared
+
+
+def list_mounts(template: TaskTemplate) -> list[Mount]:
+    """The mounts of named volumes."""
+    return [m for m in defaults.container(template).mounts or () if m.type == "volume" and m.source]
+
+
+def resolve_mounts(template: TaskTemplate, task: Task) -> dict[str, Mount]:
+    """The mounts of a task's slot by volume name, except volumes that are named after a node or a task."""
+    found = {}
+    for mount in sorted(list_mounts(template), key=lambda m: not m.read_only):  # a writable mount wins
+        name = mount.source or ""
+        if "{{" in name:
+            varying = (".Node", ".Task.ID", ".Task.Name") if task.slot else (".Node", ".Task")
+            if any(field in name for field in varying):
+                continue
+            try:
+                name = expand(name, templates.context(task, _ANY_NODE), templates.FUNCTIONS)
+            except TemplateError:
+                continue  # the node rejects the task with this error
+        if name and "/" not in name:
+            found[name] = mount
+    return found

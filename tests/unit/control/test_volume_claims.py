@@ -1,0 +1,305 @@
+"""A slot stays with the copy of a volume that it last used, and a change of copy is never silent."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.control.diagnostics import volumes, what_if
+from swarm_agent.control.volumes.controllers import MAX_REMOVED_SERVICES
+from swarm_agent.control.volumes.selection import select_claims, use_copy
+from swarm_agent.objects.enums import NodeState, TaskState
+from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
+from swarm_agent.objects.normalise import normalise
+from swarm_agent.objects.specs import ServiceSpec
+from swarm_agent.objects.volumes import classify
+from swarm_agent.store import Delete, Group
+from tests.lib.model_cluster import GiB, ModelCluster
+
+NFS = {"type": "nfs", "o": "addr=192.0.2.9,password=hush", "device": ":/export"}
+REQUIRE = {"swarm-agent.volume-affinity": "require"}
+
+
+def mount(source="data", **more):
+    return {"Type": "volume", "Source": source, "Target": f"/{len(source)}", **more}
+
+
+def with_options(options):
+    return mount(VolumeOptions={"DriverConfig": {"Name": "local", "Options": options}})
+
+
+class Swarm(ModelCluster):
+    def __init__(self, level=4):
+        super().__init__(level=level)
+        self.keeps_volumes = True
+        for name in ("n1", "n2", "n3"):
+            self.add_node(name)
+
+    def find(self, name="db"):
+        return next(self.store.services.by("name", name), None)
+
+    def deploy(self, name="db", replicas=1, mounts=None, labels=None, **template):
+        template |= {"ContainerSpec": {"Image": f"db:{self.now}", "Mounts": mounts or [mount()]}}
+        raw = {"Name": name, "Labels": labels, "Mode": {"Replicated": {"Replicas": replicas}}}
+        spec = normalise({**raw, "TaskTemplate": template}, ServiceSpec)
+        if service := self.find(name):
+            self.update(service.id, spec)
+        else:
+            self.create(spec)
+        self.advance(60)
+
+    def undeploy(self, name="db"):
+        self.remove(self.find(name).id)
+        self.advance(60)
+
+    def change(self, node, **changes):
+        self.set_node(node, **changes)
+        self.advance(60)
+
+    def cycle(self, node):
+        self.change(node, availability="drain")
+        self.change(node, availability="active")
+
+    def report(self, name, **fields):
+        node = self.node(name)
+        self.write(replace(node, description=replace(node.description, **fields)))
+        self.advance(60)
+
+    def remove_node(self, name):
+        self.change(name, state=NodeState.DOWN)
+        self.commit((Group("node", (Delete("node", name, self.node(name).version),)),))
+        self.advance(60)
+
+    def use(self, node, slot=None, **options):
+        selected = select_claims(self.store, "data", slot=slot)
+        self.write(*use_copy(self.store, self.controllers.usage, selected, self.node(node), **options))
+        self.advance(60)
+
+    def hosts(self, name="db"):
+        return [t.node_id for t in sorted(self.tasks(self.find(name).id), key=lambda t: t.slot) if t.ready]
+
+    def warnings(self, name="db"):
+        return "\n".join(volumes.list_warnings(self.store, self.find(name)))
+
+
+@pytest.fixture
+def swarm():
+    return Swarm()
+
+
+@pytest.fixture
+def moved(swarm):
+    """The task runs on n2. Without its claim, the scheduler would choose the copy on n1."""
+    swarm.deploy()
+    swarm.cycle("n1")
+    assert swarm.hosts() == ["n2"]
+    return swarm
+
+
+def crash_repeatedly(swarm):
+    for _ in range(6):
+        swarm.fail(swarm.tasks(swarm.find().id)[0])
+        swarm.advance(1)
+        while not swarm.hosts():
+            swarm.advance(5)
+
+
+def restore_without_tasks(swarm):
+    swarm.undeploy()
+    snapshot = tuple(swarm.store.snapshot())
+    swarm.store.restore(swarm.store.index, Swarm().store.snapshot())
+    swarm.store.restore(swarm.store.index, snapshot)
+    swarm.new_leader()
+
+
+@pytest.mark.parametrize(
+    "action",
+    [
+        Swarm.new_leader,
+        Swarm.undeploy,
+        lambda s: s.deploy(replicas=0),
+        crash_repeatedly,
+        restore_without_tasks,
+    ],
+)
+def test_copy_and_warning_persist(moved, action):
+    action(moved)
+    moved.deploy()
+    assert moved.hosts() == ["n2"]
+    assert "swarmctl volume use data n1;" in moved.warnings()
+
+
+@pytest.mark.parametrize(
+    "template", [{"Resources": {"Reservations": {"MemoryBytes": 6 * GiB}}}, {"Placement": {"MaxReplicas": 1}}]
+)
+@pytest.mark.parametrize("redeploy", [False, True])
+def test_predecessor_does_not_displace_the_task(swarm, template, redeploy):
+    swarm.deploy(**template)
+    if redeploy:
+        swarm.remove(swarm.find().id)
+    swarm.deploy(**template)
+    assert (swarm.hosts(), swarm.warnings()) == (["n1"], "")
+
+
+@pytest.mark.parametrize("stop", [Swarm.undeploy, lambda s: s.deploy(replicas=0)])
+def test_task_waits_until_the_previous_writer_has_stopped(swarm, stop):
+    swarm.deploy()
+    swarm.frozen.add("n1")
+    stop(swarm)
+    swarm.deploy()
+    (task,) = swarm.tasks(swarm.find().id)
+    assert "previous task is still stopping" in task.status.err
+    swarm.frozen.clear()
+    swarm.settle()
+    assert swarm.hosts() == ["n1"]
+
+
+def test_task_waits_for_a_reconnecting_node(swarm):
+    swarm.deploy()
+    swarm.change("n1", state=NodeState.UNKNOWN)
+    swarm.deploy()
+    swarm.change("n1", state=NodeState.READY)
+    assert (swarm.hosts(), swarm.warnings()) == (["n1"], "")
+
+
+def test_task_that_never_ran_does_not_move_the_claim(swarm):
+    swarm.deploy()
+    swarm.outcome = lambda task: TaskState.RUNNING if task.node_id == "n1" else TaskState.FAILED
+    swarm.cycle("n1")
+    swarm.advance(600)
+    assert (swarm.hosts(), swarm.warnings()) == (["n1"], "")
+
+
+@pytest.mark.parametrize("source", ["data", "data-{{.Task.Slot}}"])
+def test_each_replica_keeps_its_copy(swarm, source):
+    swarm.deploy(replicas=2, mounts=[mount(source)])
+    swarm.cycle("n1")
+    before = swarm.hosts()
+    swarm.write(replace(swarm.find(), rebalancing=1))
+    swarm.advance(60)
+    swarm.undeploy()
+    swarm.deploy(replicas=2, mounts=[mount(source)])
+    assert swarm.hosts() == before
+    assert "db.1" in swarm.warnings()
+    assert "db.2" not in swarm.warnings()
+
+
+@pytest.mark.parametrize("read_only", [False, True])
+def test_another_service_follows_the_current_copy(moved, read_only):
+    moved.deploy("dump", mounts=[mount(ReadOnly=read_only)])
+    assert moved.hosts("dump") == ["n2"]
+
+
+def test_first_start_away_from_an_existing_volume_warns(swarm):
+    swarm.report("n3", volumes=("data",))
+    swarm.change("n3", availability="drain")
+    swarm.deploy()
+    assert "left on n3" in swarm.warnings()
+    swarm.deploy("own", Placement={"Constraints": ["node.hostname==n2"]})
+    assert not swarm.warnings("own")
+
+
+def test_upgrade_fills_in_claims_from_task_history():
+    swarm = Swarm(level=1)
+    swarm.deploy()
+    swarm.cycle("n1")
+    assert not len(swarm.store.volume_claims)
+    swarm.write(replace(swarm.store.cluster, feature_level=4))
+    swarm.settle()
+    assert "in use on n2: earlier data was left on n1" in swarm.warnings()
+
+
+@pytest.mark.parametrize("kind", ["declared", "external", "ignored"])
+def test_shared_volumes_raise_no_warning(swarm, kind):
+    for node in ("n1", "n2") if kind == "external" else ():
+        swarm.report(node, volumes=("data",), volume_details={"data": classify("local", NFS)})
+    labels = {"swarm-agent.volume-affinity": "ignore"} if kind == "ignored" else {}
+    swarm.deploy(mounts=[with_options(NFS) if kind == "declared" else mount()], labels=labels)
+    swarm.cycle("n1")
+    assert swarm.hosts() == ["n2"]
+    assert not len(swarm.store.volume_claims)
+    assert not any(task.reasons for task in swarm.store.tasks.all())
+
+
+def test_options_of_an_existing_volume_are_reported_as_ignored(swarm):
+    swarm.deploy()
+    swarm.report("n1", volume_details={})
+    swarm.deploy(mounts=[with_options(NFS)])
+    assert '"data" already exists on n1 with a different driver or options' in swarm.warnings()
+    assert "hush" not in swarm.warnings()
+    assert len(swarm.store.volume_claims) == 1  # the data is still local
+    swarm.report("n1", volume_details={"data": classify("local", NFS)})
+    assert not swarm.warnings()
+    assert not len(swarm.store.volume_claims)
+
+
+def test_pruned_volume_warns(swarm):
+    swarm.deploy()
+    swarm.deploy(replicas=0)
+    swarm.report("n1", volumes=())
+    swarm.deploy()
+    assert "deleted from n1" in swarm.warnings()
+
+
+def test_required_copy_on_a_removed_node_needs_a_decision(swarm):
+    swarm.deploy(labels=REQUIRE)
+    swarm.remove_node("n1")
+    assert swarm.hosts() == []
+    with pytest.raises(FailedPrecondition, match="n3 has no copy of volume data"):
+        swarm.use("n3")
+    swarm.use("n3", allow_empty=True)
+    assert (swarm.hosts(), swarm.warnings()) == (["n3"], "")
+
+
+def test_rejoined_host_keeps_its_claim(swarm):
+    swarm.deploy(labels=REQUIRE)
+    swarm.remove_node("n1")
+    swarm.add_node("again")
+    swarm.report("again", hostname="n1", volumes=("data",))
+    assert (swarm.hosts(), swarm.warnings()) == (["again"], "")
+
+
+def test_reinstalled_host_is_not_mistaken_for_the_copy(swarm):
+    swarm.deploy(Placement={"Constraints": ["node.hostname==n1"]})
+    swarm.remove_node("n1")
+    swarm.add_node("again")
+    swarm.report("again", hostname="n1")
+    assert swarm.hosts() == ["again"]
+    assert "empty or older copy" in swarm.warnings()
+
+
+def test_use_switches_all_volumes_of_the_slot(swarm):
+    swarm.deploy(mounts=[mount(), mount("wal")])
+    swarm.change("n1", availability="drain")
+    with pytest.raises(FailedPrecondition, match="n1 is drained"):
+        swarm.use("n1")
+    swarm.change("n1", availability="active")
+    swarm.use("n1")
+    assert (swarm.hosts(), swarm.warnings()) == (["n1"], "")
+
+
+def test_use_needs_a_slot_among_replicas(swarm):
+    swarm.deploy(replicas=2)
+    with pytest.raises(InvalidSpec, match="--slot"):
+        swarm.use("n1")
+    swarm.use("n3", slot=2, allow_empty=True)
+    assert swarm.hosts() == ["n1", "n3"]
+
+
+def test_claims_of_removed_services_are_bounded(swarm):
+    for number in range(MAX_REMOVED_SERVICES + 2):
+        swarm.deploy(f"once{number}")
+        swarm.undeploy(f"once{number}")
+    assert len(swarm.store.volume_claims) == MAX_REMOVED_SERVICES
+    swarm.report("n1", volumes=())
+    assert not len(swarm.store.volume_claims)
+
+
+@pytest.mark.parametrize(
+    ("lost", "texts"), [("n1", []), ("n2", ["db.1 would start with an older copy on n1"])]
+)
+def test_whatif_reports_the_loss_of_the_current_copy(moved, lost, texts):
+    moved.write(replace(moved.node("n3"), role="manager"))
+    outcome = what_if.answer(moved, what_if.present(moved.store), what_if.Supposition(lose=(lost,)), 3)
+    assert [volume.text.partition("; ")[2] for volume in outcome.volumes] == texts
+    assert outcome.harm == bool(texts)

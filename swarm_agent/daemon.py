@@ -58,7 +58,7 @@ from swarm_agent.objects.specs import InitRequest, JoinRequest, RecoverOptions
 from swarm_agent.objects.underlay import Underlay
 from swarm_agent.observe.server import ObserveServer
 from swarm_agent.rpc.grpc import Grpc, keep_thread
-from swarm_agent.rpc.messages import CommandReply, ManagerHealth, Order
+from swarm_agent.rpc.messages import CommandReply, ManagerHealth, Order, UsageQuery, UsageResponse
 from swarm_agent.service_manager import notify
 from swarm_agent.store import ApplyResult, CannotApply, Group, Store
 from swarm_agent.version import compute_version
@@ -216,6 +216,9 @@ class Daemon:
 
     def audited(self) -> list[AuditEntry]:
         return list(self._manager().audit.entries)
+
+    async def query_usage(self, query: UsageQuery) -> UsageResponse:
+        return await self._manager().leader.query_usage(query)
 
     def past(self) -> Past:
         return self._manager().past

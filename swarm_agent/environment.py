@@ -13,10 +13,12 @@ from pathlib import Path
 from swarm_agent.addresses import own_address
 from swarm_agent.agent.disk_room import Room
 from swarm_agent.agent.draining import LookAt, connections_of
+from swarm_agent.agent.engine_client import Engine
 from swarm_agent.agent.host_ports import IsFree, nobody_listens
 from swarm_agent.agent.lease import LeaseFolder, LeaseGuard
 from swarm_agent.agent.port_report import Connect, connect
 from swarm_agent.agent.tmpfs_files import Files, TmpfsFiles
+from swarm_agent.agent.usage_sampler import KernelUsageReader, UsageReader
 from swarm_agent.ca import ca
 from swarm_agent.ca.join_server import Https, JoinTransport
 from swarm_agent.netd.lease_watchdog import boottime
@@ -58,6 +60,9 @@ class Environment:
 
     room: Callable[[Path], Room] = Room
     """Checks whether this host can write its state; takes the state directory."""
+
+    usage: Callable[[Engine], UsageReader] = KernelUsageReader
+    """Reads the resource usage of this host and its containers."""
 
     port_is_free: IsFree = nobody_listens
     connections: LookAt = connections_of

@@ -19,6 +19,7 @@ from swarm_agent.network.model.view_parts import ReceivedView
 from swarm_agent.objects.errors import NodeRemoved, NotFound, PermissionDenied, SwarmError
 from swarm_agent.objects.leases import RENEW_S
 from swarm_agent.objects.records import Node, NodeDescription, TaskStatus
+from swarm_agent.objects.samples import NodeSample
 from swarm_agent.rpc.grpc import Call, Redirect, Rpc
 from swarm_agent.rpc.messages import (
     BEATS_A_PERIOD,
@@ -44,6 +45,7 @@ from swarm_agent.rpc.messages import (
     Trust,
     TunnelWanted,
     Up,
+    UsageReport,
     Welcome,
 )
 
@@ -118,6 +120,8 @@ class SessionAgent:
         self._confirmed_at: float | None = None  # the last confirmation, or the first beat that requested one
         self._goodbye_sent = asyncio.Event()
         self._pauses = False  # the manager supports pauses
+        self._takes_usage = False  # the manager accepts usage reports
+        self._usage: NodeSample | None = None
         self._pausing = False  # a pause has to be announced
         self._paused = False  # the pause was announced: open no more sessions
         self._over = asyncio.Event()
@@ -127,6 +131,10 @@ class SessionAgent:
 
     def report(self, task_id: str, status: TaskStatus) -> None:
         self._pending[task_id] = status
+        self._news.set()
+
+    def report_usage(self, sample: NodeSample) -> None:
+        self._usage = sample
         self._news.set()
 
     def described(self, description: NodeDescription) -> None:
@@ -238,6 +246,7 @@ class SessionAgent:
             self._assigned, self._confirmed_at = False, None
             self._answers, self._leasing = welcome.answers, False
             self._pauses = welcome.pauses
+            self._takes_usage = welcome.usage
             self._networks_wanted = self._ask_networks = False
             self._pending = dict(self._orders.statuses())
             self._news.set()
@@ -383,6 +392,9 @@ class SessionAgent:
             items = tuple(self._pending.items())
             out += [Statuses(items[n : n + STATUSES_AT_ONCE]) for n in range(0, len(items), STATUSES_AT_ONCE)]
             self._pending = {}
+        if self._usage is not None and self._takes_usage:
+            out.append(UsageReport(self._usage))
+            self._usage = None
         if self._leaving:
             out.append(Leaving())
             self._leaving = False

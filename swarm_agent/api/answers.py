@@ -11,7 +11,7 @@ from typing import Any, TypeAlias, TypeVar, Union
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from swarm_agent.dashboard.facts import TaskFact
+from swarm_agent.manager.overview import TaskFact
 from swarm_agent.objects.diff import FieldChange
 from swarm_agent.objects.specs import (
     ClusterSpec,

@@ -19,7 +19,7 @@ from swarm_agent.manager.past import Past
 from swarm_agent.network.model.contract import NetworkView
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.specs import InitRequest, JoinRequest, RecoverOptions
-from swarm_agent.rpc.messages import CommandReply, ManagerHealth, Order
+from swarm_agent.rpc.messages import CommandReply, ManagerHealth, Order, UsageQuery, UsageResponse
 from swarm_agent.store import ApplyResult, Group, Store
 
 
@@ -111,6 +111,9 @@ class Backend(Protocol):
 
     def audited(self) -> list[AuditEntry]:
         """Who changed what, oldest first."""
+
+    async def query_usage(self, query: UsageQuery) -> UsageResponse:
+        """Resource usage, from the leader. Raises SwarmError."""
 
     def past(self) -> Past:
         """How the swarm was in the last day."""

@@ -22,9 +22,11 @@ from swarm_agent.api.extensions.mutes import MuteRequest
 from swarm_agent.api.extensions.stacks import ComposeRequest
 from swarm_agent.api.volume_views import SwarmVolumeView, VolumeClaimView
 from swarm_agent.control.diagnostics.what_if import Outcome
-from swarm_agent.dashboard.facts import SwarmFacts
 from swarm_agent.http.server import Request, Response, json_response
 from swarm_agent.manager.audit import AuditEntry
+from swarm_agent.manager.overview import SwarmFacts
+from swarm_agent.manager.stats import SwarmStats
+from swarm_agent.objects.samples import UsagePoint
 from swarm_agent.objects.specs import (
     ClusterSpec,
     ConfigSpec,
@@ -170,6 +172,12 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("POST", "/swarm-agent/mutes"): Operation("Mute findings of a code; For is in nanoseconds", list[a.MuteView], MuteRequest),
     ("DELETE", "/swarm-agent/mutes/{id}"): Operation("Show findings of a code again", query=("node", "service"), status=204),
     ("GET", "/swarm-agent/what-if"): Operation("What would happen if hosts were lost, or one more were there", list[Outcome], query=("lose", "add", "each", "pairs", "drain", "activate")),
+    ("GET", "/swarm-agent/stats"): Operation(
+        "Resource usage by node, service and task", SwarmStats, query=("service", "node", "tasks")
+    ),
+    ("GET", "/swarm-agent/stats/history"): Operation(
+        "CPU and memory in the last hour, by id", dict[str, list[UsagePoint]], query=("ids",)
+    ),
     ("GET", "/swarm-agent/overview"): Operation("The facts that the dashboard shows", SwarmFacts),
     ("GET", "/swarm-agent/plot"): Operation("A plot of tasks by state over the last day, or of how long commits took", "image/svg+xml", query=("of",)),
     ("GET", "/swarm-agent/services/{id}/plot"): Operation("A plot of a service's last update, with a bar for each slot", "image/svg+xml"),

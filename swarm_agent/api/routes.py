@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import enum
+import importlib
 import re
 from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple
 from urllib.parse import unquote
 
 from swarm_agent.api import openapi
-from swarm_agent.api.dashboard import dashboard_actions, dashboard_pages, serving
 from swarm_agent.api.docker import (
     attach,
     containers,
@@ -32,6 +33,7 @@ from swarm_agent.api.extensions import (
     progress,
     revisions,
     stacks,
+    stats,
     task_exec,
     volumes,
     what_if,
@@ -85,6 +87,20 @@ def _secrets(word: str, own: SecretHandlers) -> tuple[ApiRoute, ...]:
 
 def _dry_run(method: str, path: str, serve: Callable[..., Awaitable[Any]]) -> ApiRoute:
     return _route(Where.DRY_RUN, method, f"/swarm-agent/dry-run{path}", serve)
+
+
+def _defer(module: str, name: str) -> Callable[..., Awaitable[Any]]:
+    """A dashboard handler that is imported on first use: most nodes never serve a page."""
+    handler = None
+
+    async def serve(*arguments: Any, **ids: str) -> Any:
+        nonlocal handler
+        if handler is None:
+            imported = await asyncio.to_thread(importlib.import_module, f"swarm_agent.api.dashboard.{module}")
+            handler = getattr(imported, name)
+        return await handler(*arguments, **ids)
+
+    return serve
 
 
 ROUTES: tuple[ApiRoute, ...] = (
@@ -161,25 +177,31 @@ ROUTES: tuple[ApiRoute, ...] = (
     _route(Where.LEADER, "POST", "/swarm-agent/mutes", mutes.parse_mute),
     _route(Where.LEADER, "DELETE", "/swarm-agent/mutes/{id}", mutes.parse_unmute),
     _route(Where.MANAGER, "GET", "/swarm-agent/what-if", what_if.ask),
-    _route(Where.MANAGER, "GET", "/swarm-agent/overview", serving.overview_facts),
-    _route(Where.MANAGER, "GET", "/swarm-agent/plot", dashboard_pages.plot_of_swarm),
-    _route(Where.MANAGER, "GET", "/swarm-agent/services/{id}/plot", dashboard_pages.plot_of_update),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/", dashboard_pages.overview),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/nodes", dashboard_pages.nodes),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/services", dashboard_pages.services),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/services/{id}", dashboard_pages.service),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/tasks/{id}", dashboard_pages.task),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/logs/{id}", dashboard_pages.logs),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/logs/{id}/lines", dashboard_pages.log_lines),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/stacks", dashboard_pages.all_stacks),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/network", dashboard_pages.network),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/managers", dashboard_pages.managers),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/what-if", dashboard_pages.losses),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/time", dashboard_pages.time),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/plan", dashboard_actions.show_plan),
-    _route(Where.NODE, "POST", "/swarm-agent/dashboard/do", dashboard_actions.carry_out),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/assets/{id}", serving.asset),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/events", serving.events),
+    _route(Where.MANAGER, "GET", "/swarm-agent/stats", stats.get_stats),
+    _route(Where.MANAGER, "GET", "/swarm-agent/stats/history", stats.get_history),
+    _route(Where.MANAGER, "GET", "/swarm-agent/overview", _defer("serving", "overview_facts")),
+    _route(Where.MANAGER, "GET", "/swarm-agent/plot", _defer("dashboard_pages", "plot_of_swarm")),
+    _route(
+        Where.MANAGER, "GET", "/swarm-agent/services/{id}/plot", _defer("dashboard_pages", "plot_of_update")
+    ),
+    _route(Where.NODE, "GET", "/swarm-agent/dashboard/", _defer("dashboard_pages", "overview")),
+    _route(Where.NODE, "GET", "/swarm-agent/dashboard/nodes", _defer("dashboard_pages", "nodes")),
+    _route(Where.NODE, "GET", "/swarm-agent/dashboard/services", _defer("dashboard_pages", "services")),
+    _route(Where.NODE, "GET", "/swarm-agent/dashboard/services/{id}", _defer("dashboard_pages", "service")),
+    _route(Where.NODE, "GET", "/swarm-agent/dashboard/tasks/{id}", _defer("dashboard_pages", "task")),
+    _route(Where.NODE, "GET", "/swarm-agent/dashboard/logs/{id}", _defer("dashboard_pages", "logs")),
+    _route(
+        Where.NODE, "GET", "/swarm-agent/dashboard/logs/{id}/lines", _defer("dashboard_pages", "log_lines")
+    ),
+    _route(Where.NODE, "GET", "/swarm-agent/dashboard/stacks", _defer("dashboard_pages", "all_stacks")),
+    _route(Where.NODE, "GET", "/swarm-agent/dashboard/network", _defer("dashboard_pages", "network")),
+    _route(Where.NODE, "GET", "/swarm-agent/dashboard/managers", _defer("dashboard_pages", "managers")),
+    _route(Where.NODE, "GET", "/swarm-agent/dashboard/what-if", _defer("dashboard_pages", "losses")),
+    _route(Where.NODE, "GET", "/swarm-agent/dashboard/time", _defer("dashboard_pages", "time")),
+    _route(Where.NODE, "GET", "/swarm-agent/dashboard/plan", _defer("dashboard_actions", "show_plan")),
+    _route(Where.NODE, "POST", "/swarm-agent/dashboard/do", _defer("dashboard_actions", "carry_out")),
+    _route(Where.NODE, "GET", "/swarm-agent/dashboard/assets/{id}", _defer("serving", "asset")),
+    _route(Where.NODE, "GET", "/swarm-agent/dashboard/events", _defer("serving", "events")),
     _route(Where.MANAGER, "GET", "/swarm-agent/nodes/{id}/drain", explain.why_node),
     _route(Where.MANAGER, "GET", "/swarm-agent/tasks/{id}/history", explain.task_history),
     _dry_run("POST", "/swarm/update", swarm.parse_update),

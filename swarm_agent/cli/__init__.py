@@ -17,6 +17,7 @@ from swarm_agent.cli import (
     secrets,
     services,
     stacks,
+    stats,
     tasks,
     top,
     versions,
@@ -90,6 +91,7 @@ def arguments_parser() -> argparse.ArgumentParser:
     dashboard.register(commands)
     plot.register(commands)
     top.register(commands)
+    stats.register(commands)
     audit.register(commands)
     command = add_command(
         commands, "log-level", "change the agent's log level until the agent restarts", log_level

@@ -25,15 +25,15 @@ def plot(path: str, arguments: argparse.Namespace) -> None:
 
 def register(commands: Any) -> None:
     command = add_command(
-        commands, "plot", "draw tasks over the last day, or a service's last update, as an SVG picture", plot
+        commands, "plot", "plot task states over the last day, or a service's last update, as SVG", plot
     )
     what = command.add_mutually_exclusive_group()
     what.add_argument("service", metavar="SERVICE", nargs="?", default="", help="id or name of a service")
     for of, text in (
-        ("commits", "how long changes took to be committed"),
-        ("paths", "how long packets take from host to host"),
+        ("commits", "Raft commit latency"),
+        ("paths", "network latency between nodes"),
     ):
-        what.add_argument(f"--{of}", dest="of", action="store_const", const=of, help=f"draw {text}")
+        what.add_argument(f"--{of}", dest="of", action="store_const", const=of, help=f"plot {text}")
     command.add_argument(
-        "--output", "-o", metavar="FILE", default="-", help="where to write it (default: standard output)"
+        "--output", "-o", metavar="FILE", default="-", help="output file (default: standard output)"
     )

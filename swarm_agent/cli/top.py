@@ -20,11 +20,15 @@ from urllib.parse import quote
 
 from swarm_agent.cli.client import Failed, add_command, call, exchange
 from swarm_agent.cli.services import explained
+from swarm_agent.cli.stats import draw_sparkline, fetch_history, format_bounds
 from swarm_agent.cli.watching import plain
+from swarm_agent.objects.units import format_bytes, format_cores
 
 EVERY_S: Final = 1.0
 KINDS: Final = {"s": "services", "n": "nodes", "t": "tasks"}
-HELP: Final = "s services  n nodes  t tasks  / filter  j k move  Enter why  l logs  q quit"
+HELP: Final = "s services  n nodes  t tasks  / filter  c m sort  Enter why  l logs  q quit"
+SORTS: Final = {"c": "Cpu", "m": "Memory"}
+USAGE_EVERY_S: Final = 5.0
 _KEYS: Final = {"\x1b[A": "k", "\x1b[B": "j", "\r": "\n", "\x7f": "\b"}
 
 
@@ -38,6 +42,7 @@ class TopView(NamedTuple):
     asked: str = ""
     logs: bool = False
     ended: bool = False
+    sort: str = ""  # a value of SORTS; "": by name
 
 
 Row = tuple[str, ...]
@@ -45,54 +50,74 @@ Row = tuple[str, ...]
 
 def rows_of(facts: dict[str, Any], view: TopView) -> list[Row]:
     """The head, and the rows that pass the filter. The first cell is a name."""
+    return [row for _, row in _list_rows(facts, view)]
+
+
+def _list_rows(facts: dict[str, Any], view: TopView) -> list[tuple[str, Row]]:
+    """Each row with its object's id. ``facts["Stats"]``: resource usage by id."""
+    stats = facts.get("Stats", {})
+
+    def build(one: dict[str, Any], before: Row, after: Row) -> tuple[str, Row]:
+        used = stats.get(one["Id"], {})
+        if view.kind == "nodes":  # known without a leader, too
+            used = used | {"CpuReserved": one["Cpu"], "CpuTotal": one["Cpus"]}
+            used |= {"MemoryReserved": one["Memory"], "MemoryTotal": one["MemoryOf"]}
+        cpu = format_cores(used.get("Cpu")), format_bounds(used, "Cpu", "{:g}".format)
+        memory = format_bytes(used.get("Memory")), format_bounds(used, "Memory", format_bytes)
+        return one["Id"], (*before, *cpu, *memory, *after)
+
+    bounds = "RES/TOTAL" if view.kind == "nodes" else "RES/LIMIT"
+    usage, found = ("CPUS", bounds, "MEMORY", bounds), []
     if view.kind == "nodes":
-        head: Row = ("NODE", "ROLE", "STATE", "CORES", "MEMORY", "TASKS")
-        found: list[Row] = [
-            (one["Name"], one["Role"], one["State"] if one["Availability"] == "active" else f"{one['State']}, {one['Availability']}",
-             f"{one['Cpu']:g}/{one['Cpus']:g}", f"{one['Memory'] / 2**30:.1f}/{one['MemoryOf'] / 2**30:.1f} GiB", str(len(one["Tasks"])))
-            for one in facts["Nodes"]
-        ]  # fmt: skip
+        head: Row = ("NODE", "ROLE", "STATE", *usage, "TASKS")
+        for one in facts["Nodes"]:
+            state = one["State"] + ("" if one["Availability"] == "active" else f", {one['Availability']}")
+            found.append(build(one, (one["Name"], one["Role"], state), (str(len(one["Tasks"])),)))
     elif view.kind == "tasks":
-        head = ("TASK", "NODE", "STATE", "FOR", "WHY")
-        found = [
-            (f"{task['Service']}.{task['Slot']}" if task["Slot"] else task["Service"], node["Name"], task["State"], _age(facts["At"] - task["Since"]), task["Why"])
-            for node in facts["Nodes"]
-            for task in node["Tasks"]
-        ]  # fmt: skip
+        head = ("TASK", "NODE", "STATE", "AGE", *usage, "MESSAGE")
+        for node in facts["Nodes"]:
+            for one in node["Tasks"]:
+                name = f"{one['Service']}.{one['Slot']}" if one["Slot"] else one["Service"]
+                age = _age(facts["At"] - one["Since"])
+                found.append(build(one, (name, node["Name"], one["State"], age), (one["Why"],)))
     else:
-        head = ("SERVICE", "STATE", "TASKS", "IMAGE", "PORTS", "WHY")
-        found = [
-            (
-                one["Name"],
-                one["Word"],
-                f"{one['Running']}/{one['Wanted']}",
-                one["Image"],
-                one["Ports"],
-                one["Why"],
-            )
-            for one in facts["Services"]
-        ]
-    return [head, *(row for row in found if view.filter.lower() in " ".join(row).lower())]
+        head = ("SERVICE", "STATE", "TASKS", *usage, "IMAGE", "PORTS", "MESSAGE")
+        for one in facts["Services"]:
+            status = one["Name"], one["Word"], f"{one['Running']}/{one['Wanted']}"
+            found.append(build(one, status, (one["Image"], one["Ports"], one["Why"])))
+    if view.sort:
+        found.sort(key=lambda pair: -(stats.get(pair[0], {}).get(view.sort) or 0))
+    return [("", head), *(pair for pair in found if view.filter.lower() in " ".join(pair[1]).lower())]
+
+
+def _draw_history(points: list[dict[str, Any]]) -> list[str]:
+    """Two lines about the selected row."""
+    return [
+        f" {label:<10}{draw_sparkline(points, key, 30)}  peak {format_(max(point[key] for point in points))}"
+        for label, key, format_ in (("CPU 1h", "Cpu", format_cores), ("Memory 1h", "Memory", format_bytes))
+        if points
+    ]
 
 
 def screen(facts: dict[str, Any], view: TopView, why: list[str], width: int, height: int) -> list[str]:
     """The lines of the whole screen, each at most ``width`` characters. ``why``: what is said of ``view.asked``."""
     ready = sum(node["State"] == "ready" for node in facts["Nodes"])
     top = [
-        f"{ready}/{len(facts['Nodes'])} nodes ready, {facts['Managers']}/{facts['ManagersOf']} managers work, {len(facts['Services'])} services"
+        f"{ready}/{len(facts['Nodes'])} nodes ready, {facts['Managers']}/{facts['ManagersOf']} managers available, {len(facts['Services'])} services"
         + (f", NO LEADER for {facts['Leaderless']:.0f} s" if facts["Leaderless"] else ""),
         *(f"! {trouble['What']}" for trouble in facts["Troubles"][:3]),
         "",
     ]
     if view.asked:
-        nothing = "nothing was said" if view.logs else "everything is as declared"
+        nothing = "no log lines" if view.logs else "the service has converged"
         room = height - len(top) - 2
         lines = [f"{view.asked}:", *((why[-room:] if view.logs else why) or [nothing])]
         last = "any key: back"
     else:
         rows = rows_of(facts, view)
         last = f"/{view.filter}" if view.typing or view.filter else HELP
-        room = max(1, height - len(top) - 2)
+        history = _draw_history(facts.get("History", [])) if height >= 16 else []
+        room = max(1, height - len(top) - 2 - len(history))
         first = max(0, min(view.selected - room + 1, len(rows) - 1 - room))
         shown = [rows[0], *rows[1 + first : 1 + first + room]]
         widths = [max(len(plain(row[column])) for row in shown) for column in range(len(rows[0]))]
@@ -103,6 +128,7 @@ def screen(facts: dict[str, Any], view: TopView, why: list[str], width: int, hei
                 mark
                 + "  ".join(plain(cell).ljust(size) for cell, size in zip(row, widths, strict=True)).rstrip()
             )
+        lines += [""] * (room + 1 - len(lines)) + history
     body = [*top, *lines][: height - 1]
     return [plain(line)[:width] for line in (*body, *[""] * (height - 1 - len(body)), last)]
 
@@ -119,7 +145,9 @@ def pressed(view: TopView, key: str, facts: dict[str, Any]) -> TopView:
     if key == "q":
         return view._replace(ended=True)
     if key in KINDS:
-        return TopView(KINDS[key])
+        return TopView(KINDS[key], sort=view.sort)
+    if key in SORTS:
+        return view._replace(sort="" if view.sort == SORTS[key] else SORTS[key], selected=0)
     if key == "/":
         return view._replace(typing=True, filter="")
     if key in ("j", "k"):
@@ -180,9 +208,11 @@ def top(path: str, arguments: argparse.Namespace) -> None:
         _lines(path, facts, arguments.changes)
         return
     view, why = TopView(), list[str]()
+    usage = _UsageCache(path)
     with contextlib.suppress(KeyboardInterrupt), _whole_screen():
         while not view.ended:
             width, height = shutil.get_terminal_size()
+            usage.add_to(facts, view)
             lines = screen(facts, view, why, width, height)
             sys.stdout.write("\x1b[H" + "\r\n".join(f"{line}\x1b[K" for line in lines))
             sys.stdout.flush()
@@ -194,6 +224,30 @@ def top(path: str, arguments: argparse.Namespace) -> None:
             if view.logs:
                 why = _told(path, view, height)
             facts = call(path, "GET", "/swarm-agent/overview")
+
+
+class _UsageCache:
+    """Usage changes less often than the screen is drawn. Without a leader there is none."""
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+        self._expires = 0.0
+        self._kind = ""
+        self._stats: dict[str, Any] = {}
+        self._history: dict[str, Any] = {}
+
+    def add_to(self, facts: dict[str, Any], view: TopView) -> None:
+        with contextlib.suppress(Failed):
+            if view.kind != self._kind or time.monotonic() >= self._expires:
+                self._kind, self._expires = view.kind, time.monotonic() + USAGE_EVERY_S
+                self._stats, self._history = {}, {}
+                response = call(self._path, "GET", f"/swarm-agent/stats?tasks={int(view.kind == 'tasks')}")
+                self._stats = {row["ID"]: row for row in response[view.kind.title()]}
+            facts["Stats"], facts["History"] = self._stats, []
+            for id_, _ in _list_rows(facts, view)[view.selected + 1 :][:1]:
+                if id_ in self._stats and id_ not in self._history:
+                    self._history |= fetch_history(self._path, [id_])
+                facts["History"] = self._history.get(id_, [])
 
 
 def _told(path: str, view: TopView, height: int) -> list[str]:
@@ -229,13 +283,11 @@ def _lines(path: str, facts: dict[str, Any], most: int) -> None:
 
 
 def register(commands: Any) -> None:
-    command = add_command(
-        commands, "top", "show nodes, services and tasks on one screen, as they change", top
-    )
+    command = add_command(commands, "top", "show a live view of services, nodes and tasks", top)
     command.add_argument(
         "--changes",
         type=int,
         default=0,
         metavar="COUNT",
-        help="where the output is no terminal, end after so many lines (default: never)",
+        help="when piped, exit after this many lines (default: never)",
     )

@@ -12,7 +12,8 @@ from swarm_agent.control.diagnostics.explain import history, standing
 from swarm_agent.control.revisions import up_to_date
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import live
-from swarm_agent.dashboard.facts import (
+from swarm_agent.dashboard.plots import Bar
+from swarm_agent.manager.overview import (
     Fact,
     ServiceFact,
     TaskFact,
@@ -23,7 +24,6 @@ from swarm_agent.dashboard.facts import (
     service_fact,
     task_fact,
 )
-from swarm_agent.dashboard.plots import Bar
 from swarm_agent.objects import encryption
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import TaskState

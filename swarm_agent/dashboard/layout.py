@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 from typing import Final, TypeVar
 from urllib.parse import quote
 
-from swarm_agent.dashboard.facts import SwarmFacts
 from swarm_agent.dashboard.markup import Markup, Part, document, element, join
+from swarm_agent.manager.overview import SwarmFacts
 
 T = TypeVar("T")
 MOST_ROWS: Final = 200  # on one page

@@ -8,10 +8,10 @@ from typing import Any, Final
 
 from swarm_agent.dashboard import plots
 from swarm_agent.dashboard.details import ManagerFact, NetworkFact
-from swarm_agent.dashboard.facts import SwarmFacts, TaskFact
 from swarm_agent.dashboard.layout import MOST_ROWS, PATH, age, count, link, moment, page, row, state, table
 from swarm_agent.dashboard.markup import Markup, element
 from swarm_agent.dashboard.pages import columns
+from swarm_agent.manager.overview import SwarmFacts, TaskFact
 from swarm_agent.manager.past import PastChange, PastNode, PastView
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.raft.latency import BOUNDS_S

@@ -11,16 +11,15 @@ from collections.abc import Iterable, Sequence
 from swarm_agent.control.diagnostics.what_if import Outcome
 from swarm_agent.dashboard import plans, plots
 from swarm_agent.dashboard.details import ServiceStory, TaskStory
-from swarm_agent.dashboard.facts import (
+from swarm_agent.dashboard.layout import PATH, age, link, moment, page, row, size, slot, some_of, state, table
+from swarm_agent.dashboard.markup import Markup, element
+from swarm_agent.manager.overview import (
+    NodeFact,
     ServiceFact,
     SwarmFacts,
     TaskFact,
     TroubleFact,
-    ready,
-    sentence,
 )
-from swarm_agent.dashboard.layout import PATH, age, link, moment, page, row, size, slot, some_of, state, table
-from swarm_agent.dashboard.markup import Markup, element
 
 _COLOURS = 12  # classes c0 to c11 of the style sheet
 _SHOWN = 200  # tasks in a node's column: above that, only their number
@@ -295,3 +294,31 @@ def _waiting(facts: SwarmFacts) -> Markup | None:
 
 def _words(word: str, availability: str) -> str:
     return word if availability == "active" else f"{word}, {availability}"
+
+
+def sentence(facts: SwarmFacts) -> str:
+    """How the swarm is, in one sentence."""
+    if facts.leaderless:
+        return f"No manager leads since {facts.leaderless:.0f} s: tasks run on, and nothing can be changed"
+    if facts.troubles:
+        return f"{_count(len(facts.troubles), 'thing')} {'needs' if len(facts.troubles) == 1 else 'need'} attention"
+    if not facts.services:
+        return "There are no services yet"
+    good = sum(service.is_good for service in facts.services)
+    updating = sum(service.word == "updating" for service in facts.services)
+    if good + updating < len(facts.services):
+        return f"{good} of {len(facts.services)} services are as declared"
+    more = f", {_count(updating, 'update')} under way" if updating else ""
+    return (
+        f"All {_count(len(facts.services), 'service')} are as declared{more}"
+        if len(facts.services) > 1
+        else f"The service is as declared{more}"
+    )
+
+
+def _count(number: int, what: str) -> str:
+    return f"{number} {what}{'' if number == 1 else 's'}"
+
+
+def ready(nodes: Iterable[NodeFact]) -> int:
+    return sum(node.state == "ready" for node in nodes)

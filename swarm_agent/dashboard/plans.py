@@ -10,9 +10,9 @@ from typing import Final
 import msgspec
 
 from swarm_agent.dashboard.details import ServiceStory
-from swarm_agent.dashboard.facts import NodeFact, SwarmFacts
 from swarm_agent.dashboard.layout import PATH, page, row, table
 from swarm_agent.dashboard.markup import Markup, element
+from swarm_agent.manager.overview import NodeFact, SwarmFacts
 
 
 class PlannedStep(msgspec.Struct, frozen=True):

@@ -26,7 +26,7 @@ from swarm_agent.objects.limits import (
     UNITS_AT_ONCE,
 )
 from swarm_agent.objects.records import Node, NodeDescription, TaskStatus
-from swarm_agent.rpc.messages import Described, Hello, NetworksWanted, Statuses, Up
+from swarm_agent.rpc.messages import Described, Hello, NetworksWanted, Statuses, Up, UsageReport
 
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")  # a terminal would obey some of them
 _MOST: dict[str, int] = dict.fromkeys(("addresses", "subnets", "held_ports"), ADDRESSES)
@@ -122,6 +122,8 @@ def units(message: Up) -> int:
     match message:
         case Statuses(items):
             return len(items)
+        case UsageReport(sample):
+            return 1 + len(sample.tasks)
         case Described():
             return DESCRIPTION_UNITS
         case Hello() | NetworksWanted():

@@ -19,6 +19,7 @@ from swarm_agent.dispatcher.liveness import Liveness
 from swarm_agent.dispatcher.network_feed import NetworkFeeds
 from swarm_agent.dispatcher.node_session import NodeSession
 from swarm_agent.dispatcher.status_writer import StatusWriter
+from swarm_agent.dispatcher.usage_history import UsageHistory
 from swarm_agent.objects import defaults, features
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.errors import NotFound, SwarmError
@@ -29,6 +30,7 @@ from swarm_agent.objects.records import (
     NodeDescription,
     NodeStatus,
     Revision,
+    Service,
     Task,
 )
 from swarm_agent.rpc.messages import (
@@ -49,6 +51,9 @@ from swarm_agent.rpc.messages import (
     Trust,
     TunnelWanted,
     Up,
+    UsageQuery,
+    UsageReport,
+    UsageResponse,
     Welcome,
 )
 from swarm_agent.store import ApplyResult, Change, Group, Put, Store, slot_index_key
@@ -97,6 +102,7 @@ class Dispatcher:
         self._reports = StatusWriter(store, propose)
         self._paces: dict[str, claims.Pace] = {}  # node id -> how fast its messages are taken
         self.networks = NetworkFeeds(store)
+        self._usage = UsageHistory(store, self._began)
         self._fence = Fence(store, confirm, self.sessions.get, self._change_node)
         self.on_level: Callable[[], None] = lambda: None  # called when a node has reported its feature level
         self._trust: Trust | None = None
@@ -168,7 +174,7 @@ class Dispatcher:
         session.networks = self.networks.open(node_id, session.touch)
         reader = asyncio.create_task(self._read(session, requests), name=f"session {node_id}")
         try:
-            yield Welcome(session.id, int(session.period_s * 1e9), answers=True, pauses=True)
+            yield Welcome(session.id, int(session.period_s * 1e9), answers=True, pauses=True, usage=True)
             async for message in self._messages(session):
                 yield message
         finally:
@@ -221,6 +227,8 @@ class Dispatcher:
                 case Described(description):
                     session.description = description
                     await self._change_node(node_id, functools.partial(self._described, description))
+                case UsageReport(sample):
+                    self._usage.record(node_id, sample, asyncio.get_running_loop().time())
                 case NetworksWanted():
                     if session.networks is not None:
                         session.networks.restart()
@@ -316,6 +324,12 @@ class Dispatcher:
         """The feature levels of the nodes with an open session, by node id."""
         return {s.node_id: s.level for s in self.sessions.values() if not s.closed}
 
+    def query_usage(self, query: UsageQuery) -> UsageResponse:
+        now = asyncio.get_running_loop().time()
+        if query.history:
+            return UsageResponse(history={id_: self._usage.get_history(id_, now) for id_ in query.history})
+        return UsageResponse(self._usage.get_latest(now))
+
     def tell(self, node_id: str, wanted: LogsWanted | TunnelWanted) -> bool:
         """Ask a node for its logs or for a connection with its engine; returns False if it has no session."""
         session = self.sessions.get(node_id)
@@ -328,6 +342,8 @@ class Dispatcher:
     def _on_commit(self, index: int, changes: Sequence[Change]) -> None:  # noqa: ARG002 - the watcher's signature
         managers = False
         for change in changes:
+            if change.new is None and isinstance(change.row, Node | Service | Task):
+                self._usage.forget(change.row.id)
             match change.row:
                 case Task():
                     self._task_changed(change)

@@ -7,13 +7,14 @@ anew when the metrics are read, at most once a minute. Nothing runs while nobody
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
 import math
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Mapping
 from typing import NamedTuple
 
-from swarm_agent.control.diagnostics import doctor, mutes
+from swarm_agent.control.diagnostics import doctor, mutes, resource_pressure
 from swarm_agent.control.diagnostics.findings import CODES, Finding
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.dispatcher.dispatcher import Dispatcher
@@ -21,6 +22,7 @@ from swarm_agent.manager.examiner import Examiner
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.examination import REMEMBERED_S, Examination
 from swarm_agent.objects.ports import PortKey
+from swarm_agent.rpc.messages import UsageQuery
 from swarm_agent.store import Store
 
 log = logging.getLogger(__name__)
@@ -89,7 +91,11 @@ class Doctor:
 
     async def _findings(self, examined: Mapping[str, Examination] | None) -> AsyncIterator[Finding]:
         began = self._clock()
-        for finding in doctor.findings(self._store, self._usage, examined, self._now()):
+        samples = self._dispatcher.query_usage(UsageQuery()).nodes
+        for finding in itertools.chain(
+            doctor.findings(self._store, self._usage, examined, self._now()),
+            resource_pressure.check_services(self._store, samples, self._now()),
+        ):
             if finding is not None:
                 yield finding
             elif self._clock() - began > BUSY_S:

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any
 
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.manager.rpc_handlers import Execute
-from swarm_agent.objects.errors import NoLeader, NotLeading, SwarmError
+from swarm_agent.objects import features
+from swarm_agent.objects.errors import NoLeader, NotLeading, SwarmError, Unavailable
 from swarm_agent.rpc.grpc import Client, NotTaken, Redirect
 from swarm_agent.rpc.messages import (
     CommandReply,
@@ -20,6 +21,8 @@ from swarm_agent.rpc.messages import (
     Order,
     Told,
     TunnelWanted,
+    UsageQuery,
+    UsageResponse,
 )
 
 if TYPE_CHECKING:
@@ -103,6 +106,26 @@ class LeaderClient:
         except SwarmError:
             return manager.health()
         return answer.managers
+
+    async def query_usage(self, query: UsageQuery) -> UsageResponse:
+        """Raises Unavailable if the leader cannot be asked."""
+        manager = self._manager
+        if manager.leadership is not None:
+            return manager.leadership.dispatcher.query_usage(query)
+        leader = manager.status.leader
+        if leader is None:
+            raise Unavailable("resource usage is unavailable: the swarm has no leader")
+        node = manager.store.nodes.get(leader.node_id)
+        if node is None or node.feature_level < features.LEVEL_4:
+            raise Unavailable(
+                "resource usage is unavailable: the leader is below feature level 4. "
+                "Upgrade all managers, and remove feature_level from their agent.toml"
+            )
+        try:
+            response: UsageResponse = await self.unary("Usage", query)
+        except (Redirect, NotTaken) as err:
+            raise Unavailable("resource usage is unavailable while the leader changes: try again") from err
+        return response
 
     def certificate_renewed(self) -> None:
         """Connect again for the next call: a channel that reconnects years later would still present the old certificate. Calls in progress

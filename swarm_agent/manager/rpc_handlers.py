@@ -34,6 +34,8 @@ from swarm_agent.rpc.messages import (
     Told,
     TunnelPiece,
     Up,
+    UsageQuery,
+    UsageResponse,
 )
 from swarm_agent.store import Group, Put
 
@@ -71,6 +73,7 @@ class RpcHandlers:
             Method("Execute", False, False, False, self._execute),
             Method("Attach", False, False, True, self._attach),
             Method("Health", False, False, False, self._health),
+            Method("Usage", False, False, False, self._query_usage),
             Method("JoinRaft", False, False, False, self._join_raft),
             Method("LeaveRaft", False, False, False, self._leave_raft),
             Method("Renew", False, False, True, self._renew),
@@ -164,6 +167,9 @@ class RpcHandlers:
     async def _health(self, caller: Subject, request: Nothing) -> ManagersHealth:  # noqa: ARG002 - managers only
         self._manager.must_lead()
         return ManagersHealth(self._manager.health())
+
+    async def _query_usage(self, caller: Subject, query: UsageQuery) -> UsageResponse:  # noqa: ARG002 - managers only
+        return self._manager.must_lead().dispatcher.query_usage(query)
 
     async def _join_raft(self, caller: Subject, request: JoinRaft) -> Members:
         self._manager.must_lead()

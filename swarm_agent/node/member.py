@@ -24,6 +24,7 @@ from swarm_agent.agent.manager_clients import ManagerClients
 from swarm_agent.agent.network_applier import NetworkApplier
 from swarm_agent.agent.session import SessionAgent
 from swarm_agent.agent.task_socket import TaskSocket
+from swarm_agent.agent.usage_sampler import UsageSampler
 from swarm_agent.agent.worker import Worker
 from swarm_agent.ca import ca
 from swarm_agent.ca.identity_files import NodeIdentity
@@ -134,6 +135,9 @@ class LocalMember:
             self.attachments.poke,
             TaskSocket(config.socket, config.engine_socket, enabled=config.task_socket == "swarm"),
         )
+        self.usage = UsageSampler(
+            environment.usage(engine), self.worker.runners.values, self.session.report_usage, environment.now
+        )
         self.managing = ManagerRole(
             node_files,
             config,
@@ -198,6 +202,7 @@ class LocalMember:
         self._spawn(self._watch_ports(), "ports of the host")
         self._spawn(self.managing.certificate.keep(), "certificate")
         self._spawn(self.attachments.run(), "attachments")
+        self._spawn(self.usage.run(), "resource usage")
         return became
 
     async def pause(self) -> None:

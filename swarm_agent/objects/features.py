@@ -39,6 +39,7 @@ LEVELS: dict[int, Level] = {
         (
             "replacing only the registry credentials of a service",
             "volume claims, and the details of each node's volumes",
+            "resource usage reports from nodes",
             # one line for each addition
         )
     ),

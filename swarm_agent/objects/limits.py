@@ -66,6 +66,7 @@ CALLS: Final = {
     "Issue": 128 * KIB,  # the join server's limit, encoded once more
     "Leave": 1 * KIB,
     "Health": 1 * KIB,
+    "Usage": 64 * KIB,
 }
 """Bytes of a message, by call."""
 SESSION: Final = {
@@ -76,6 +77,7 @@ SESSION: Final = {
     "leaving": 1 * KIB,
     "networks-wanted": 1 * KIB,
     "pausing": 1 * KIB,
+    "usage": 256 * KIB,
 }
 """Bytes of a session's message, by kind."""
 UNKNOWN: Final = 64 * KIB  # a kind from a later release; it is refused or ignored after decoding
@@ -93,6 +95,9 @@ LONGEST_PAUSE_S: Final = (
 TEXT: Final = 4096  # characters of a text, such as the error of a task
 ADDRESSES: Final = 256  # of a host; likewise of its subnets and of its ports in use
 LISTED: Final = 10_000  # of anything else that a node has, such as volumes
+USAGE_TASKS: Final = 2000  # in one node's usage report
+USAGE_TASK_SERIES: Final = 32_000  # tasks with a usage history, about 700 bytes each
+USAGE_HISTORIES: Final = 200  # in one request
 
 # --- between managers ------------------------------------------------------------------------------------------------------
 RAFT_FRAME: Final = 16 * MIB

@@ -98,6 +98,26 @@ SESSION_CONNECTED = _gauge(
     "swarm_agent_session_connected", "Whether this node has a session with the leader (1) or not (0)"
 )
 AGENT_TASKS = _gauge("swarm_agent_tasks", "Tasks assigned to this node, by state as it observes them")
+NODE_CPU = _counter("swarm_node_cpu_usage_seconds_total", "CPU time used by the whole host")
+NODE_MEMORY = _gauge("swarm_node_memory_usage_bytes", "Memory of the host that is not available")
+NODE_NETWORK_RX = _counter("swarm_node_network_receive_bytes_total", "Bytes received by the host")
+NODE_NETWORK_TX = _counter("swarm_node_network_transmit_bytes_total", "Bytes sent by the host")
+NODE_OOM_KILLS = _counter("swarm_node_oom_kills_total", "Processes on the host killed for lack of memory")
+NODE_DISK_FREE = _gauge("swarm_node_disk_free_bytes", "Free space for the engine's data directory")
+NODE_DISK_SIZE = _gauge("swarm_node_disk_size_bytes", "Size of the file system with the engine's data")
+
+# Every node, for each of its running tasks. The labels are service, slot and task_id.
+TASK_CPU = _counter("swarm_task_cpu_usage_seconds_total", "CPU time used by the task")
+TASK_CPU_RESERVED = _gauge("swarm_task_cpu_reservation_cores", "CPU reservation of the task, if set")
+TASK_CPU_LIMIT = _gauge("swarm_task_cpu_limit_cores", "CPU limit of the task, if set")
+TASK_PERIODS = _counter("swarm_task_cpu_periods_total", "Periods in which the task ran under a CPU limit")
+TASK_THROTTLED = _counter("swarm_task_cpu_throttled_periods_total", "Periods in which the task was throttled")
+TASK_MEMORY = _gauge("swarm_task_memory_usage_bytes", "Memory used by the task, without inactive file cache")
+TASK_MEMORY_RESERVED = _gauge("swarm_task_memory_reservation_bytes", "Memory reservation of the task, if set")
+TASK_MEMORY_LIMIT = _gauge("swarm_task_memory_limit_bytes", "Memory limit of the task, if set")
+TASK_NETWORK_RX = _counter("swarm_task_network_receive_bytes_total", "Bytes received by the task")
+TASK_NETWORK_TX = _counter("swarm_task_network_transmit_bytes_total", "Bytes sent by the task")
+TASK_OOM_KILLS = _counter("swarm_task_oom_kills_total", "Processes of the task killed for lack of memory")
 
 # Every manager: its own view of what is replicated.
 RAFT_TERM = _gauge("swarm_raft_term", "Current Raft term")
@@ -153,6 +173,8 @@ CONTROL_FAULTS = _counter(
 )
 CONTROL_LAST_PASS = _gauge("swarm_control_last_pass_seconds", "Duration of the last pass of the control loop")
 MANAGER_SESSIONS = _gauge("swarm_manager_sessions", "Nodes that have a session with this leader")
+SERVICE_CPU = _gauge("swarm_service_cpu_usage_cores", "Average CPU usage in the last minute, by service")
+SERVICE_MEMORY = _gauge("swarm_service_memory_usage_bytes", "Memory usage, by service")
 DOCTOR_FINDINGS = _gauge("swarm_doctor_findings", "Findings of swarmctl doctor, by code")
 DOCTOR_EXAMINED = _gauge(
     "swarm_doctor_examined_timestamp_seconds",

@@ -18,9 +18,10 @@ from swarm_agent.node.member import LocalMember
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.limits import METRICS_PORT
-from swarm_agent.observe import metrics
+from swarm_agent.observe import metrics, usage_metrics
 from swarm_agent.observe.losses import Losses
 from swarm_agent.raft.latency import BOUNDS_S, LatencyHistogram
+from swarm_agent.rpc.messages import UsageQuery
 from swarm_agent.store import Store
 from swarm_agent.version import compute_version
 
@@ -150,6 +151,7 @@ class ObserveServer:
             metrics.NODE_INFO.sample(1, node_id=ids.node_id, swarm_id=ids.cluster_id),
             metrics.SESSION_CONNECTED.sample(int(member.session.connected.is_set())),
             metrics.AGENT_TASKS.sample_by("state", states),
+            *usage_metrics.collect_node(member.usage.latest, member.worker.runners),
         ]
         manager = member.manager
         if manager is not None and manager.raft is not None:
@@ -188,7 +190,9 @@ class ObserveServer:
             ]
         if manager.leadership is not None:
             control = manager.leadership.control
+            samples = manager.leadership.dispatcher.query_usage(UsageQuery()).nodes
             out += [
+                *usage_metrics.collect_services(store, samples),
                 metrics.CONTROL_PASSES.sample(control.passes),
                 metrics.CONTROL_REJECTED.sample(control.rejected),
                 metrics.CONTROL_FAULTS.sample(control.faults),

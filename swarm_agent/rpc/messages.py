@@ -11,6 +11,7 @@ from swarm_agent.objects import features
 from swarm_agent.objects.commands import AnyCommand, AttachContainer, DetachContainer
 from swarm_agent.objects.examination import Examination
 from swarm_agent.objects.records import Node, NodeDescription, Revision, Task, TaskStatus
+from swarm_agent.objects.samples import NodeSample, UsagePoint
 
 BEATS_A_PERIOD = 5  # beats that a node sends in a heartbeat period
 
@@ -81,7 +82,13 @@ class NetworksWanted(msgspec.Struct, frozen=True, tag="networks-wanted"):
     """The node's network view does not match what the manager sent: it needs the whole view again."""
 
 
-Up = Hello | Beat | Statuses | Described | Leaving | Pausing | NetworksWanted
+class UsageReport(msgspec.Struct, frozen=True, tag="usage"):
+    """The node's resource usage. Only sent if the manager's ``Welcome`` offers it."""
+
+    sample: NodeSample
+
+
+Up = Hello | Beat | Statuses | Described | Leaving | Pausing | NetworksWanted | UsageReport
 
 
 class Welcome(msgspec.Struct, frozen=True, tag="welcome"):
@@ -91,6 +98,7 @@ class Welcome(msgspec.Struct, frozen=True, tag="welcome"):
     heartbeat_period: int  # nanoseconds
     answers: bool = False  # it answers beats that ask for ``Heard``
     pauses: bool = False  # it understands ``Pausing``
+    usage: bool = False  # it understands ``UsageReport``
 
 
 class Trust(msgspec.Struct, frozen=True, tag="trust"):
@@ -280,6 +288,17 @@ class ManagersHealth(msgspec.Struct, frozen=True):
     managers: dict[str, ManagerHealth]  # by node id
 
 
+class UsageQuery(msgspec.Struct, frozen=True):
+    """Requests the history of these nodes, services or tasks; without any, each node's latest sample."""
+
+    history: tuple[str, ...] = ()
+
+
+class UsageResponse(msgspec.Struct, frozen=True):
+    nodes: dict[str, NodeSample] = {}
+    history: dict[str, tuple[UsagePoint, ...]] = {}
+
+
 class LeaveRaft(msgspec.Struct, frozen=True):
     """A manager's log is damaged: it asks to be taken out of Raft, so that it can begin again with an empty one."""
 
@@ -327,6 +346,7 @@ TYPES: dict[str, tuple[Any, Any]] = {
     "Execute": (Order, CommandReply),
     "Attach": (AttachContainer | DetachContainer, CommandReply),
     "Health": (Nothing, ManagersHealth),
+    "Usage": (UsageQuery, UsageResponse),
     "JoinRaft": (JoinRaft, Members),
     "LeaveRaft": (LeaveRaft, Nothing),
     "Renew": (Renew, Issued),

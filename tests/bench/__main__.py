@@ -4,6 +4,7 @@
 ``./run bench loop`` the leader's whole loop with nodes that obey at once (``loop``), ``./run bench dispatcher`` what nodes are told of the
 network (``dispatcher``), ``./run bench network`` packets beside the kernel's own ways (``network``), ``./run bench api`` calls in a swarm with many
 services, beside Docker's (``api``), ``./run bench dashboard`` what open pages cost (``dashboard``), ``./run bench playbook`` the way from bare hosts to a served request (``playbook``).
+``./run bench usage`` measures what resource usage reports cost (``usage``).
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from tests.bench import api, dashboard, dispatcher, loop, network, playbook, raft, scheduler
+from tests.bench import api, dashboard, dispatcher, loop, network, playbook, raft, scheduler, usage
 from tests.bench.report import render
 from tests.bench.sections import sections
 from tests.bench.subjects import Docker, Ours, Subject, cpu_seconds, floor, pss_mb, timed
@@ -232,6 +233,7 @@ def main() -> None:
         "api": api.main,
         "dashboard": dashboard.main,
         "playbook": playbook.main,
+        "usage": usage.main,
     }.get("".join(sys.argv[1:2]))
     if alone is not None:
         alone(sys.argv[2:])

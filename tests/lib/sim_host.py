@@ -265,6 +265,17 @@ class SimClients:
         return Connections(int(pid % 3 == 0 and now - self._since.setdefault(pid, now) < 3), int(pid % 3 < 2))
 
 
+class SimUsage:
+    """A host has no counters, unless a test sets its ``read_usage`` to a function of the containers."""
+
+    def __init__(self, host):
+        self._host = host
+
+    async def read(self, containers):
+        read = getattr(self._host, "read_usage", None)
+        return read(containers) if read else None
+
+
 class SimRoom(Room):
     """Of a host whose file systems are Raft's disk alone."""
 
@@ -311,6 +322,7 @@ class Process:
             disk=host.open_disk,
             files=host.files,
             echoes=SimEchoes,
+            usage=lambda _: SimUsage(host),
             room=lambda folder: SimRoom(host, folder),
             port_is_free=lambda protocol, port: True,
             connections=SimClients(),

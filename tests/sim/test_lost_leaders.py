@@ -136,7 +136,7 @@ def test_sessions_of_an_idle_cluster_last(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 def test_a_leader_that_knows_no_answers_keeps_its_sessions(monkeypatch: pytest.MonkeyPatch) -> None:
-    def welcome(session_id: str, heartbeat_period: int, *, answers: bool, pauses: bool) -> Welcome:
+    def welcome(session_id: str, heartbeat_period: int, **offers: bool) -> Welcome:
         return Welcome(session_id, heartbeat_period)
 
     monkeypatch.setattr(dispatcher, "Welcome", welcome)

@@ -18,11 +18,11 @@ from swarm_agent.api.dashboard.serving import answered_with_a_page, headed
 from swarm_agent.api.extensions import what_if
 from swarm_agent.api.leader.execute import at_leader
 from swarm_agent.api.resolve import resolve
-from swarm_agent.dashboard.facts import SwarmFacts, node_name
 from swarm_agent.dashboard.layout import PATH, count, refusal, slot
 from swarm_agent.dashboard.markup import element
 from swarm_agent.dashboard.plans import ActionPlan, PlannedStep, plan
 from swarm_agent.http.server import HttpError, Request, Response
+from swarm_agent.manager.overview import SwarmFacts, node_name
 from swarm_agent.objects.commands import (
     AnyCommand,
     PauseUpdate,

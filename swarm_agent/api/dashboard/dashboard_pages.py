@@ -16,11 +16,11 @@ from swarm_agent.api.leader.execute import at_leader
 from swarm_agent.api.readiness import must_be_manager
 from swarm_agent.api.resolve import resolve
 from swarm_agent.dashboard import details, operations, pages
-from swarm_agent.dashboard.facts import SwarmFacts, host_name
 from swarm_agent.dashboard.layout import slot
 from swarm_agent.dashboard.markup import Markup
 from swarm_agent.http.server import HttpError, Request, Response, Streamed
 from swarm_agent.manager.log_reading import LogLine, LogQuery
+from swarm_agent.manager.overview import SwarmFacts, host_name
 from swarm_agent.objects.commands import Examine
 from swarm_agent.objects.records import Service, Task
 

@@ -18,10 +18,10 @@ from weakref import WeakKeyDictionary
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.readiness import current, must_be_manager, without_leader
 from swarm_agent.control.scheduler.usage import ClusterUsage
-from swarm_agent.dashboard import facts
-from swarm_agent.dashboard.facts import SwarmFacts
 from swarm_agent.dashboard.layout import refusal
 from swarm_agent.http.server import HttpError, Request, Response, Streamed, json_response
+from swarm_agent.manager import overview
+from swarm_agent.manager.overview import SwarmFacts
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.limits import DASHBOARD_VIEWERS
 from swarm_agent.store import Store
@@ -73,7 +73,7 @@ class _Shared:
         clock = asyncio.get_running_loop().time
         await asyncio.sleep(max(0.0, self._next - clock()))
         usage = ClusterUsage(backend.store, at_once=False)
-        taking = facts.taken(backend.store, usage, backend.now(), backend.leaderless_s())
+        taking = overview.taken(backend.store, usage, backend.now(), backend.leaderless_s(), {})
         busy = 0.0
         while True:
             began = clock()

@@ -13,8 +13,8 @@ from swarm_agent.api.resolve import resolve
 from swarm_agent.control.orchestrator.jobs import finished, waits_for_its_time
 from swarm_agent.control.orchestrator.slot import completed, decisive
 from swarm_agent.control.revisions import up_to_date
-from swarm_agent.dashboard.facts import task_fact
 from swarm_agent.http.server import HttpError, Request, Response, json_response
+from swarm_agent.manager.overview import task_fact
 from swarm_agent.objects import defaults
 from swarm_agent.objects.records import Service, Task
 from swarm_agent.objects.specs import IMAGE_LABEL

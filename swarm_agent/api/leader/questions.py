@@ -12,7 +12,7 @@ from swarm_agent.api import views
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.resolve import resolve
-from swarm_agent.control.diagnostics import mutes, volumes
+from swarm_agent.control.diagnostics import mutes, resource_pressure, volumes
 from swarm_agent.control.diagnostics import trace as tracing
 from swarm_agent.control.diagnostics.explain import standing
 from swarm_agent.control.diagnostics.findings import Finding
@@ -23,6 +23,7 @@ from swarm_agent.objects import name_servers
 from swarm_agent.objects.commands import Examine, ExplainService, PlanService, TraceRequest
 from swarm_agent.objects.diff import service_diff
 from swarm_agent.objects.records import Service
+from swarm_agent.rpc.messages import UsageQuery
 
 Json = dict[str, Any]
 MOST_PATHS = 10_000  # in one answer; if there are more, only bad ones are listed
@@ -94,10 +95,12 @@ async def explain(backend: Backend, command: ExplainService) -> Response:
     controllers = backend.controllers
     quarantined = controllers.quarantined.get(Key(KeyKind.SERVICE, service.id))
     found = standing(backend.store, controllers.usage, service, backend.now(), quarantined)
+    samples = (await backend.query_usage(UsageQuery())).nodes
+    pressure = resource_pressure.check_service(backend.store, service, samples, backend.now())
     return json_response(
         {
             "Service": service.spec.name,
-            "Notes": list(found.notes),
+            "Notes": [*found.notes, *(one.what for one in pressure)],
             "Tasks": [
                 {
                     "Slot": t.slot or None,

@@ -171,6 +171,14 @@ CODES: Final[dict[str, Code]] = {
     "PORT_HELD": Code(
         "clients that connect there reach the other program", "stop that program, or publish another port"
     ),
+    "OOM_KILLED": Code(
+        "the kernel kills processes of its tasks when they exceed their limit or the host's memory",
+        "swarmctl stats {service}; to raise the limit: docker service update --limit-memory SIZE {service}",
+    ),
+    "CPU_THROTTLED": Code(
+        "its tasks wait for CPU time and respond slowly",
+        "add replicas, or raise the limit: docker service update --limit-cpu CORES {service}",
+    ),
     "UPDATE_PAUSED": Code(
         "its tasks have different specs, and it stays like this",
         "swarmctl why {service}; then update it with a better spec, or docker service rollback {service}",

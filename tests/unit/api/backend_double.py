@@ -41,7 +41,7 @@ from swarm_agent.objects.specs import (
     NodeSpec,
     RecoverOptions,
 )
-from swarm_agent.rpc.messages import CommandReply, ManagerHealth, Order
+from swarm_agent.rpc.messages import CommandReply, ManagerHealth, Order, UsageQuery, UsageResponse
 from swarm_agent.store import ApplyResult, Group, Put, Store, StoreEntry, encode_entry
 from tests.unit.api.engine_double import EngineDouble, engine_double
 
@@ -69,6 +69,7 @@ class BackendDouble:
         self.view: NetworkView | None = None
         self.attachments: Attachments | None = None
         self.quorum = True
+        self.usage = UsageResponse()
         self.stale_s = 0.0
         self.join_warnings: tuple[str, ...] = ()
         self.diagnosis = Diagnosis((), {})
@@ -133,6 +134,11 @@ class BackendDouble:
 
     async def manager_health(self) -> dict[str, ManagerHealth]:
         return {NODE_ID: ManagerHealth(leader=True, reachable=True, latencies=(90, 9, 0, 1, 0))}
+
+    async def query_usage(self, query: UsageQuery) -> UsageResponse:
+        if query.history:
+            return UsageResponse(history={id_: self.usage.history.get(id_, ()) for id_ in query.history})
+        return UsageResponse(self.usage.nodes)
 
     def past(self) -> Past:
         return self.remembered

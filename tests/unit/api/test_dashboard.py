@@ -21,9 +21,10 @@ from swarm_agent.api.routes import ROUTES
 from swarm_agent.cli.client import ApiConnection
 from swarm_agent.cli.dashboard import KNOWN, PAGES, Door
 from swarm_agent.cli.manager_choice import ManagerChoice
-from swarm_agent.dashboard import facts, operations, pages
+from swarm_agent.dashboard import operations, pages
 from swarm_agent.dashboard.layout import MOST_ROWS
 from swarm_agent.dashboard.markup import element
+from swarm_agent.manager import overview
 from swarm_agent.manager.doctor import Diagnosis
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.examination import Examination, PathReport
@@ -140,7 +141,7 @@ def test_a_large_swarm_shows_its_troubles_first() -> None:
     cluster.create(a_spec(3))
     cluster.settle()
     cluster.set_node("n249", state=NodeState.DOWN)
-    found = facts.swarm(cluster.store, cluster.now, 0.0)
+    found = overview.swarm(cluster.store, cluster.now, 0.0)
     text = pages.nodes(found).decode()
     assert f"These are {MOST_ROWS} of 250" in text
     assert text.count('class="node ') == MOST_ROWS
@@ -158,7 +159,7 @@ def test_of_many_hosts_only_bad_paths_are_shown() -> None:
         if a != b
     ]
     cluster = ModelCluster()
-    found = facts.swarm(cluster.store, cluster.now, 0.0)
+    found = overview.swarm(cluster.store, cluster.now, 0.0)
     text = operations.network(
         (), {"Nodes": names, "Paths": paths, "Findings": [], "Measured": 1560, "Fine": 1521}, found
     ).decode()

@@ -27,8 +27,9 @@ HOSTILE = "web\x1b[2J\u202e"
 
 
 def facts(services: int = 3) -> dict[str, Any]:
-    task = {"Service": "web", "Slot": 1, "State": "running", "Since": 0, "Why": ""}
+    task = {"Id": "t", "Service": "web", "Slot": 1, "State": "running", "Since": 0, "Why": ""}
     node = {
+        "Id": "n",
         "Name": "host1",
         "Role": "manager",
         "State": "ready",
@@ -42,7 +43,7 @@ def facts(services: int = 3) -> dict[str, Any]:
     service = {"Word": "healthy", "Running": 1, "Wanted": 1, "Image": "web:1", "Ports": "", "Why": ""}
     return {
         "Index": 1, "At": 90 * 10**9, "Leaderless": 0, "Managers": 1, "ManagersOf": 1, "Troubles": [{"What": "the disk is full"}], "Nodes": [node],
-        "Services": [{**service, "Name": f"s{number}"} for number in range(services)],
+        "Services": [{**service, "Id": str(number), "Name": f"s{number}"} for number in range(services)],
     }  # fmt: skip
 
 
@@ -57,7 +58,9 @@ def test_keys() -> None:
     assert typed("n").kind == "nodes"
     assert typed("jjjjk").selected == 1
     assert typed("/s2\n") == TopView(filter="s2")
-    assert rows_of(facts(), typed("/s2\n"))[1:] == [("s2", "healthy", "1/1", "web:1", "", "")]
+    assert rows_of(facts(), typed("/s2\n"))[1:] == [
+        ("s2", "healthy", "1/1", "-", "- / -", "-", "- / -", "web:1", "", "")
+    ]
     assert typed("/xx\x1b") == TopView()
     assert typed("/sq\b").filter == "s", "letters are no commands while one types"
     assert typed("j\n").asked == "s1"
@@ -82,6 +85,17 @@ def test_a_screen_is_as_large_as_the_terminal(height: int) -> None:
                 line for line in lines if line.startswith(f">{'web[2J' if not selected else f's{selected}'} ")
             ]
     assert lines[-1] == HELP[:60]
+
+
+def test_usage_is_shown_sorted_and_plotted():
+    stats = {
+        "1": {"Cpu": 0.5, "Memory": 1 << 20},
+        "2": {"Cpu": 0.1, "Memory": 1 << 30, "MemoryLimit": 2 << 30},
+    }
+    shown = facts() | {"Stats": stats, "History": [{"Age": 60, "Cpu": 0.25, "Memory": 1 << 30}]}
+    assert [rows_of(shown, typed(keys))[1][0] for keys in ("c", "m", "mm")] == ["s1", "s2", "s0"]
+    assert rows_of(shown, typed("m"))[1][3:7] == ("0.10", "- / -", "1 GiB", "- / 2 GiB")
+    assert screen(shown, TopView(), [], 80, 24)[-2].endswith("█  peak 1 GiB")
 
 
 def test_it_without_a_terminal(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

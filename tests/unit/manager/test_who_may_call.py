@@ -26,7 +26,16 @@ from swarm_agent.rpc.messages import TYPES
 ROOT, STRANGE = make_root(), make_root()
 
 WORKERS_MAY = {"Session", "Logs", "Tunnel", "Examined", "Attach", "Renew", "Leave"}
-MANAGERS_MAY = WORKERS_MAY | {"AskNode", "Execute", "Health", "JoinRaft", "LeaveRaft", "Issue", "Reissue"}
+MANAGERS_MAY = WORKERS_MAY | {
+    "AskNode",
+    "Execute",
+    "Health",
+    "Usage",
+    "JoinRaft",
+    "LeaveRaft",
+    "Issue",
+    "Reissue",
+}
 
 
 def identity_of(node_id: str, role: str, root: Any = ROOT, cluster: str = "c") -> NodeIdentity:

@@ -8,14 +8,19 @@ from typing import Any
 import msgspec
 import pytest
 
+from swarm_agent.agent.cgroups import UsageCounters
+from swarm_agent.agent.usage_sampler import UsageReading
 from swarm_agent.control.loop import ControlLoop
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.records import UpdateStatus
+from swarm_agent.objects.samples import NodeSample, UsageSample
+from swarm_agent.objects.specs import Limits, Reservations, Resources, TaskTemplate
 from swarm_agent.observe.losses import LossCount
 from swarm_agent.observe.metrics import METRICS, Metric, render
 from swarm_agent.observe.server import ObserveServer
 from swarm_agent.raft import Member, RaftStatus
 from swarm_agent.raft.latency import LatencyHistogram
+from swarm_agent.rpc.messages import UsageResponse
 from swarm_agent.store import ApplyResult, Group
 from tests.lib.prometheus import Family, parse
 from tests.lib.scheduler_fixture import SchedulerFixture
@@ -33,8 +38,9 @@ def _manager(*, leads: bool) -> Any:
     web = cluster.service("web")
     cluster.write(msgspec.structs.replace(web, update_status=UpdateStatus(state="updating", message="")))
     cluster.service("db")
-    first, *_ = cluster.place("web", 3)
+    first, *others = cluster.place("web", 3)
     cluster.end(first, TaskState.FAILED)
+    usage = NodeSample(UsageSample(), {task.id: UsageSample(memory=100) for task in (first, *others)})
     status = RaftStatus(
         raft_id=1,
         role="leader" if leads else "follower",
@@ -52,7 +58,9 @@ def _manager(*, leads: bool) -> Any:
     )
     duties = SimpleNamespace(
         control=ControlLoop(cluster.store, _refused, lambda: "id"),
-        dispatcher=SimpleNamespace(sessions={"one": object(), "two": object()}),
+        dispatcher=SimpleNamespace(
+            sessions={"one": object(), "two": object()}, query_usage=lambda _: UsageResponse({"one": usage})
+        ),
         doctor=SimpleNamespace(counts=lambda: {"NODE_DOWN": 1, "PORT_HELD": 0}, examined_at=12.5),
     )
     latency = LatencyHistogram()
@@ -68,8 +76,14 @@ def _manager(*, leads: bool) -> Any:
 
 
 def _member(manager: Any = None, *, node_id: str = "n1", swarm_id: str = "s1") -> Any:
+    size = {"nano_cpus": 10**9, "memory_bytes": 512}
+    template = TaskTemplate(resources=Resources(limits=Limits(**size), reservations=Reservations(**size)))
     runners = {
-        str(number): SimpleNamespace(status=SimpleNamespace(state=state))
+        str(number): SimpleNamespace(
+            status=SimpleNamespace(state=state),
+            task=SimpleNamespace(service_name="web", slot=number + 1),
+            controller=SimpleNamespace(revision=SimpleNamespace(template=template)),
+        )
         for number, state in enumerate((TaskState.RUNNING, TaskState.RUNNING, TaskState.PREPARING))
     }
     return SimpleNamespace(
@@ -77,6 +91,7 @@ def _member(manager: Any = None, *, node_id: str = "n1", swarm_id: str = "s1") -
         session=SimpleNamespace(connected=SimpleNamespace(is_set=lambda: True)),
         worker=SimpleNamespace(runners=runners),
         manager=manager,
+        usage=SimpleNamespace(latest=UsageReading(UsageCounters(), {"0": UsageCounters(25 * 10**8)}, 1, 2)),
     )
 
 
@@ -107,6 +122,8 @@ def test_a_leader_serves_every_declared_metric() -> None:
     } == {name: (metric.kind, metric.help) for name, metric in METRICS.items()}
     assert value(found, "swarm_manager_leader") == 1
     assert value(found, "swarm_raft_term") == 7
+    assert value(found, "swarm_task_cpu_usage_seconds_total", service="web", slot="1", task_id="0") == 2.5
+    assert value(found, "swarm_service_memory_usage_bytes", service="web") == 200
     assert value(found, "swarm_raft_missed_ticks_total") == 3
     assert found["swarm_manager_nodes"].samples == {(("state", "ready"),): 1, (("state", "down"),): 1}
     assert found["swarm_manager_tasks_total"].samples == {

@@ -1,20 +1,22 @@
-"""The facts that the dashboard and ``swarmctl top`` show, taken from the store: small structs that JSON can hold. Pure."""
+"""The summary of the store that the dashboard and ``swarmctl top`` show. Pure."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Generator, Iterable, Sequence
+from collections.abc import Generator, Mapping, Sequence
+from itertools import chain
 from typing import Final
 
 import msgspec
 
-from swarm_agent.control.diagnostics import doctor, mutes
+from swarm_agent.control.diagnostics import doctor, mutes, resource_pressure
 from swarm_agent.control.diagnostics.findings import Finding
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import live, lost_node
 from swarm_agent.objects import defaults
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.records import Node, Reason, Service, Task
+from swarm_agent.objects.samples import NodeSample
 from swarm_agent.objects.specs import TaskTemplate
 from swarm_agent.store import Change, Store
 
@@ -35,7 +37,8 @@ class Fact(msgspec.Struct, frozen=True, rename="pascal"):
 
 
 class TaskFact(Fact, frozen=True):
-    """``state``, ``wanted``: Docker's words; ``why``: what keeps it from running, or its last error; "" for nothing. ``revision``: of its service, 0 if unknown."""
+    """``state``, ``wanted``: Docker's words; ``why``: what keeps it from running, or its last error;
+    "" for nothing. ``revision``: of its service, 0 if unknown."""
 
     id: str
     service: str
@@ -49,7 +52,8 @@ class TaskFact(Fact, frozen=True):
 
 
 class NodeFact(Fact, frozen=True):
-    """``cpu`` and ``memory`` are what tasks have reserved, of ``cpus`` (in cores) and ``memory_of``. ``trouble``: why it takes no new tasks or its manager does not work."""
+    """``cpu`` and ``memory`` are what tasks have reserved, of ``cpus`` (in cores) and ``memory_of``.
+    ``trouble``: why it takes no new tasks or its manager does not work."""
 
     id: str
     name: str
@@ -84,7 +88,8 @@ class ServiceFact(Fact, frozen=True):
 
 
 class TroubleFact(Fact, frozen=True):
-    """A finding of the doctor that needs no examination of nodes and is not muted. ``service``, ``node``: whom it is about, by name, or ""."""
+    """A finding of the doctor that needs no examination of nodes and is not muted.
+    ``service``, ``node``: whom it is about, by name, or ""."""
 
     code: str
     what: str
@@ -108,7 +113,7 @@ class SwarmFacts(Fact, frozen=True):
 
 def swarm(store: Store, now: int, leaderless: float) -> SwarmFacts:
     """All facts of the whole swarm, at once."""
-    taking = taken(store, ClusterUsage(store, at_once=False), now, leaderless)
+    taking = taken(store, ClusterUsage(store, at_once=False), now, leaderless, {})
     while True:
         try:
             next(taking)
@@ -118,10 +123,10 @@ def swarm(store: Store, now: int, leaderless: float) -> SwarmFacts:
 
 
 def taken(
-    store: Store, usage: ClusterUsage, now: int, leaderless: float
+    store: Store, usage: ClusterUsage, now: int, leaderless: float, samples: Mapping[str, NodeSample]
 ) -> Generator[None, None, SwarmFacts]:
-    """As ``swarm``, with a pause wherever it yields: in a large swarm, this takes long. Changes meanwhile may be in it or not. ``usage``: a new one, which this
-    completes."""
+    """As ``swarm``, with a pause wherever it yields: in a large swarm, this takes long.
+    Changes meanwhile may be in it or not. ``usage``: a new one, which this completes."""
     index = store.index
 
     def follow(_: int, changes: Sequence[Change]) -> None:
@@ -152,7 +157,9 @@ def taken(
             services.append(service_fact(store, service, by_service[service.id]))
             yield
         troubles = []
-        for found in doctor.findings(store, usage, None, now):
+        for found in chain(
+            doctor.findings(store, usage, None, now), resource_pressure.check_services(store, samples, now)
+        ):
             if found is None:
                 yield
             else:
@@ -273,31 +280,3 @@ def service_fact(store: Store, service: Service, tasks: list[Task]) -> ServiceFa
 
 def _trouble(found: Finding) -> TroubleFact:
     return TroubleFact(found.code, found.what, found.do, found.node, found.service)
-
-
-def sentence(facts: SwarmFacts) -> str:
-    """How the swarm is, in one sentence."""
-    if facts.leaderless:
-        return f"No manager leads since {facts.leaderless:.0f} s: tasks run on, and nothing can be changed"
-    if facts.troubles:
-        return f"{_count(len(facts.troubles), 'thing')} {'needs' if len(facts.troubles) == 1 else 'need'} attention"
-    if not facts.services:
-        return "There are no services yet"
-    good = sum(service.is_good for service in facts.services)
-    updating = sum(service.word == "updating" for service in facts.services)
-    if good + updating < len(facts.services):
-        return f"{good} of {len(facts.services)} services are as declared"
-    more = f", {_count(updating, 'update')} under way" if updating else ""
-    return (
-        f"All {_count(len(facts.services), 'service')} are as declared{more}"
-        if len(facts.services) > 1
-        else f"The service is as declared{more}"
-    )
-
-
-def _count(number: int, what: str) -> str:
-    return f"{number} {what}{'' if number == 1 else 's'}"
-
-
-def ready(nodes: Iterable[NodeFact]) -> int:
-    return sum(node.state == "ready" for node in nodes)

@@ -1,0 +1,110 @@
+"""``swarmctl stats``: resource usage by service, node or task."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+from collections.abc import Callable
+from typing import Any
+from urllib.parse import urlencode
+
+from swarm_agent.cli.client import Failed, add_command, call
+from swarm_agent.cli.watching import plain
+from swarm_agent.objects.limits import USAGE_HISTORIES
+from swarm_agent.objects.units import format_bytes, format_cores, format_rate
+
+Json = dict[str, Any]
+_BLOCKS = "▁▂▃▄▅▆▇█"
+_HOUR_S = 3600
+
+
+def show_stats(path: str, arguments: argparse.Namespace) -> None:
+    if arguments.nodes and arguments.service:
+        raise Failed("--nodes lists whole hosts: leave out either it or SERVICE")
+    by_task = arguments.tasks or arguments.service or arguments.node
+    kind = "Nodes" if arguments.nodes else "Tasks" if by_task else "Services"
+    query = urlencode({"service": arguments.service, "node": arguments.node, "tasks": int(arguments.tasks)})
+    rows = call(path, "GET", f"/swarm-agent/stats?{query}")[kind]
+    key = "Cpu" if arguments.sort == "cpu" else "Memory"
+    if arguments.sort != "name":  # the response's own order
+        rows.sort(key=lambda row: -(row[key] or 0))
+    if arguments.json:
+        print(json.dumps(rows, indent=2))
+        return
+    if not rows:
+        print(f"no {kind.lower()}")
+        return
+    history = fetch_history(path, [row["ID"] for row in rows[:USAGE_HISTORIES]])
+    table = [
+        _format_row(kind, row) | {f"{key.upper()} 1H": draw_sparkline(history.get(row["ID"], []), key, 12)}
+        for row in rows
+    ]
+    _print_table([tuple(table[0]), *(tuple(map(plain, row.values())) for row in table)])
+    for row in rows:
+        if kind == "Services" and row["TasksSampled"] < row["Tasks"]:
+            sampled = f"{row['TasksSampled']} of {row['Tasks']}"
+            print(f"note: {row['Name']} has samples from {sampled} tasks", file=sys.stderr)
+
+
+def fetch_history(path: str, ids: list[str]) -> dict[str, list[Json]]:
+    history: dict[str, list[Json]] = call(path, "GET", f"/swarm-agent/stats/history?ids={','.join(ids)}")
+    return history
+
+
+def draw_sparkline(points: list[Json], key: str, width: int) -> str:
+    """The last hour from zero to its peak. Each character is the maximum of its period, or a dot for none."""
+    columns: dict[int, float] = {}
+    for point in points:
+        column = width - 1 - point["Age"] * width // _HOUR_S
+        columns[column] = max(columns.get(column, 0), point[key])
+    peak = max([0.01, *columns.values()])  # an idle task's noise stays flat
+    blocks = _BLOCKS if (sys.stdout.encoding or "").lower().startswith("utf") else "_,-~=+*#"
+    return "".join(blocks[round(7 * columns[n] / peak)] if n in columns else "." for n in range(width))
+
+
+def format_bounds(row: Json, key: str, format_: Callable[[float], str]) -> str:
+    """The reservation, and a node's capacity or a workload's limit."""
+    bounds = row.get(f"{key}Reserved"), row.get(f"{key}Total", row.get(f"{key}Limit"))
+    return " / ".join(format_(bound) if bound else "-" for bound in bounds)
+
+
+def _format_row(kind: str, row: Json) -> dict[str, str]:
+    bound = "TOTAL" if kind == "Nodes" else "LIMIT"
+    cells = {kind[:-1].upper(): row["Name"]}
+    cells |= {"NODE": row["Node"]} if kind == "Tasks" else {"TASKS": str(row["Tasks"])}
+    cells |= {
+        "CPUS": format_cores(row["Cpu"]),
+        f"CPU RES/{bound}": format_bounds(row, "Cpu", "{:g}".format),
+        "MEMORY": format_bytes(row["Memory"]),
+        f"MEM RES/{bound}": format_bounds(row, "Memory", format_bytes),
+        "NET IN": format_rate(row["NetworkRx"]),
+        "NET OUT": format_rate(row["NetworkTx"]),
+    }
+    if kind == "Nodes":
+        cells["DISK FREE"] = format_bytes(row["DiskFree"])
+    else:
+        cells["THROTTLED"] = f"{row['ThrottledPercent']}%"
+    return cells | {"OOM": str(row["OomKills"])}
+
+
+def _print_table(rows: list[tuple[str, ...]]) -> None:
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    for row in rows:
+        print("  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
+
+
+def register(commands: Any) -> None:
+    text = "show CPU, memory and network usage by service, node or task"
+    command = add_command(commands, "stats", text, show_stats)
+    command.add_argument(
+        "service", metavar="SERVICE", nargs="?", default="", help="list this service's tasks"
+    )
+    kind = command.add_mutually_exclusive_group()
+    kind.add_argument("--nodes", action="store_true", help="list nodes instead of services")
+    kind.add_argument("--tasks", action="store_true", help="list all tasks instead of services")
+    kind.add_argument("--node", metavar="NODE", default="", help="list the tasks on this node")
+    command.add_argument(
+        "--sort", choices=("memory", "cpu", "name"), default="memory", help="sort order (default: memory)"
+    )
+    command.add_argument("--json", action="store_true", help="print JSON")

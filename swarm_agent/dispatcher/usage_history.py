@@ -1,0 +1,116 @@
+"""The leader's record of resource usage: each node's latest sample, and an hour of CPU and memory.
+
+A node's first sample in each minute is added to the series of the node, its tasks, their services and the
+swarm, so no timer walks over all tasks. Times are monotonic seconds.
+"""
+
+from __future__ import annotations
+
+from array import array
+from collections import OrderedDict
+from collections.abc import Iterator
+
+import msgspec
+
+from swarm_agent.objects.limits import USAGE_TASK_SERIES
+from swarm_agent.objects.samples import (
+    ALL_TASKS,
+    HISTORY_POINTS,
+    HISTORY_STEP_S,
+    SAMPLE_INTERVAL_S,
+    NodeSample,
+    UsagePoint,
+    UsageSample,
+)
+from swarm_agent.store import View
+
+STALE_S = 3.5 * SAMPLE_INTERVAL_S
+_COMPLETE_S = 1.5 * SAMPLE_INTERVAL_S  # this far into a minute, its sums include every node
+_MISSING = -1.0
+
+
+class _Series:
+    """A ring buffer with a pair of values for each step."""
+
+    __slots__ = ("step", "values")
+
+    def __init__(self, step: int) -> None:
+        self.step = step
+        self.values = array("f", (_MISSING,)) * (2 * HISTORY_POINTS)
+
+    def add(self, step: int, sample: UsageSample) -> None:
+        values, index = self.values, 2 * (step % HISTORY_POINTS)
+        for skipped in range(max(self.step, step - HISTORY_POINTS) + 1, step + 1):
+            values[2 * (skipped % HISTORY_POINTS)] = _MISSING
+        self.step = step
+        if values[index] == _MISSING:
+            values[index] = values[index + 1] = 0
+        values[index] += sample.cpu_minute / 1e9
+        values[index + 1] += sample.memory
+
+    def read(self, elapsed: float) -> Iterator[UsagePoint]:
+        for step in range(int(elapsed // HISTORY_STEP_S) - HISTORY_POINTS + 1, self.step + 1):
+            index, age = 2 * (step % HISTORY_POINTS), elapsed - step * HISTORY_STEP_S
+            if self.values[index] != _MISSING and age >= _COMPLETE_S:
+                yield UsagePoint(int(age), round(self.values[index], 4), int(self.values[index + 1]))
+
+
+class UsageHistory:
+    def __init__(self, view: View, now: float) -> None:
+        self._view = view
+        self._started = now
+        self._latest: dict[str, tuple[float, NodeSample]] = {}
+        self._series: dict[str, _Series] = {}  # of nodes, services and the swarm
+        self._task_series: OrderedDict[str, _Series] = OrderedDict()  # least recently written first
+
+    def record(self, node_id: str, sample: NodeSample, now: float) -> None:
+        """Negative values and the tasks of other nodes are ignored."""
+        if self._view.nodes.get(node_id) is None:
+            return
+        if min(sample.disk_free, sample.disk_total, *msgspec.structs.astuple(sample.host)) < 0:
+            return
+        step = int((now - self._started) // HISTORY_STEP_S)
+        is_first = node_id not in self._series or self._series[node_id].step < step
+        if is_first:
+            self._add(node_id, step, sample.host)
+        accepted = {}
+        for task_id, usage in sample.tasks.items():
+            task = self._view.tasks.get(task_id)
+            if task is None or task.node_id != node_id or min(msgspec.structs.astuple(usage)) < 0:
+                continue
+            accepted[task.id] = usage
+            if is_first and self._view.services.get(task.service_id) is not None:
+                self._add(ALL_TASKS, step, usage)
+                self._add(task.service_id, step, usage)
+                self._add_task(task.id, step, usage)
+        self._latest[node_id] = now, msgspec.structs.replace(sample, tasks=accepted)
+
+    def forget(self, id_: str) -> None:
+        """Drop a removed node, service or task."""
+        for table in (self._latest, self._series, self._task_series):
+            table.pop(id_, None)
+
+    def get_latest(self, now: float) -> dict[str, NodeSample]:
+        """By node id, without the nodes that have stopped reporting."""
+        return {id_: sample for id_, (at, sample) in self._latest.items() if now - at < STALE_S}
+
+    def get_history(self, id_: str, now: float) -> tuple[UsagePoint, ...]:
+        """Oldest first. Minutes without a sample are left out."""
+        series = self._series.get(id_) or self._task_series.get(id_)
+        return tuple(series.read(now - self._started)) if series else ()
+
+    def _add(self, id_: str, step: int, sample: UsageSample) -> None:
+        if id_ not in self._series:
+            self._series[id_] = _Series(step)
+        self._series[id_].add(step, sample)
+
+    def _add_task(self, id_: str, step: int, sample: UsageSample) -> None:
+        series = self._task_series
+        if id_ not in series:
+            if len(series) >= USAGE_TASK_SERIES:
+                if next(iter(series.values())).step >= step - 1:
+                    return  # all are running: evicting them in turn would leave none with a history
+                series.popitem(last=False)
+            series[id_] = _Series(step)
+        series[id_].add(step, sample)
+        series.move_to_end(id_)

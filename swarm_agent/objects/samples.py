@@ -1,0 +1,46 @@
+"""Resource usage as nodes report it. Samples live in the leader's memory and never enter the Raft log.
+
+CPU is in billionths of a core, sizes are bytes, and network rates are bytes per second.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+SAMPLE_INTERVAL_S: Final = 10.0
+HISTORY_STEP_S: Final = 60
+HISTORY_POINTS: Final = 60
+OOM_WINDOW_S: Final = 3600
+ALL_TASKS: Final = "swarm"
+"""Stands for the sum of all tasks where a history is requested by id."""
+
+
+class UsageSample(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Of a task or a whole host. It is encoded by position, so new fields go last."""
+
+    cpu: int = 0  # since the previous sample
+    cpu_minute: int = 0  # average of the last minute
+    memory: int = 0
+    network_rx: int = 0
+    network_tx: int = 0
+    throttled: int = 0  # percentage of the last minute's scheduler periods that hit the CPU limit
+    oom_kills: int = 0  # processes, within ``OOM_WINDOW_S``
+
+
+class NodeSample(msgspec.Struct, frozen=True):
+    """``tasks``: by id. The disk is the file system of the engine's data directory."""
+
+    host: UsageSample
+    tasks: dict[str, UsageSample] = {}
+    disk_free: int = 0
+    disk_total: int = 0
+
+
+class UsagePoint(msgspec.Struct, frozen=True, rename="pascal", gc=False):
+    """One minute of history. ``age``: seconds before now; ``cpu``: cores."""
+
+    age: int
+    cpu: float
+    memory: int

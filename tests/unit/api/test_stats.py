@@ -1,0 +1,95 @@
+"""Resource usage in the API, ``swarmctl stats`` and ``swarmctl why``."""
+
+import json
+import re
+import subprocess
+import sys
+
+from swarm_agent.agent.container_words import end_of
+from swarm_agent.control.diagnostics.resource_pressure import check_services
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.limits import MIB, USAGE_HISTORIES
+from swarm_agent.objects.samples import NodeSample, UsagePoint, UsageSample
+from tests.unit.api.backend_double import NODE_ID, play, replace
+from tests.unit.api.test_swarmctl_calls import SPEC, create, image, swarmctl, update
+
+RESOURCES = {"Limits": {"NanoCPUs": 10**9 // 2, "MemoryBytes": 64 * MIB}}
+LIMITED = {**SPEC, "TaskTemplate": {**SPEC["TaskTemplate"], "Resources": RESOURCES}}
+
+
+def report(home, **by_service):
+    tasks = {
+        t.id: by_service[t.service_name]
+        for t in home.backend.store.tasks.all()
+        if t.service_name in by_service
+    }
+    home.backend.usage.nodes[NODE_ID] = NodeSample(UsageSample(memory=900 * MIB), tasks, 5 << 30, 9 << 30)
+
+
+def test_stats_lists_the_largest_service_first(tmp_path, capsys):
+    async def scenario(home):
+        for spec in (LIMITED, {**SPEC, "Name": "api"}, {**SPEC, "Name": "new"}):
+            await create(home, spec)
+        report(home, web=UsageSample(10**8, 0, 40 * MIB, 1024), api=UsageSample(10**9, 0, MIB))
+        web = (await home.get("/services/web"))["ID"]
+        home.backend.usage.history[web] = (UsagePoint(400, 0, 0), UsagePoint(30, 0, MIB))
+        _, first, _, last = (
+            re.split(r"  +", line) for line in (await swarmctl(home, capsys, "stats")).splitlines()
+        )
+        assert "|".join(first) == "web|3|0.30|- / 1.5|120 MiB|- / 192 MiB|3 KiB/s|0 B/s|0%|0|..........▁█"
+        assert last[:3] == ["new", "3", "-"], "unknown is not zero"
+        for words, names in (
+            (("--sort", "cpu"), ["api", "web", "new"]),
+            (("web", "--node", "host1"), ["web.1", "web.2", "web.3"]),
+        ):
+            rows = json.loads(await swarmctl(home, capsys, "stats", "--json", *words))
+            assert [row["Name"] for row in rows] == names
+        assert re.search(r"host1 +9 .* 900 MiB .* 5 GiB", await swarmctl(home, capsys, "stats", "--nodes"))
+
+    play(tmp_path, scenario)
+
+
+def test_invalid_requests_are_rejected(tmp_path):
+    async def scenario(home):
+        assert await home.refusal("GET", "/swarm-agent/stats?service=x") == (404, "service x not found")
+        assert (await home.refusal("GET", f"/swarm-agent/stats/history?ids={'a,' * USAGE_HISTORIES}a"))[
+            0
+        ] == 400
+
+    play(tmp_path, scenario)
+
+
+def test_why_names_pressure_on_running_tasks(tmp_path, capsys):
+    async def scenario(home):
+        await create(home, LIMITED)
+        report(home, web=UsageSample(throttled=49))
+        assert "throttled" not in await swarmctl(home, capsys, "why", "web")
+        report(home, web=UsageSample(throttled=80, oom_kills=1))
+        output = await swarmctl(home, capsys, "why", "web")
+        assert "ran out of memory (limit 64 MiB): 3 OOM kills" in output
+        assert "throttled by its CPU limit of 0.5: 80%" in output
+
+    play(tmp_path, scenario)
+
+
+def test_oom_exit_is_reported_for_an_hour_or_until_an_update(tmp_path):
+    async def scenario(home):
+        await create(home, LIMITED)
+        store, now = home.backend.store, home.backend.now()
+        task = next(iter(store.tasks.all()))
+        error = end_of({"ExitCode": 137, "OOMKilled": True}, 64 * MIB)
+        home.backend.put(
+            replace(task, status=replace(task.status, state=TaskState.FAILED, err=error, finished_at=now))
+        )
+        assert [one.code for one in check_services(store, {}, now) if one] == ["OOM_KILLED"]
+        assert not any(check_services(store, {}, now + 3601 * 10**9))
+        await update(home, image("web:2"))
+        assert not any(check_services(store, {}, now))
+
+    play(tmp_path, scenario)
+
+
+def test_daemon_starts_without_dashboard_code():
+    script = "import sys, swarm_agent.daemon; print(*sys.modules)"
+    modules = subprocess.check_output([sys.executable, "-c", script], text=True).split()
+    assert [name for name in modules if re.search("dashboard|jinja2", name)] == []

@@ -120,7 +120,7 @@ def probe(path: str, arguments: argparse.Namespace) -> None:
             for to, w in zip(names, widths, strict=True)
         ]
         print(" ".join([source.ljust(first), *row]))
-    print("lost: no answer; small: only small packets get through; ?: the node was not examined")
+    print("lost: no response; small: only small packets get through; ?: the node was not examined")
 
 
 def _cell(path: dict[str, Any]) -> str:
@@ -131,28 +131,24 @@ def _cell(path: dict[str, Any]) -> str:
 
 def register(commands: Any) -> None:
     command = add_command(
-        commands, "doctor", "examine all nodes and say what is wrong, what follows and what to do", doctor
+        commands, "doctor", "check all nodes and report problems, their impact and how to fix them", doctor
     )
     command.add_argument("--json", action="store_true", help="print JSON")
     command.add_argument("--all", action="store_true", help="show muted findings, too")
     verbs = command.add_subparsers(dest="verb", metavar="[COMMAND]", title="commands")
-    verb = add_command(
-        verbs, "trace", "follow a request to a published port and say where it ends", _without_options(trace)
-    )
+    verb = add_command(verbs, "trace", "trace a request to a published port", _without_options(trace))
     verb.add_argument("client", metavar="CLIENT", help="IP address from which the request comes")
     verb.add_argument("port", metavar="PORT", help="the published port, such as 8080 or 53/udp")
     _register_mutes(verbs)
-    net = add_command(commands, "net", "look into the network between nodes")
+    net = add_command(commands, "net", "diagnose the network between nodes")
     verbs = net.add_subparsers(dest="verb", required=True, metavar="COMMAND", title="commands")
-    command = add_command(
-        verbs, "probe", "measure how packets of containers get from each node to each other one", probe
-    )
+    command = add_command(verbs, "probe", "measure overlay latency between all nodes", probe)
     command.add_argument("--json", action="store_true", help="print JSON")
 
 
 def _register_mutes(verbs: Any) -> None:
     verb = add_command(
-        verbs, "mute", "leave findings out for a while, or until they get worse", _without_options(mute)
+        verbs, "mute", "mute findings temporarily, or until they get worse", _without_options(mute)
     )
     _which(verb)
     verb.add_argument(

@@ -37,7 +37,7 @@ def lose(path: str, arguments: argparse.Namespace) -> None:
         _pairs([one for one in _ask(path, query) if one["Harm"]], harmful, len(outcomes))
     else:
         _table(outcomes)
-        print(f"{len(outcomes) - len(harmful)} of these {len(outcomes)} losses would be made up for")
+        print(f"{len(outcomes) - len(harmful)} of {len(outcomes)} failures would be tolerated")
     if harmful:
         sys.exit(EXIT_HARM)
 
@@ -51,7 +51,7 @@ def add(path: str, arguments: argparse.Namespace) -> None:
     for placed in outcome["Placed"]:
         print(f"starts  {_slot(placed)} on {placed['After']}")
     print(
-        f"{_count(len(outcome['Placed']), 'waiting task')} would run. To even out those that run already: swarmctl rebalance"
+        f"{_count(len(outcome['Placed']), 'pending task')} would run. To spread running tasks: swarmctl rebalance"
     )
 
 
@@ -67,21 +67,17 @@ def told(outcome: dict[str, Any]) -> list[str]:
         if one["Before"]
     ]
     lines += [
-        f"waits   {_slot(one)}: {'; '.join(one['Reasons']) or 'no node takes it'}"
+        f"waits   {_slot(one)}: {'; '.join(one['Reasons']) or 'no suitable node'}"
         for one in outcome["Stranded"]
     ]
     lines += [f"data    {one['Text']}" for one in outcome.get("Volumes", ())]
     for one in outcome["Interrupted"]:
         how_long = (
-            "until a lost host is back" if one["Seconds"] is None else f"for about {one['Seconds']:g} s"
+            "until a failed node recovers" if one["Seconds"] is None else f"for about {one['Seconds']:g} s"
         )
         lines.append(f"down    {one['Service']} {how_long}")
-    can = (
-        "can be changed"
-        if outcome["Quorum"]
-        else "cannot be changed until one is back; tasks run on, and are not replaced"
-    )
-    lines.append(f"managers: {outcome['Managers']} of {outcome['ManagersOf']} work, so the swarm {can}")
+    can = "keeps quorum" if outcome["Quorum"] else "loses quorum; tasks keep running, but are not rescheduled"
+    lines.append(f"managers: {outcome['Managers']} of {outcome['ManagersOf']} available, so the swarm {can}")
     return lines
 
 
@@ -91,9 +87,9 @@ def _pairs(alone: list[dict[str, Any]], harmful: list[dict[str, Any]], number: i
     together = [one for one in harmful if not any(lost <= set(one["Lost"]) for lost in known)]
     if alone or together:
         _table([*alone, *together])
-    said = f"{number - len(harmful)} of these {number} pairs would be made up for"
+    said = f"{number - len(harmful)} of {number} double failures would be tolerated"
     if known:
-        said += f"; in {len(harmful) - len(together)} of the others, one loss alone does harm"
+        said += f"; in {len(harmful) - len(together)} of the others, a single failure is already harmful"
     print(said)
 
 
@@ -129,28 +125,24 @@ def _count(number: int, what: str) -> str:
 
 
 def register(commands: Any) -> None:
-    group = add_command(
-        commands, "whatif", "say what would happen if hosts were lost or added; nothing is changed"
-    )
+    group = add_command(commands, "whatif", "simulate losing or adding nodes, without changing anything")
     verbs = group.add_subparsers(dest="verb", required=True, metavar="COMMAND", title="commands")
-    command = add_command(
-        verbs, "lose", "say what the loss of hosts would mean; without a name, of each host alone", lose
-    )
+    command = add_command(verbs, "lose", "simulate node failures; by default, of each node in turn", lose)
     command.add_argument(
         "hosts",
         nargs="*",
         metavar="HOST",
-        help="name or id of a node, or label=value; several are lost together",
+        help="name or id of a node, or label=value; several fail together",
     )
     command.add_argument(
-        "--each", metavar="LABEL", help="lose all hosts with one value of this label, for each value"
+        "--each", metavar="LABEL", help="fail each group of nodes that share a value of this label"
     )
     command.add_argument(
         "--pairs",
         action="store_true",
-        help="lose two hosts at a time, or two values of the label, and show the pairs that do harm; takes about a minute for 50 hosts",
+        help="fail two nodes or groups at a time and list the harmful pairs (about a minute for 50 nodes)",
     )
-    command.add_argument("--json", action="store_true", help="print the answer as JSON")
-    command = add_command(verbs, "add", "say which waiting tasks another host would take", add)
-    command.add_argument("host", metavar="HOST", help="name or id of a node that the new one would be like")
-    command.add_argument("--json", action="store_true", help="print the answer as JSON")
+    command.add_argument("--json", action="store_true", help="print the result as JSON")
+    command = add_command(verbs, "add", "show which pending tasks an additional node would run", add)
+    command.add_argument("host", metavar="HOST", help="name or id of the node to use as a template")
+    command.add_argument("--json", action="store_true", help="print the result as JSON")

@@ -302,7 +302,7 @@ def test_a_crash_loop_is_forced_and_mended(lab: Lab) -> None:
     """``--force`` does not wait for the long rest, and fails as truly; an image that works ends the loop."""
     line = ("sh", "-c", "test $BAD = 0 || exit 7; exec sleep 100000")
     create(lab, "loop", "--env=BAD=1", "--restart-delay=60s", "--update-monitor=5s", command=line)
-    until(lambda: "waits out its restart delay" in lab[1].ctl("why", "loop"), "the rest", 60)
+    until(lambda: "restart back-off" in lab[1].ctl("why", "loop"), "the rest", 60)
     update(lab, "loop", "--force")
     said = status(lab, "loop", "paused")
     assert len(since(lab, "loop", said, "start")) == 1

@@ -288,8 +288,8 @@ def test_a_request_is_followed_to_the_task_that_does_not_answer() -> None:
         cluster["w1"].deaf[80] = "connection refused"
         cluster["w2"].network.holders["tcp", 8080] = "nginx"
         assert sorted(await ends(8080)) == [
-            ("w1", "web.1 on w1 accepts no connection at its port 80"),
-            ("w2", "nginx holds the port there and gets the request"),
+            ("w1", "web.1 on w1 is unreachable on port 80"),
+            ("w2", "nginx is bound to the port and receives the request"),
         ]
         assert await ends(81) == [("", "no service publishes port 81/tcp")]
 

@@ -44,7 +44,7 @@ async def outcomes(
     if _answering:
         raise HttpError(
             503,
-            "this manager is still answering another question: ask again when it has, or ask another manager",
+            "this manager is already running a simulation: retry later, or use another manager",
         )
     _answering.add("")
     cores = max(1, len(os.sched_getaffinity(0)) // 2)
@@ -134,7 +134,7 @@ async def forecast(store: Store, now: int, questions: tuple[Supposition, ...], c
         async with asyncio.timeout(WHAT_IF_S):
             answer, trouble = await asyncio.shield(talk)
     except TimeoutError as err:
-        raise HttpError(503, f"no answer within {WHAT_IF_S:g} s: ask about fewer hosts at once") from err
+        raise HttpError(503, f"the simulation timed out after {WHAT_IF_S:g} s: select fewer nodes") from err
     finally:
         if not talk.done():
             process.kill()

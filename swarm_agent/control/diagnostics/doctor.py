@@ -75,13 +75,13 @@ def _node(view: View, node: Node, now: int) -> Iterator[Finding]:
         what = ": ".join(filter(None, ("the node is down", node.status.message)))
         yield finding("NODE_DOWN", host, "node", what, demote=demote)
         if node.role == "manager" and view.cluster is not None and view.cluster.next_root is not None:
-            what = "the root certificate is being changed, which takes all managers, and this one is down"
+            what = "the root CA rotation needs all managers, and this one is down"
             yield finding("ROTATION_WAITS", host, "root certificate", what)
         return
     if node.description.trouble:
         yield finding("NODE_FULL", host, "state directory", node.description.trouble)
     if node.description.other_swarm:
-        what = f"the engine is a member of a Docker Swarm, too, which is {node.description.other_swarm}"
+        what = f"the engine's built-in swarm mode is {node.description.other_swarm}"
         yield finding("ENGINE_SHARED", host, "engine", what)
     if node.description.manager_trouble:
         yield finding("MANAGER_BROKEN", host, "manager", node.description.manager_trouble)
@@ -89,11 +89,11 @@ def _node(view: View, node: Node, now: int) -> Iterator[Finding]:
 
 def _certificate(view: View, node: Node, now: int) -> Iterator[Finding]:
     """A manager is never told to leave: it may be the last one, and take the swarm with it."""
-    again = "" if node.role == "manager" else ". If it has ended: docker swarm leave, and join again"
+    again = "" if node.role == "manager" else ". If it has expired: docker swarm leave, and join again"
     cluster = view.cluster
     life = defaults.node_cert_expiry(cluster.spec) if cluster is not None else 0
     if node.cert_not_after and node.cert_not_after - now < min(life * LATE_RENEWAL, LATEST_RENEWAL):
-        what = "the node's certificate ends soon or has ended, and was not renewed"
+        what = "the node's certificate expires soon or has expired, and was not renewed"
         degree = 2 if node.cert_not_after <= now else 1
         yield finding("CERTIFICATE_LATE", name(node), "certificate", what, degree=degree, again=again)
 
@@ -101,7 +101,7 @@ def _certificate(view: View, node: Node, now: int) -> Iterator[Finding]:
 def _examined(host: str, found: Examination | None, now: int, away: set[str]) -> Iterator[Finding]:
     """``away``: data addresses of nodes that are down."""
     if found is None:
-        yield finding("NODE_SILENT", host, "agent", "the node has not answered the examination")
+        yield finding("NODE_SILENT", host, "agent", "the node did not respond to the diagnostic check")
         return
     off = found.clock - now
     if abs(off) > CLOCK_OFF:
@@ -127,7 +127,7 @@ def _releases(nodes: list[Node]) -> Iterator[Finding]:
             "RELEASES_DIFFER",
             fewest[0] if len(fewest) == 1 and len(nodes) > 2 else "",
             "release of swarm-agent",
-            f"nodes run different releases: {told}",
+            f"nodes run different versions: {told}",
             degree=len(by_release),
         )
 
@@ -137,7 +137,7 @@ def _managers(nodes: list[Node]) -> Iterator[Finding]:
     up = [node for node in managers if node.is_working_manager]
     if len(managers) > 1 and len(up) - 1 < len(managers) // 2 + 1:
         repair = "repair the others, or " if len(up) < len(managers) else ""
-        what = f"{len(up)} of {len(managers)} managers work"
+        what = f"{len(up)} of {len(managers)} managers are available"
         degree = 1 + len(managers) - len(up)
         yield finding("NO_SPARE_MANAGER", "", "managers", what, degree=degree, repair=repair)
 
@@ -153,7 +153,7 @@ def _states(nodes: list[Node], examined: Mapping[str, Examination]) -> Iterator[
         usual, _ = Counter(states.values()).most_common(1)[0]
         for host, state in states.items():
             if state != usual:
-                what = "the manager has another state than most others, at the same entry of the log"
+                what = "the manager's state differs from the majority's at the same Raft index"
                 yield finding("MANAGERS_DIFFER", host, "state", what)
 
 
@@ -198,12 +198,10 @@ def _paths(nodes: list[Node], examined: Mapping[str, Examination], port: int) ->
                 (lost if path.latency is None else narrow).add(node_id, path.node_id)
     narrow.bad -= lost.bad
     for host, between in lost.told():
-        what = f"packets of containers are lost {between}"
+        what = f"overlay packets are dropped {between}"
         yield finding("PATH_BLOCKED", host, f"path {between}", what, port=str(port))
     for host, between in narrow.told():
-        yield finding(
-            "PATH_NARROW", host, f"path {between}", f"large packets of containers are lost {between}"
-        )
+        yield finding("PATH_NARROW", host, f"path {between}", f"large overlay packets are dropped {between}")
 
 
 # --- networks and services -------------------------------------------------------------------------------------------

@@ -123,17 +123,17 @@ def _service(view: View, service: Service, tasks: list[Task], now: int) -> list[
         out += _job(service, tasks, now)
     elif defaults.is_global(service.spec):
         if not alive and next(global_.slot_keys(view, service), None) is None:
-            out.append("no node qualifies: none is active and meets its constraints")
+            out.append("no eligible node: none is active and meets its constraints")
     else:
         wanted = defaults.replicas(service.spec)
         given_up = _slots_given_up(tasks)
         if given_up:
             out.append(
-                f"{given_up} of {wanted} slots will not be restarted: their last task ended and the restart policy allows no further one"
+                f"{given_up} of {wanted} slots will not be restarted: the restart policy does not allow it"
             )
             last = last or _newest(failed)
         if not alive and not wanted:
-            out.append("it has 0 replicas")
+            out.append("the service is scaled to 0 replicas")
     if last is not None:
         out.append(f"the last failure was {_failure(view, last, now)}")
     if service.rebalancing:
@@ -169,7 +169,7 @@ def _job(service: Service, tasks: list[Task], now: int) -> list[str]:
     wanted = options(service.spec.labels).schedule
     job = service.job
     if wanted is not None and wanted.manual:
-        out.append(f"it runs when somebody starts it: swarmctl run {service.spec.name}")
+        out.append(f"the job is triggered manually: swarmctl run {service.spec.name}")
     elif wanted is not None and job is not None:
         due = Timetable.parse(wanted.cron, wanted.timezone).after(max(job.due, now))
         rest = max(0, due - now) // defaults.SECOND * defaults.SECOND
@@ -195,7 +195,7 @@ def _task(view: View, task: Task, now: int) -> list[str]:
     out = []
     if task.desired_state == TaskState.READY and now < task.start_after:
         rest = (task.start_after - now) // defaults.SECOND * defaults.SECOND
-        out.append(f"waits out its restart delay: {duration_text(rest)} left")
+        out.append(f"restart back-off: {duration_text(rest)} left")
     others = [
         t
         for t in view.tasks.by("service", task.service_id)
@@ -209,14 +209,14 @@ def _task(view: View, task: Task, now: int) -> list[str]:
     for other in (t for t in others if t.node_id and not t.status.state.terminal):
         node = view.nodes.get(other.node_id)
         if live(other):
-            out.append(f"will take over from task {other.id}, which is {other.status.state.word}")
+            out.append(f"will replace task {other.id}, which is {other.status.state.word}")
         elif lost_node(node):
             fenced = node is not None and node.status.fenced
             out.append(
-                f"task {other.id} was on a node that is lost{', and has certainly ended' if fenced else ''}"
+                f"task {other.id} was on an unreachable node{', and has been fenced' if fenced else ''}"
             )
         else:
-            out.append(f"waits for task {other.id} to stop")
+            out.append(f"waiting for task {other.id} to stop")
     node = view.nodes.get(task.node_id)
     if draining(node):
         out.append("its node is being drained")

@@ -29,147 +29,163 @@ class Code(NamedTuple):
 
 
 _MENDED = (
-    "nothing: the agent has repaired it. If it happens again, find the program that does it, often a firewall's reload or a script that cleans up:"
+    "no action needed: the agent repaired it. If it recurs, look for a firewall reload or cleanup script;"
     " on {node}: journalctl -u swarm-agent -g repaired"
 )
-_FETCH = "on {node}: systemctl restart swarm-agent, which fetches everything again while containers keep running; and report it, because it is a bug"
+_FETCH = (
+    "on {node}: systemctl restart swarm-agent, which resyncs the node while containers keep running; "
+    "please report this bug"
+)
 
 CODES: Final[dict[str, Code]] = {
     # nodes
     "NODE_DOWN": Code(
-        "its tasks run on other nodes, if they fit there",
-        "on {node}: systemctl status docker swarm-agent; if the host is gone for good: {demote}docker node rm {node}",
+        "its tasks are rescheduled on other nodes, if they have capacity",
+        "on {node}: systemctl status docker swarm-agent; if the host is permanently lost: {demote}docker "
+        "node rm {node}",
     ),
     "NODE_SILENT": Code(
-        "nothing is known of its network, and its tasks may soon be replaced",
+        "its network state is unknown, and its tasks may soon be rescheduled",
         "on {node}: systemctl status swarm-agent; journalctl -u swarm-agent",
         examined=True,
     ),
     "NODE_FULL": Code(
-        "it takes no new tasks until this is fixed", "on {node}: df -h /var/lib/swarm-agent; dmesg"
+        "the node is unschedulable until this is fixed", "on {node}: df -h /var/lib/swarm-agent; dmesg"
     ),
     "ENGINE_AWAY": Code(
-        "the node can start and stop no tasks",
-        "on {node}: systemctl status docker; it may only be slow, if the host is busy",
+        "the node cannot start or stop tasks",
+        "on {node}: systemctl status docker; on an overloaded host the engine may just be slow",
         examined=True,
     ),
     "ENGINE_SHARED": Code(
-        "a restart of the engine ends the containers of both swarms",
-        "once the other swarm is not needed any more: on {node}: docker --host unix:///var/run/docker.sock swarm leave; then set swarm_engine_guest to false and run site.yml",
+        "restarting the engine stops the containers of both swarms",
+        "after the migration, on {node}: docker --host unix:///var/run/docker.sock swarm leave; then set "
+        "swarm_engine_guest to false and run site.yml",
     ),
     "CLOCK_OFF": Code(
-        "the times in its logs mislead; with ten minutes or more, it could not join again",
+        "its log timestamps are wrong; with a skew of ten minutes or more it cannot rejoin",
         "on {node}: timedatectl set-ntp true",
         examined=True,
     ),
     "CERTIFICATE_LATE": Code(
-        "without a valid one, the node is shut out of the swarm",
+        "the node cannot connect to the swarm with an expired certificate",
         "on {node}: journalctl -u swarm-agent | grep -i certificate{again}",
     ),
     "CERTIFICATE_REFUSED": Code(
-        "it goes on with the one it has until that ends; a new root certificate does not replace the old one before all nodes have new ones",
-        "mend what is named here; the node tries again by itself",
+        "the node uses its current certificate until it expires; a CA rotation cannot finish until every "
+        "node has renewed",
+        "fix the reported error; the node retries automatically",
         examined=True,
     ),
     "ROTATION_WAITS": Code(
-        "both roots count until then; nothing is interrupted",
-        "start the host; if it is gone for good: docker node demote {node}, then docker node rm {node}",
+        "both root CAs stay trusted until the rotation finishes; services are not affected",
+        "start the host; if it is permanently lost: docker node demote {node}, then docker node rm {node}",
     ),
     "MANAGER_BROKEN": Code(
-        "the swarm has one manager less; the node's tasks run on", "on {node}: journalctl -u swarm-agent"
+        "this manager is unavailable; the node's tasks keep running", "on {node}: journalctl -u swarm-agent"
     ),
     "NO_SPARE_MANAGER": Code(
-        "if one more fails, nothing can be changed until it is back; running tasks are not affected",
-        "{repair}add a manager: docker node promote NODE. An odd number is best",
+        "one more manager failure loses quorum; running tasks are not affected",
+        "{repair}add a manager: docker node promote NODE. Use an odd number of managers",
     ),
     "MANAGERS_DIFFER": Code(
-        "what it shows may be wrong, and so would be what it decides as the leader",
-        "get it a fresh state: docker node demote {node}, and then docker node promote {node}; and report it, because it is a bug",
+        "it may return wrong data, and make wrong decisions if it becomes the leader",
+        "resync it: docker node demote {node}, then docker node promote {node}; please report this bug",
         examined=True,
     ),
     "RELEASES_DIFFER": Code(
-        "the swarm uses only what all of them know", "run the playbook site.yml for all hosts"
+        "newer features may be unavailable until all nodes are upgraded",
+        "run the playbook site.yml for all hosts",
     ),
-    "STATE_DIFFERS": Code("the node works with an outdated state", _FETCH, examined=True),
+    "STATE_DIFFERS": Code("the node is out of sync with the leader", _FETCH, examined=True),
     # paths
     "PATH_BLOCKED": Code(
-        "tasks there do not reach each other, and some connections to published ports fail",
-        "allow the data path port (UDP {port}) between the hosts, in their firewalls and the provider's",
+        "tasks on these nodes cannot reach each other, and some connections to published ports fail",
+        "allow the data path port (UDP {port}) between the hosts, in host and cloud firewalls",
         examined=True,
     ),
     "TUNNEL_CLOSED": Code(
-        "tasks on encrypted networks do not reach each other between these two hosts",
-        "allow the port of encrypted networks (UDP 7947, or swarm_agent_wireguard_port) between the hosts, in their firewalls and the provider's",
+        "tasks on encrypted networks cannot communicate between these two hosts",
+        "allow the WireGuard port (UDP 7947, or swarm_agent_wireguard_port) between the hosts, in host and "
+        "cloud firewalls",
         examined=True,
     ),
     "PATH_NARROW": Code(
-        "connections open, and hang as soon as much is sent",
-        "find what drops large packets or fragments on the way, or set a smaller MTU on the hosts' links: all networks follow",
+        "path MTU problem: connections open, but large transfers hang",
+        "find what drops large packets or fragments, or lower the MTU of the hosts' interfaces; overlay "
+        "networks adjust automatically",
         examined=True,
     ),
     # a node's network
     "NETWORK_BROKEN": Code(
-        "tasks on this node may not reach others",
+        "tasks on this node may be unable to reach other tasks",
         "on {node}: journalctl -u swarm-agent -u swarm-agent-net",
         examined=True,
     ),
     "NAMES_AWAY": Code(
-        "tasks on this node find no names, and no container of the swarm starts there",
+        "DNS lookups fail for tasks on this node, and new tasks cannot start there",
         "on {node}: systemctl restart swarm-agent-net",
         examined=True,
     ),
     "FIREWALL_CLOSED": Code(
-        "clients do not reach published ports through this node, and its tasks do not reach the outside",
-        "on {node}: accept what comes in or goes out by swarm0 there, before the rule that drops it",
+        "published ports are unreachable through this node, and its tasks have no outbound connectivity",
+        "on {node}: allow forwarding to and from swarm0, ahead of the rule that drops it",
         examined=True,
     ),
-    "LINK_CHANGED": Code("tasks of this network lost packets until then", _MENDED, examined=True),
-    "ADDRESS_CHANGED": Code("connections to this address failed until then", _MENDED, examined=True),
+    "LINK_CHANGED": Code("tasks on this network lost packets until the repair", _MENDED, examined=True),
+    "ADDRESS_CHANGED": Code("connections to this address failed until the repair", _MENDED, examined=True),
     "ROUTE_CHANGED": Code(
-        "tasks, published ports or clients behind this route were not reached until then",
+        "tasks, published ports or clients behind this route were unreachable until the repair",
         _MENDED,
         examined=True,
     ),
     "FORWARDING_CHANGED": Code(
-        "packets to one task or host on another node were lost until then", _MENDED, examined=True
+        "packets to a remote task or host were lost until the repair", _MENDED, examined=True
     ),
     "RULES_CHANGED": Code(
-        "services were not balanced, published or shielded as declared until then", _MENDED, examined=True
+        "load balancing, published ports or network isolation were wrong until the repair",
+        _MENDED,
+        examined=True,
     ),
     "SETTING_CHANGED": Code(
-        "the kernel dropped packets of tasks until then",
-        "nothing: the agent has repaired it. If it happens again, find what sets it: on {node}: look for {name}, or a pattern that means it, in /etc/sysctl.conf and /etc/sysctl.d",
+        "the kernel dropped task traffic until the repair",
+        "no action needed: the agent repaired it. If it recurs, on {node}: look for {name}, or a matching "
+        "pattern, in /etc/sysctl.conf and /etc/sysctl.d",
         examined=True,
     ),
     "NAMES_CHANGED": Code(
-        "tasks on this node found other addresses, or none, until then", _MENDED, examined=True
+        "DNS lookups on this node failed or returned wrong addresses until the repair", _MENDED, examined=True
     ),
     # containers
     "CONTAINER_CHANGED": Code(
-        "its task ended, and was replaced if its restart policy says so",
-        "leave the swarm's containers to the swarm: docker service scale, docker service update --force",
+        "its task stopped, and was replaced if the restart policy allows it",
+        "manage task containers through their service: docker service scale, docker service update --force",
         examined=True,
     ),
     "CONTAINER_STRAY": Code(
-        "nothing, once it is gone: the swarm removes what it does not know",
-        "run containers of your own without the labels com.docker.swarm.* and swarm-agent.*; if it is still there: on {node}: docker --context engine rm -f {name}",
+        "the agent removes containers that have swarm labels but no task",
+        "do not use the labels com.docker.swarm.* and swarm-agent.* on standalone containers; if it still "
+        "exists, on {node}: docker --context engine rm -f {name}",
         examined=True,
     ),
     "CONTAINER_STUCK": Code(
-        "it runs on, though its task has to end", "on {node}: systemctl restart docker; dmesg", examined=True
+        "the container keeps running although its task was shut down",
+        "on {node}: systemctl restart docker; dmesg",
+        examined=True,
     ),
-    "CONTAINER_MISSING": Code("the service has one task less than it seems", _FETCH, examined=True),
+    "CONTAINER_MISSING": Code("the service has one replica fewer than reported", _FETCH, examined=True),
     # networks and services
     "NETWORK_FULL": Code(
-        "tasks that get none wait",
+        "new tasks stay pending once the addresses are exhausted",
         "create a larger network (docker network create --subnet) and move services to it",
     ),
     "SUBNET_IN_USE": Code(
-        "tasks on this network do not reach that subnet, and do not answer clients from there",
+        "tasks on this network cannot reach that subnet or respond to clients in it",
         "create a network with another subnet and move the services to it",
     ),
     "PORT_HELD": Code(
-        "clients that connect there reach the other program", "stop that program, or publish another port"
+        "connections to this port reach the other process instead of the service",
+        "stop that process, or publish another port",
     ),
     "OOM_KILLED": Code(
         "the kernel kills processes of its tasks when they exceed their limit or the host's memory",
@@ -180,10 +196,12 @@ CODES: Final[dict[str, Code]] = {
         "add replicas, or raise the limit: docker service update --limit-cpu CORES {service}",
     ),
     "UPDATE_PAUSED": Code(
-        "its tasks have different specs, and it stays like this",
-        "swarmctl why {service}; then update it with a better spec, or docker service rollback {service}",
+        "old and new tasks run side by side until the update is resumed or rolled back",
+        "swarmctl why {service}; then fix the spec and update again, or docker service rollback {service}",
     ),
-    "SERVICE_SHORT": Code("the others wait, fail or are being replaced", "swarmctl why {service}"),
+    "SERVICE_SHORT": Code(
+        "the missing replicas are pending, failing or being replaced", "swarmctl why {service}"
+    ),
     # volumes
     "VOLUME_MOVED": Code(
         "the task cannot see the data in the other copy, and copies are never merged",
@@ -196,7 +214,7 @@ CODES: Final[dict[str, Code]] = {
     ),
 }
 
-_UNKNOWN = Code("this manager's release does not know this code", "upgrade it")
+_UNKNOWN = Code("this code comes from a newer agent version", "upgrade this manager")
 
 
 def finding(code: str, node: str, entry: str, what: str, *, degree: int = 1, **more: str) -> Finding:

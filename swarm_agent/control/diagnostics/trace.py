@@ -54,9 +54,9 @@ def trace(
         for node in nodes:
             report = reports.get(node.id, PortReport())
             if report.holder or report.backends:
-                yield Hop(name(node), f"{report.holder or 'a container of no service'} gets the request")
+                yield Hop(name(node), f"{report.holder or 'a standalone container'} gets the request")
         return
-    where = "each node that runs a task of it" if found.mode == "host" else "every node"
+    where = "each node that runs one of its tasks" if found.mode == "host" else "every node"
     yield Hop("", f"service {found.service} publishes port {_text(port)} on {where}")
     if client is not None:
         yield from _client(view, found, reports, client)
@@ -99,15 +99,15 @@ def _client(
 ) -> Iterator[Hop]:
     """What is wrong with the client's address."""
     if client.version == 6 and not any(report.ipv6 for report in reports.values()):
-        what = "the port is served by IPv4 alone, because it is published at chosen addresses or a host has no IPv6"
+        what = "the port is IPv4-only, because it is published on specific addresses or a host has no IPv6"
         yield Hop("", what, ends=True)
     if view.cluster is not None and client in ipaddress.ip_network(view.cluster.underlay.node_network):
-        yield Hop("", f"{client} is an address of the swarm's node network, not one outside", ends=True)
+        yield Hop("", f"{client} is an address of the swarm's node network, not an external one", ends=True)
     network_ids = {one.network_id for task in found.tasks.values() for one in task.networks}
     for network in filter(None, map(view.networks.get, sorted(network_ids))):
         for subnet in all_subnets_of(network):
             if client in ipaddress.ip_network(subnet):
-                what = f"the tasks are on network {network.spec.name}, which has {subnet}: their answers to {client} stay there. Move the service to a network with another subnet"
+                what = f"the tasks are on network {network.spec.name}, which has {subnet}: responses to {client} are routed into it. Move the service to a network with another subnet"
                 yield Hop("", what, ends=True)
 
 
@@ -115,21 +115,21 @@ def _arrival(view: View, found: _Publication, node: Node, examination: Examinati
     """What a node does with a request that arrives there."""
     host = name(node)
     if node.status.state == NodeState.DOWN:
-        yield Hop(host, "is down: requests to it are not answered", ends=True)
+        yield Hop(host, "is down: requests to it time out", ends=True)
         return
     report = examination.port if examination is not None else None
     if examination is None or report is None:
-        yield Hop(host, "has not said what it does with requests: systemctl status swarm-agent", ends=True)
+        yield Hop(host, "did not report its port status: systemctl status swarm-agent", ends=True)
         return
     if report.holder:
-        yield Hop(host, f"{report.holder} holds the port there and gets the request", ends=True)
+        yield Hop(host, f"{report.holder} is bound to the port and receives the request", ends=True)
         return
     for trouble in examination.troubles:
         if trouble.code == "FIREWALL_CLOSED":
             yield Hop(host, trouble.what, ends=True)
     if not report.backends:
         by_design = found.mode == "host" or found.options.publish_tasks == "local"
-        what = "runs no task that takes requests" if by_design else "knows no task that takes requests"
+        what = "runs no ready task" if by_design else "has no ready backend"
         yield Hop(host, f"refuses the request: it {what}", ends=not by_design)
         return
     yield Hop(host, _passes_on(view, found, report))
@@ -141,7 +141,7 @@ def _arrival(view: View, found: _Publication, node: Node, examination: Examinati
         what = (
             f"packets to tasks on {other} are lost"
             if path.latency is None
-            else f"large packets to tasks on {other} are lost: connections open, and hang as soon as much is sent"
+            else f"large packets to tasks on {other} are lost: connections open, but large transfers hang"
         )
         yield Hop(host, what, ends=True)
 
@@ -152,10 +152,10 @@ def _passes_on(view: View, found: _Publication, report: PortReport) -> str:
     more = f" and {number - MOST_NAMED} more" if number > MOST_NAMED else ""
     how = ""
     if number > 1:
-        how = ", always the same for one client" if found.options.balance == "source" else ", in turn"
+        how = ", by client IP" if found.options.balance == "source" else ", round-robin"
     addresses = found.options.publish_addresses
     only = f"; only at its addresses in {', '.join(addresses)}" if addresses else ""
-    return f"passes the request on to {', '.join(sorted(named))}{more}{how}{only}"
+    return f"forwards the request to {', '.join(sorted(named))}{more}{how}{only}"
 
 
 def _answers(
@@ -165,18 +165,18 @@ def _answers(
     behind = {address for report in reports.values() for address in report.backends} & found.tasks.keys()
     if port[0] != "tcp":
         if behind:
-            yield Hop("", f"whether the tasks answer cannot be told: {port[0]} has no connections to try")
+            yield Hop("", f"the tasks were not probed: only tcp ports can be, and this one is {port[0]}")
         return
     good = 0
     for address in sorted(behind, key=lambda address: found.tasks[address].name):
         node_id = found.tasks[address].node_id
         why = reports.get(node_id, PortReport()).answers.get(address)
         if why:
-            what = f"{_task(view, found, address)} accepts no connection at its port {found.target}: {why}. Its program has to listen there, at all addresses"
+            what = f"{_task(view, found, address)} is unreachable on port {found.target}: {why}. It must listen on 0.0.0.0"
             yield Hop(_host(view, node_id), what, ends=True)
         good += why == ""
     if good:
-        yield Hop("", f"{good} of {len(behind)} tasks accept connections at their port {found.target}")
+        yield Hop("", f"{good} of {len(behind)} tasks accept connections on port {found.target}")
 
 
 def _task(view: View, found: _Publication, address: str) -> str:

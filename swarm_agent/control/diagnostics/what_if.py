@@ -283,7 +283,7 @@ def _left_alone(store: Store, task: Task) -> Stranded:
         task.service_name,
         task.slot,
         _host(store, task),
-        ("without a majority of the managers, nothing is replaced",),
+        ("tasks cannot be rescheduled without quorum",),
     )
 
 

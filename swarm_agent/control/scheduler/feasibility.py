@@ -356,4 +356,4 @@ def state_of(node: Node) -> str:
         return node.status.state.word
     if node.spec.availability != "active":
         return {"drain": "drained", "pause": "paused"}.get(node.spec.availability, "")
-    return f"unable to take tasks ({node.description.trouble})" if node.description.trouble else ""
+    return f"unschedulable ({node.description.trouble})" if node.description.trouble else ""

@@ -161,7 +161,8 @@ def _resources(
     short = [(what, n, max(0, free), show) for what, n, free, show in wanted if n and n > free]
     far = max((1 - free / n for _, n, free, _ in short), default=0.0)
     parts = [
-        f"needs {show(n)} {what}, most free is {show(free)} on {_name(node)}" for what, n, free, show in short
+        f"requests {show(n)} {what}, only {show(free)} available on {_name(node)}"
+        for what, n, free, show in short
     ]
     return (len(short) - 1 + far, "; ".join(parts))
 
@@ -199,10 +200,10 @@ def _constraints(
         if value is None:
             parts.append(f"nodes have no property {constraint.key}")
         elif not constraint.equal:
-            parts.append(f"{constraint.key} is {value} on {_name(node)}, wanted any other value")
+            parts.append(f"{constraint.key} is {value} on {_name(node)}, which is excluded")
         else:
             held = f"is {value}" if value else "is not set"
-            parts.append(f"{constraint.key} {held} on {_name(node)}, wanted {constraint.value}")
+            parts.append(f"{constraint.key} {held} on {_name(node)}, requires {constraint.value}")
     return (len(parts), "; ".join(parts))
 
 
@@ -213,7 +214,7 @@ def _platform(
     architecture = ARCHITECTURES.get(about.architecture, about.architecture)
     wanted = " or ".join("/".join(part or "any" for part in p) for p in requirements.platforms)
     far = all(os and os != about.os for os, _ in requirements.platforms)
-    return (far, f"{_name(node)} is {about.os}/{architecture}, wanted {wanted}")
+    return (far, f"{_name(node)} is {about.os}/{architecture}, requires {wanted}")
 
 
 def _ports(
@@ -246,7 +247,7 @@ def _replicas(
     usage: ClusterUsage, view: View, requirements: Requirements, preferences: Preferences, node: Node
 ) -> _Miss:
     has = usage.nodes[node.id].by_service.get(preferences.service_id, 0)
-    return (has, f"{_name(node)} has {has} of at most {preferences.max_replicas}")
+    return (has, f"{_name(node)} has {has} of at most {preferences.max_replicas} replicas")
 
 
 def _affinity(

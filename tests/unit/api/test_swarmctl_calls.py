@@ -132,7 +132,7 @@ def test_why_names_the_missing_memory_and_the_missing_label(
         everywhere = {"Mode": {"Global": {}}, "TaskTemplate": {**SPEC["TaskTemplate"], **labelled}}
         await create(home, {**SPEC, "Name": "fastest", **everywhere})
         said = await swarmctl(home, capsys, "why", "fastest")
-        assert said == "no node qualifies: none is active and meets its constraints\n"
+        assert said == "no eligible node: none is active and meets its constraints\n"
         await create(home)
         assert await swarmctl(home, capsys, "why", "web") == "every task of web that should run is running\n"
 

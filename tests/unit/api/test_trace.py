@@ -29,8 +29,8 @@ def test_by_swarmctl(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None
         assert home.backend.called[-1] == ("diagnose", ("udp", 53))
         assert said.splitlines() == [
             "      service web publishes port 53/udp on every node",
-            "      host1: passes the request on to web.1 on host1",
-            "      whether the tasks answer cannot be told: udp has no connections to try",
+            "      host1: forwards the request to web.1 on host1",
+            "      the tasks were not probed: only tcp ports can be, and this one is udp",
             "nothing stops the request",
         ]
         home.backend.diagnosis = Diagnosis((), {})

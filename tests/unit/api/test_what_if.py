@@ -48,17 +48,17 @@ def test_the_loss_of_hosts(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -
         assert "moves   web." in said
         assert "from host3 to host" in said
         assert "waits   db.1: " in said
-        assert "down    db until a lost host is back" in said
+        assert "down    db until a failed node recovers" in said
         said, harm = await what_if(home, capsys, "lose", "host2")
         assert not harm
         assert "down" not in said
         said, harm = await what_if(home, capsys, "lose", "rack=a")
         assert harm, "no manager is left"
-        assert "cannot be changed until one is back" in said
+        assert "loses quorum" in said
         assert "moves" not in said, "nobody is there to move them"
         table, _ = await what_if(home, capsys, "lose")
         assert [line.split()[0] for line in table.splitlines()] == ["LOST", "host1", "host2", "host3", "1"]
-        assert table.endswith("1 of these 3 losses would be made up for\n")
+        assert table.endswith("1 of 3 failures would be tolerated\n")
         table, _ = await what_if(home, capsys, "lose", "--each", "rack")
         assert [line.split("  ")[0] for line in table.splitlines()[1:3]] == ["host1, host2", "host3"]
         assert home.backend.store.index == before, "nothing is changed"
@@ -79,11 +79,11 @@ def test_pairs(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
             "LOST",
             "host1",
             "host4, host5",
-            "5 of these 10 pairs would be made up for; in 4 of the others, one loss alone does harm",
+            "5 of 10 double failures would be tolerated; in 4 of the others, a single failure is already harmful",
         ]
         said, _ = await what_if(home, capsys, "lose", "--pairs", "--each", "rack")
         assert [line.split("  ")[0] for line in said.splitlines()[:-1]] == ["LOST", "host4, host5"]
-        assert "0 of these 1 pairs" in said
+        assert "0 of 1 double failures" in said
         pairs = json.loads((await what_if(home, capsys, "lose", "--pairs", "--json"))[0])
         assert [one["Lost"] for one in pairs if one["Harm"]][-1] == ["host4", "host5"]
         assert len(pairs) == 10
@@ -119,7 +119,7 @@ def test_an_answer_that_takes_too_long(tmp_path: Path, monkeypatch: pytest.Monke
         with monkeypatch.context() as soon:
             soon.setattr(api, "WHAT_IF_S", 0)
             status, why = await home.refusal("GET", "/swarm-agent/what-if")
-            assert (status, why) == (503, "no answer within 0 s: ask about fewer hosts at once")
+            assert (status, why) == (503, "the simulation timed out after 0 s: select fewer nodes")
         assert len(await home.get("/swarm-agent/what-if")) == 1
 
     play(tmp_path, story)
@@ -183,7 +183,7 @@ def test_another_host(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> Non
             },
         )
         said, _ = await what_if(home, capsys, "add", "host2")
-        assert "starts  web.5 on another host2\n1 waiting task would run" in said
+        assert "starts  web.5 on another host2\n1 pending task would run" in said
         (outcome,) = [json.loads((await what_if(home, capsys, "add", "host2", "--json"))[0])]
         assert outcome["Added"] == "another host2"
 

@@ -40,7 +40,7 @@ def test_a_task_that_runs_between_two_failures(cluster: ModelCluster) -> None:
     cluster.advance(5)
     for _ in range(3):
         fail(cluster, cluster.running(sid)[0])
-        assert why(cluster, sid).tasks[0].notes[0].startswith("waits out its restart delay: ")
+        assert why(cluster, sid).tasks[0].notes[0].startswith("restart back-off: ")
         cluster.advance(40)
     (told,) = why(cluster, sid).tasks
     assert told.task.status.state == TaskState.RUNNING
@@ -62,7 +62,7 @@ def test_slots_that_are_given_up_have_last_words(cluster: ModelCluster) -> None:
 @pytest.mark.parametrize(
     ("schedule", "told"),
     [
-        ("@manual", "it runs when somebody starts it: swarmctl run web"),
+        ("@manual", "the job is triggered manually: swarmctl run web"),
         ("0 3 * * *", "next run in "),
     ],
 )

@@ -128,7 +128,7 @@ def test_a_node_in_trouble_keeps_its_tasks_gets_no_new_ones_and_says_why(cluster
     assert where(cluster.running(sid)) == ["n2", "n3"]
     (waiting,) = [t for t in cluster.tasks(sid) if t.status.state == TaskState.PENDING]
     assert len(cluster.tasks(sid, live=False)) == 4  # no loop of tasks that end as soon as they begin
-    assert waiting.reasons[0].best == "n1 is unable to take tasks (No space left on device: /state)"
+    assert waiting.reasons[0].best == "n1 is unschedulable (No space left on device: /state)"
     trouble("")
     cluster.settle()
     assert where(cluster.running(sid)) == ["n1", "n2", "n3"]

@@ -100,7 +100,7 @@ def test_missing_memory_is_named(desk: SchedulerFixture) -> None:
     assert nodes(desk.place("big", 3)) == ["n1", "n2", "n3"]
     (task,) = desk.place("huge")
     assert task.status.err == "no suitable node (insufficient resources on 3 nodes)"
-    assert why(task) == [("resources", 3, "needs 512 MiB of memory, most free is 324 MiB on n1")]
+    assert why(task) == [("resources", 3, "requests 512 MiB of memory, only 324 MiB available on n1")]
 
 
 def test_an_item_requested_by_its_name_is_never_found(desk: SchedulerFixture) -> None:
@@ -108,14 +108,14 @@ def test_an_item_requested_by_its_name_is_never_found(desk: SchedulerFixture) ->
     wanted = GenericResource(named_resource_spec={"Kind": "gpu", "Value": "a"})
     desk.service("web", resources=reserving(generic_resources=(wanted,)))
     (task,) = desk.place("web")
-    assert why(task) == [("resources", 3, "needs 1 gpu named a, most free is 0 on n1")]
+    assert why(task) == [("resources", 3, "requests 1 gpu named a, only 0 available on n1")]
 
 
 def test_cpus_are_named_by_the_node_that_misses_least(desk: SchedulerFixture) -> None:
     desk.node("n2", cpus=6)
     desk.service("web", resources=reserving(nano_cpus=8 * SECOND))
     (task,) = desk.place("web")
-    assert why(task) == [("resources", 3, "needs 8 CPUs, most free is 6 on n2")]
+    assert why(task) == [("resources", 3, "requests 8 CPUs, only 6 available on n2")]
 
 
 def test_a_constraint_that_is_missed_is_named(desk: SchedulerFixture) -> None:
@@ -123,7 +123,7 @@ def test_a_constraint_that_is_missed_is_named(desk: SchedulerFixture) -> None:
     desk.service("web", placement=Placement(constraints=("node.labels.disk==ssd", "node.labels.zone==a")))
     (task,) = desk.place("web")
     assert task.status.err == "no suitable node (scheduling constraints not satisfied on 3 nodes)"
-    assert why(task) == [("constraints", 3, "node.labels.disk is hdd on n2, wanted ssd")]
+    assert why(task) == [("constraints", 3, "node.labels.disk is hdd on n2, requires ssd")]
 
 
 def test_plugins(desk: SchedulerFixture) -> None:
@@ -167,7 +167,7 @@ def test_platforms_are_compared_by_their_usual_names(desk: SchedulerFixture) -> 
     desk.service("z", placement=Placement(platforms=(Platform(os="linux", architecture="s390x"),)))
     (task,) = desk.place("z")
     assert task.status.err == "no suitable node (unsupported platform on 3 nodes)"
-    assert why(task) == [("platform", 3, "n1 is linux/amd64, wanted linux/s390x")]
+    assert why(task) == [("platform", 3, "n1 is linux/amd64, requires linux/s390x")]
 
 
 def test_a_node_names_its_variant_of_arm(desk: SchedulerFixture) -> None:
@@ -196,7 +196,7 @@ def test_max_replicas_per_node(desk: SchedulerFixture) -> None:
     assert nodes(placed) == ["", "n1", "n1", "n2", "n2", "n3", "n3"]
     (task,) = [t for t in placed if not t.node_id]
     assert task.status.err == "no suitable node (max replicas per node limit exceed)"
-    assert why(task) == [("max-replicas", 3, "n1 has 2 of at most 2")]
+    assert why(task) == [("max-replicas", 3, "n1 has 2 of at most 2 replicas")]
 
 
 def test_each_node_is_counted_by_its_first_filter_and_the_largest_count_comes_first(
@@ -236,7 +236,7 @@ def test_names_are_picked_from_what_is_free_and_given_back(desk: SchedulerFixtur
     assert second.generic == (Generic(kind="gpu", name="/dev/gpu1"), Generic(kind="gpu", name="/dev/gpu2"))
     (third,) = desk.place("one")
     assert third.status.err == "no suitable node (insufficient resources on 3 nodes)"
-    assert third.reasons[0].best == "needs 1 gpu, most free is 0 on n1"
+    assert third.reasons[0].best == "requests 1 gpu, only 0 available on n1"
     desk.end(first)
     desk.run()
     assert desk.task(third).generic == first.generic
@@ -491,7 +491,7 @@ def test_a_preset_task_is_confirmed_or_told_why_not(desk: SchedulerFixture) -> N
     (second,) = desk.place("agent", preset="n2")
     assert (second.node_id, second.status.state) == ("", TaskState.PENDING)
     assert second.status.err == "insufficient resources on 1 node", "without a prefix"
-    assert why(second) == [("resources", 1, "needs 5 GiB of memory, most free is 3 GiB on n2")]
+    assert why(second) == [("resources", 1, "requests 5 GiB of memory, only 3 GiB available on n2")]
     (third,) = desk.place("agent", preset="gone")
     assert third.status.err == "1 node not available for new tasks"
 
@@ -536,12 +536,12 @@ def test_why_shows_the_nearest_miss_of_now(desk: SchedulerFixture) -> None:
     service = desk.service("web", resources=reserving(memory_bytes=9 * GiB))
     desk.service("small", resources=reserving(memory_bytes=GiB))
     (task,) = desk.place("web")
-    assert why(task)[0][2].endswith("most free is 8 GiB on n1")
+    assert why(task)[0][2].endswith("only 8 GiB available on n1")
     taken = {task.node_id for task in desk.place("small", 3)}
     assert taken == {"n1", "n2", "n3"}
     (told,) = standing(desk.store, desk.usage, service, 0).tasks
     assert told.task == desk.task(task)
-    assert why(told)[0][2].endswith("most free is 7 GiB on n1")
+    assert why(told)[0][2].endswith("only 7 GiB available on n1")
     desk.node("n4", memory=16 * GiB)
     (told,) = standing(desk.store, desk.usage, service, 0).tasks
     assert told.notes == ("1 node would accept it now",)
@@ -555,7 +555,7 @@ def test_explaining_a_placement_that_is_not_asked_for_changes_nothing(desk: Sche
     found = explain(desk.store, desk.usage, revision, service)
     assert found.fits == 1
     assert [(r.code, r.nodes, r.best) for r in found.reasons] == [
-        ("constraints", 2, "node.labels.disk is not set on n2, wanted ssd")
+        ("constraints", 2, "node.labels.disk is not set on n2, requires ssd")
     ]
     assert explain(desk.store, desk.usage, revision, service, avoid="n1").fits == 0
     assert not list(desk.store.tasks.all())

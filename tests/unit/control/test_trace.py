@@ -42,11 +42,11 @@ def ends(*rows: AnyRecord, **more: Any) -> list[tuple[str, str]]:
 
 
 def test_a_request_that_gets_through() -> None:
-    passed = "passes the request on to web.1 on h1, web.2 on h2, in turn"
+    passed = "forwards the request to web.1 on h1, web.2 on h2, round-robin"
     assert steps() == [
         Hop("", "service web publishes port 8080/tcp on every node"),
         *(Hop(host, passed) for host in ("h1", "h2", "h3")),
-        Hop("", "2 of 2 tasks accept connections at their port 80"),
+        Hop("", "2 of 2 tasks accept connections on port 80"),
     ]
 
 
@@ -70,20 +70,20 @@ FAULTS = {
     "the node is down": Fault(
         "h3", "is down", {"n3": None}, (replace(NODES[2], status=NodeStatus(state=NodeState.DOWN)),)
     ),
-    "its agent hangs": Fault("h3", "has not said", {"n3": None}),
+    "its agent hangs": Fault("h3", "did not report", {"n3": None}),
     "a program has the port": Fault(
-        "h3", "nginx holds the port there", said(3, port=PortReport(holder="nginx"))
+        "h3", "nginx is bound to the port", said(3, port=PortReport(holder="nginx"))
     ),
     "a firewall drops it": Fault(
         "h3",
         "ufw drops what",
         said(3, troubles=(Trouble(code="FIREWALL_CLOSED", entry="ufw", what="ufw drops what swarm0 sends"),)),
     ),
-    "no task is ready": Fault("h3", "refuses the request: it knows no task", said(3, port=PortReport())),
+    "no task is ready": Fault("h3", "refuses the request: it has no ready backend", said(3, port=PortReport())),
     "a path is blocked": Fault("h3", "packets to tasks on h1 are lost", said(3, paths=LOST)),
     "a path is narrow": Fault("h3", "large packets to tasks on h1 are lost", said(3, paths=NARROW)),
     "a program listens elsewhere": Fault(
-        "h2", "web.2 on h2 accepts no connection at its port 80: connection refused", said(2, port=DEAF)
+        "h2", "web.2 on h2 is unreachable on port 80: connection refused", said(2, port=DEAF)
     ),
     "the client has an address of the tasks' network": Fault(
         "", "the tasks are on network app, which has 10.0.1.0/29", {"client": "10.0.1.6"}
@@ -107,7 +107,7 @@ def test_ipv6_that_no_node_serves() -> None:
         f"n{n}": examination(n, port=replace(PASSED_ON, ipv6=False)) for n in (1, 2, 3)
     }
     ((_, what),) = ends(client="2001:db8::7", **without)
-    assert "served by IPv4 alone" in what
+    assert "IPv4-only" in what
 
 
 def test_in_host_mode_other_nodes_rightly_refuse() -> None:
@@ -120,16 +120,16 @@ def test_in_host_mode_other_nodes_rightly_refuse() -> None:
     told = steps(replace(WEB, endpoint=ServiceEndpoint(ports=(port,))), **found)
     assert [step for step in told if step.ends] == []
     assert [step.says for step in told if step.node] == [
-        "passes the request on to web.1 on h1",
-        "passes the request on to web.2 on h2",
-        "refuses the request: it runs no task that takes requests",
+        "forwards the request to web.1 on h1",
+        "forwards the request to web.2 on h2",
+        "refuses the request: it runs no ready task",
     ]
 
 
 def test_the_services_options_are_told() -> None:
     labels = {"swarm-agent.balance": "source", "swarm-agent.publish.addresses": "192.0.2.0/24"}
     told = steps(replace(WEB, spec=replace(WEB.spec, labels=labels)))
-    how = "always the same for one client; only at its addresses in 192.0.2.0/24"
+    how = "by client IP; only at its addresses in 192.0.2.0/24"
     assert [how in step.says for step in told] == [False, True, True, True, False]
 
 
@@ -142,7 +142,7 @@ def test_who_gets_what_no_service_publishes() -> None:
     )
     assert told[1:] == [
         Hop("h1", "nginx gets the request"),
-        Hop("h2", "a container of no service gets the request"),
+        Hop("h2", "a standalone container gets the request"),
     ]
 
 
@@ -154,4 +154,4 @@ def test_a_port_that_the_node_chose() -> None:
         WEB, spec=replace(WEB.spec, endpoint_spec=EndpointSpec(ports=(port,))), endpoint=ServiceEndpoint()
     )
     told = steps(web, task, port=("tcp", 49153))
-    assert told[0] == Hop("", "service web publishes port 49153/tcp on each node that runs a task of it")
+    assert told[0] == Hop("", "service web publishes port 49153/tcp on each node that runs one of its tasks")

@@ -15,6 +15,8 @@ from swarm_agent.control.scheduler.rejections import refusal_of, texts
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import live
 from swarm_agent.control.volumes import claims
+from swarm_agent.objects import defaults
+from swarm_agent.objects.constraints import node_matches
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.records import Node, Reason, Service, Task, VolumeClaim
 from swarm_agent.objects.volumes import MAINTENANCE_LABEL, has_copy
@@ -68,7 +70,11 @@ def _list_inherited(view: View, service: Service, task: Task) -> list[VolumeClai
         return []
     found = [c for name in claims.get_mounts(view, task) for c in view.volume_claims.by("volume", name)]
     found = [c for c in found if claims.is_active(view, c)] or found
-    return [c for c in found if not c.current.deleted] if len({c.current for c in found}) == 1 else []
+    if len({c.current for c in found}) != 1 or found[0].current.deleted:
+        return []
+    node = view.nodes.get(found[0].current.node_id)
+    constraints = defaults.constraints(service.spec.task_template)
+    return found if node is not None and node_matches(constraints, node) else []
 
 
 def _is_temporary(view: View, task: Task, preferences: Preferences, node: Node, code: str) -> bool:
@@ -108,8 +114,9 @@ def list_warnings(view: View, task: Task, node: Node) -> dict[str, str]:
     if service is None or not claims.is_enabled(view) or not claims.is_tracked(service):
         return {}
     found = {}
-    for claim in claims.derive_claims(view, task):
-        text = claims.format_warning([claim])
+    own = claims.derive_claims(view, task)
+    for claim in own or _list_inherited(view, service, task):
+        text = claims.format_warning([claim]) if own else ""
         if claim.current.node_id != node.id or claim.current.deleted:
             copy = "an older copy" if has_copy(node, claim.volume) else "an empty volume"
             text = f"{_locate(view, claim)}, so the task starts with {copy} on {node.description.hostname}"

@@ -190,6 +190,13 @@ def test_another_service_follows_the_current_copy(moved, read_only):
     assert moved.hosts("dump") == ["n2"]
 
 
+def test_renamed_service_on_the_older_copy_warns(moved):
+    moved.undeploy()
+    moved.change("n2", state=NodeState.DOWN)
+    moved.deploy("renamed")
+    assert "in use on n1: earlier data was left on n2" in moved.warnings("renamed")
+
+
 def test_first_start_away_from_an_existing_volume_warns(swarm):
     swarm.report("n3", volumes=("data",))
     swarm.change("n3", availability="drain")

@@ -175,16 +175,16 @@ _cores: dict[str, str] = {}  # digest without placement, by revision id
 def _digest(revision: Revision, template: TaskTemplate) -> str:
     plain = msgspec.to_builtins((template, revision.endpoint))
     rest = msgspec.to_builtins((revision.contents, revision.pre_start, revision.singleton))
-    return hashlib.sha256(_encoder.encode((_canonical(plain), revision.networks, rest))).hexdigest()[:16]
+    return hashlib.sha256(_encoder.encode((canonical(plain), revision.networks, rest))).hexdigest()[:16]
 
 
-def _canonical(value: Any) -> Any:
+def canonical(value: Any) -> Any:
     """The value without all fields that mean the same when they are omitted."""
     if isinstance(value, dict):
-        kept = {k: _canonical(v) for k, v in value.items()}
+        kept = {k: canonical(v) for k, v in value.items()}
         return {k: v for k, v in kept.items() if not _left_out(k, v)}
     if isinstance(value, list | tuple):
-        return [_canonical(v) for v in value]
+        return [canonical(v) for v in value]
     return value
 
 

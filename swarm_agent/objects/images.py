@@ -12,6 +12,7 @@ _REFERENCE = re.compile(
     r"(?::(?P<tag>[\w][\w.-]{0,127}))?"
     r"(?:@(?P<digest>[A-Za-z][A-Za-z0-9]*(?:[-_+.][A-Za-z][A-Za-z0-9]*)*:[0-9a-fA-F]{32,}))?"
 )
+_HUB_PREFIX = re.compile(r"^(?:(?:index\.)?docker\.io/(?![^/]*\.[^/]*/))?(?:library/(?=[^/]+$))?")
 _IMAGE_ID = re.compile(r"(?:sha256:)?[0-9a-f]{64}")
 
 
@@ -29,7 +30,17 @@ def is_image_id(text: str) -> bool:
 def known_digest_kept(wanted: str, known: str) -> str:
     """``wanted``, or ``known`` if that is the same tag with its digest. A client that could not ask the registry sends the tag alone."""
     name, _, digest = known.partition("@")
-    return known if digest and wanted == name and parse_image(known) is not None else wanted
+    is_same = complete_image(wanted) == complete_image(name)
+    return known if digest and is_same and parse_image(known) is not None else wanted
+
+
+def complete_image(text: str) -> str:
+    """One spelling for all references to an image: with a tag, and without Docker Hub's default prefixes."""
+    found = None if is_image_id(text) else parse_image(text)
+    if found is None:
+        return text
+    name = _HUB_PREFIX.sub("", found.name, count=1)
+    return f"{name}:{found.tag or 'latest'}{found.digest and '@'}{found.digest}"
 
 
 def parse_image(text: str) -> ImageReference | None:

@@ -16,6 +16,7 @@ from swarm_agent.api.leader.service_rows import (
 )
 from swarm_agent.api.leader.writes import must_be_free, write_spec, write_until
 from swarm_agent.api.resolve import resolve
+from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.revisions import previous_of
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.http.server import Response, json_response
@@ -50,7 +51,7 @@ async def update(backend: Backend, command: UpdateService) -> Response:
     usage = backend.controllers.usage
     service = resolve(backend.store, Service, command.service)
     spec, unknown = with_known_digest(resolved(backend.store, command.spec), service.spec)
-    spec = name_servers.keep_stored(spec, service.spec)
+    spec = name_servers.keep_stored(keep_stored_spelling(spec, service.spec), service.spec)
     acceptable(backend, backend.store, spec, service.spec)
 
     def change(now: Service) -> list[Put | Delete]:

@@ -15,6 +15,7 @@ from swarm_agent.api.leader.questions import MAX_TASKS, shown_step
 from swarm_agent.api.leader.secret_writes import removal, version_of
 from swarm_agent.api.resolve import content_of
 from swarm_agent.control.diagnostics import volumes
+from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.plan import forecast
 from swarm_agent.http.server import HttpError, Response, json_response
 from swarm_agent.objects import contents, defaults
@@ -139,6 +140,7 @@ class _Draft:
         there: Service | None = self._theirs(Service, given.name)
         if there is not None:
             given, unknown = service_rows.with_known_digest(given, there.spec)
+            given = keep_stored_spelling(given, there.spec)
             self.warnings += unknown
         self._given.append(given)
         spec = service_rows.resolved(view, with_ids(view, given))

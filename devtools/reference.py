@@ -15,6 +15,7 @@ from unittest import mock
 import yaml
 
 from swarm_agent import cli
+from swarm_agent.cli.help import list_examples, walk_commands
 from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.sources import Sources
 from swarm_agent.compose.stack import read_stack
@@ -112,12 +113,7 @@ def modules() -> str:
 # --- swarmctl --------------------------------------------------------------------------------------------------------
 def _commands(parser: argparse.ArgumentParser) -> Iterator[tuple[str, argparse.ArgumentParser]]:
     """Every command that can be typed, with its parser."""
-    below = [a for a in parser._actions if isinstance(a, argparse._SubParsersAction)]
-    if not below or parser.get_default("run"):
-        yield parser.prog, parser
-    for action in below:
-        for command in action.choices.values():
-            yield from _commands(command)
+    return ((command.prog, command) for command in walk_commands(parser) if command.get_default("run"))
 
 
 def _arguments(parser: argparse.ArgumentParser) -> Iterator[str]:
@@ -136,7 +132,10 @@ def swarmctl() -> str:
     out = [
         "# swarmctl\n",
         GENERATED,
-        "`swarmctl` does what the `docker` command has no word for. These options stand before the command:\n",
+        (
+            "`recover` is an alias of `restore`, and `story` a deprecated alias of `history`. "
+            "Global options go before the command:\n"
+        ),
         "| option | |\n|---|---|\n" + "\n".join(_arguments(parser)) + "\n",
     ]
     for name, command in _commands(parser):
@@ -145,6 +144,8 @@ def swarmctl() -> str:
         found = list(_arguments(command))
         if found:
             out.append("| argument | |\n|---|---|\n" + "\n".join(found) + "\n")
+        if examples := list_examples(command):
+            out.append("```sh\n" + "\n".join(examples) + "\n```\n")
     return "\n".join(out)
 
 

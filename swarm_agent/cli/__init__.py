@@ -25,6 +25,8 @@ from swarm_agent.cli import (
     what_if,
 )
 from swarm_agent.cli.client import SSH, Failed, add_command, call
+from swarm_agent.cli.contexts import choose_endpoint
+from swarm_agent.cli.help import DEPRECATED, CommandParser, build_completion
 from swarm_agent.config import AgentConfig
 from swarm_agent.log_format import LOG_LEVELS
 from swarm_agent.version import compute_version
@@ -49,21 +51,30 @@ def log_level(path: str, arguments: argparse.Namespace) -> None:
     call(path, "POST", "/swarm-agent/log-level", {"Level": arguments.level})
 
 
+def print_completion(path: str, arguments: argparse.Namespace) -> None:  # noqa: ARG001
+    print(build_completion(arguments_parser(), arguments.shell))
+
+
 def arguments_parser() -> argparse.ArgumentParser:
     """All commands and their options. ``run`` of the parsed arguments carries out the command."""
-    parser = argparse.ArgumentParser(
+    parser = CommandParser(
         prog="swarmctl",
-        description="Manage a swarm, beyond what the docker command can do.",
-        epilog="swarmctl COMMAND --help shows more about a command.",
+        description="Deploy to, monitor and troubleshoot a swarm. Complements the docker CLI.",
         allow_abbrev=False,
     )
     where = parser.add_mutually_exclusive_group()
     docker_host = os.environ.get("DOCKER_HOST", "")
     where.add_argument(
+        "-H",
         "--host",
         metavar="URL",
         default=docker_host if docker_host.startswith(SSH) else None,
-        help="ssh://[USER@]HOST[:PORT] of a host whose agent to use (default: DOCKER_HOST, if that begins with ssh://)",
+        help="connect to ssh://[USER@]HOST[:PORT] or unix://PATH (default: DOCKER_HOST, if it is ssh://)",
+    )
+    where.add_argument(
+        "--context",
+        metavar="NAME",
+        help="use a Docker context (default on a machine without an agent: the current context)",
     )
     where.add_argument(
         "--socket",
@@ -93,26 +104,19 @@ def arguments_parser() -> argparse.ArgumentParser:
     top.register(commands)
     stats.register(commands)
     audit.register(commands)
-    command = add_command(
-        commands, "log-level", "change the agent's log level until the agent restarts", log_level
-    )
-    command.add_argument("level", choices=LOG_LEVELS, help="the least severe messages to log")
+    command = add_command(commands, "log-level", "set the agent's log level until it restarts", log_level)
+    command.add_argument("level", choices=LOG_LEVELS, help="the minimum level to log")
+    command = add_command(commands, "completion", "print a shell completion script", print_completion)
+    command.add_argument("shell", choices=("bash", "zsh", "fish"), help="the shell")
     return parser
-
-
-def _where(arguments: argparse.Namespace) -> str:
-    """The path or URL of the agent's socket. Raises Failed."""
-    if arguments.socket:
-        return str(arguments.socket)
-    if arguments.host and not arguments.host.startswith(SSH):
-        raise Failed(f"--host {arguments.host}: only hosts like ssh://root@manager-1 can be reached")
-    return arguments.host or os.environ.get("SWARM_AGENT_SOCKET", AgentConfig().socket)
 
 
 def main(argv: list[str] | None = None) -> None:
     arguments = arguments_parser().parse_args(argv)
+    if new := DEPRECATED.get(arguments.command):
+        print(f"warning: swarmctl {arguments.command} is deprecated; use swarmctl {new}", file=sys.stderr)
     try:
-        arguments.run(_where(arguments), arguments)
+        arguments.run(choose_endpoint(arguments), arguments)
     except Failed as err:
         print(f"swarmctl: {err}", file=sys.stderr)
         sys.exit(err.code)

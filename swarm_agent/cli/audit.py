@@ -48,8 +48,13 @@ def _count(text: str) -> int:
 
 
 def register(commands: Any) -> None:
-    command = add_command(commands, "audit", "show who changed what in the swarm", audit)
+    command = add_command(commands, "audit", "show the audit log", audit)
     command.add_argument(
-        "-n", "--last", type=_count, default=50, metavar="COUNT", help="show so many entries (default 50)"
+        "-n",
+        "--last",
+        type=_count,
+        default=50,
+        metavar="COUNT",
+        help="number of entries to show (default 50)",
     )
     command.add_argument("--json", action="store_true", help="print JSON, with the versions before and after")

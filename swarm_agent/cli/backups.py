@@ -1,4 +1,4 @@
-"""``swarmctl backup`` and ``swarmctl recover``."""
+"""``swarmctl backup`` and ``swarmctl restore``."""
 
 from __future__ import annotations
 
@@ -14,15 +14,8 @@ from typing import Any, Final
 from urllib.parse import urlencode
 
 from swarm_agent.cli.client import EXIT_FAILED, ApiConnection, Failed, add_command
-from swarm_agent.cli.watching import (
-    EXIT_INTERRUPTED,
-    EXIT_TIMED_OUT,
-    ProgressDisplay,
-    ProgressRow,
-    Sight,
-    bar,
-    watch,
-)
+from swarm_agent.cli.terminal import ProgressRow
+from swarm_agent.cli.watching import EXIT_INTERRUPTED, EXIT_TIMED_OUT, ProgressDisplay, Sight, watch
 from swarm_agent.objects.backup_key import new_backup_key, shown
 
 PIECE: Final = 1 << 20
@@ -37,7 +30,7 @@ def backup(path: str, arguments: argparse.Namespace) -> None:
     partial = target.with_name(target.name + ".partial")
     display, began, size = ProgressDisplay(), time.monotonic(), 0
     try:
-        display.show([ProgressRow("the manager collects the swarm's state")], {})
+        display.show([ProgressRow("taking a snapshot of the swarm's state")], {})
         connection.request("POST", "/swarm-agent/backup", json.dumps({"Key": key}))
         answer = connection.getresponse()
         if answer.status >= 400:
@@ -99,7 +92,7 @@ def _sent(data: bytes) -> Iterator[bytes]:
         yield data[start : start + PIECE]
         sent = min(len(data), start + PIECE)
         display.show(
-            [ProgressRow(f"{_mib(sent)} of {_mib(len(data))} sent  {bar(sent, len(data))}")],
+            [ProgressRow(f"{_mib(sent)} of {_mib(len(data))} sent", bar=(sent, len(data)))],
             {"": f"sending {_mib(len(data))}"},
         )
 
@@ -154,9 +147,7 @@ def _backup_key(path: str, *, make: bool) -> str:
 
 
 def register(commands: Any) -> None:
-    command = add_command(
-        commands, "backup", "write an encrypted backup of the whole swarm, from any manager", backup
-    )
+    command = add_command(commands, "backup", "save an encrypted backup of the swarm's state", backup)
     command.add_argument("file", metavar="FILE", help="the backup to write")
     command.add_argument(
         "--key-file",
@@ -165,7 +156,7 @@ def register(commands: Any) -> None:
         help="the backup's key; created if the file does not exist",
     )
     command = add_command(
-        commands, "recover", "restore a swarm from a backup, on this host and at any address", recover
+        commands, "restore", "restore a swarm from a backup on this host", recover, alias="recover"
     )
     command.add_argument("file", metavar="FILE", help="the backup to read")
     command.add_argument("--key-file", required=True, metavar="FILE", help="the backup's key")

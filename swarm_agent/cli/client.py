@@ -17,6 +17,7 @@ from swarm_agent.config import AgentConfig
 EXIT_FAILED = 2
 PATIENCE_S = 30.0
 SSH = "ssh://"
+CONTEXT = "context://"
 _tunnels: list[subprocess.Popen[bytes]] = []  # each ends with its connection
 _stale: list[
     str
@@ -40,8 +41,8 @@ class ApiConnection(http.client.HTTPConnection):
         self._path = path
 
     def connect(self) -> None:
-        if self._path.startswith(SSH):
-            self.sock = _over_ssh(self._path)
+        if self._path.startswith((SSH, CONTEXT)):
+            self.sock = _over_ssh(self._path) if self._path.startswith(SSH) else _dial_context(self._path)
             self.sock.settimeout(self.timeout)
             return
         self.sock = socket.socket(socket.AF_UNIX)
@@ -65,15 +66,24 @@ def _over_ssh(url: str) -> socket.socket:
     words = ["ssh", "-T", "-o", "ConnectTimeout=30"]
     words += [*(("-l", parts.username) if parts.username else ()), *(("-p", str(port)) if port else ())]
     remote = f"docker --host unix://{AgentConfig().socket} system dial-stdio"
+    return _open_tunnel([*words, "--", name, remote])
+
+
+def _dial_context(url: str) -> socket.socket:
+    """The docker CLI makes the connection, with the context's TLS settings."""
+    return _open_tunnel(["docker", f"--context={url.removeprefix(CONTEXT)}", "system", "dial-stdio"])
+
+
+def _open_tunnel(command: list[str]) -> socket.socket:
     _tunnels[:] = [process for process in _tunnels if process.poll() is None]
     ours, theirs = socket.socketpair()
     with theirs:
         try:
             end = theirs.fileno()
-            _tunnels.append(subprocess.Popen([*words, "--", name, remote], stdin=end, stdout=end))
+            _tunnels.append(subprocess.Popen(command, stdin=end, stdout=end))
         except OSError as err:
             ours.close()
-            raise Failed(f"cannot run ssh: {err}") from err
+            raise Failed(f"cannot run {command[0]}: {err}") from err
     return ours
 
 
@@ -123,13 +133,15 @@ def exchange(path: str, method: str, target: str, body: Any = None, patience_s: 
     return data
 
 
-def add_command(commands: Any, name: str, text: str, run: Run | None = None) -> argparse.ArgumentParser:
+def add_command(
+    commands: Any, name: str, text: str, run: Run | None = None, alias: str = ""
+) -> argparse.ArgumentParser:
     """Add a command. Without ``run``, it has subcommands of its own.
 
     ``text``: what it does, for the list of commands and for its own help; in the imperative, lower case and without a full stop.
     """
     command: argparse.ArgumentParser = commands.add_parser(
-        name, help=text, description=f"{text[0].upper()}{text[1:]}."
+        name, aliases=[alias] if alias else [], help=text, description=f"{text[0].upper()}{text[1:]}."
     )
     if run is not None:
         command.set_defaults(run=run)

@@ -9,6 +9,7 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 from swarm_agent.cli.client import Failed, Run, add_command, call
+from swarm_agent.cli.terminal import print_table
 from swarm_agent.objects.durations import parse_duration
 
 EXIT_FINDINGS = 3
@@ -78,9 +79,11 @@ def muted(path: str, arguments: argparse.Namespace) -> None:  # noqa: ARG001
 
 
 def _list(mutes: list[dict[str, Any]]) -> None:
+    rows = []
     for one in mutes:
         about = f"service {one['Service']}" if one["Service"] else one["Node"] or one["Entry"]
-        print(f"{one['Code']}  {about}: {_until(one)}")
+        rows.append((one["Code"], about, _until(one)))
+    print_table(("CODE", "SUBJECT", "STATUS"), rows, "{}  {}: {}")
 
 
 def unmute(path: str, arguments: argparse.Namespace) -> None:
@@ -130,25 +133,23 @@ def _cell(path: dict[str, Any]) -> str:
 
 
 def register(commands: Any) -> None:
-    command = add_command(
-        commands, "doctor", "check all nodes and report problems, their impact and how to fix them", doctor
-    )
+    command = add_command(commands, "doctor", "check the swarm for problems and suggest fixes", doctor)
     command.add_argument("--json", action="store_true", help="print JSON")
     command.add_argument("--all", action="store_true", help="show muted findings, too")
     verbs = command.add_subparsers(dest="verb", metavar="[COMMAND]", title="commands")
     verb = add_command(verbs, "trace", "trace a request to a published port", _without_options(trace))
-    verb.add_argument("client", metavar="CLIENT", help="IP address from which the request comes")
+    verb.add_argument("client", metavar="CLIENT", help="source IP address")
     verb.add_argument("port", metavar="PORT", help="the published port, such as 8080 or 53/udp")
     _register_mutes(verbs)
     net = add_command(commands, "net", "diagnose the network between nodes")
     verbs = net.add_subparsers(dest="verb", required=True, metavar="COMMAND", title="commands")
-    command = add_command(verbs, "probe", "measure overlay latency between all nodes", probe)
+    command = add_command(verbs, "probe", "test overlay connectivity and latency between nodes", probe)
     command.add_argument("--json", action="store_true", help="print JSON")
 
 
 def _register_mutes(verbs: Any) -> None:
     verb = add_command(
-        verbs, "mute", "mute findings temporarily, or until they get worse", _without_options(mute)
+        verbs, "mute", "mute findings for a time, or until they get worse", _without_options(mute)
     )
     _which(verb)
     verb.add_argument(
@@ -159,9 +160,11 @@ def _register_mutes(verbs: Any) -> None:
         metavar="DURATION",
         help="for how long, such as 7d or 12h",
     )
-    verb.add_argument("--because", default="", metavar="TEXT", help="the reason, for others")
-    add_command(verbs, "muted", "list what is muted, until when and why", _without_options(muted))
-    _which(add_command(verbs, "unmute", "show muted findings again", _without_options(unmute)))
+    verb.add_argument(
+        "--reason", "--because", dest="because", default="", metavar="TEXT", help="why the findings are muted"
+    )
+    add_command(verbs, "muted", "list muted findings", _without_options(muted))
+    _which(add_command(verbs, "unmute", "unmute findings", _without_options(unmute)))
 
 
 def _which(verb: argparse.ArgumentParser) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 from urllib.parse import quote
 
 from swarm_agent.cli.client import Failed, add_command, call
+from swarm_agent.cli.terminal import print_table
 
 _TARGET = "/swarm-agent/logins"
 
@@ -32,8 +33,8 @@ def log_in(path: str, arguments: argparse.Namespace) -> None:
 
 def list_(path: str, arguments: argparse.Namespace) -> None:  # noqa: ARG001
     """List the logins, without their passwords."""
-    for login in call(path, "GET", _TARGET):
-        print(f"{login['Server']}  {login['Username'] or '-'}  {login['UpdatedAt']}")
+    rows = [(one["Server"], one["Username"] or "-", one["UpdatedAt"]) for one in call(path, "GET", _TARGET)]
+    print_table(("REGISTRY", "USER", "UPDATED"), rows, "{}  {}  {}")
 
 
 def log_out(path: str, arguments: argparse.Namespace) -> None:
@@ -42,11 +43,9 @@ def log_out(path: str, arguments: argparse.Namespace) -> None:
 
 
 def register(commands: Any) -> None:
-    command = add_command(commands, "registry", "manage logins to image registries, which all nodes use")
+    command = add_command(commands, "registry", "manage registry credentials for all nodes")
     verbs = command.add_subparsers(dest="verb", required=True, metavar="COMMAND", title="commands")
-    verb = add_command(
-        verbs, "login", "give the swarm a login to a registry, or a new password for it", log_in
-    )
+    verb = add_command(verbs, "login", "store or replace registry credentials", log_in)
     verb.add_argument("-u", "--username", required=True, metavar="NAME", help="user name at the registry")
     verb.add_argument(
         "--password-stdin",
@@ -54,8 +53,8 @@ def register(commands: Any) -> None:
         help="read the password from standard input instead of asking for it",
     )
     _server(verb)
-    add_command(verbs, "ls", "list the logins, without their passwords", list_)
-    _server(add_command(verbs, "logout", "take a login away", log_out))
+    add_command(verbs, "ls", "list registries and user names", list_)
+    _server(add_command(verbs, "logout", "remove registry credentials", log_out))
 
 
 def _server(verb: argparse.ArgumentParser) -> None:

@@ -7,7 +7,8 @@ from typing import Any, Final
 from urllib.parse import quote, urlencode
 
 from swarm_agent.cli.client import EXIT_FAILED, call
-from swarm_agent.cli.watching import EXIT_ROLLED_BACK, MOST_ROWS, ProgressRow, Sight, bar, watch
+from swarm_agent.cli.terminal import ProgressRow
+from swarm_agent.cli.watching import EXIT_ROLLED_BACK, MOST_ROWS, Sight, watch
 
 Json = dict[str, Any]
 SETTLED_S = 5.0  # so long all services must stay as declared before a change has succeeded
@@ -90,8 +91,8 @@ def rows_of(services: list[Json], elapsed: float) -> list[ProgressRow]:
     for service in shown:
         state = service["State"]
         done = f"{service['Running']}/{service['Wanted']}"
-        text = f"{service['Name']:{width}}  {state} {done}  {bar(service['Running'], service['Wanted'])}  {_pace(service, elapsed)}"
-        rows.append(ProgressRow(text.rstrip(), _COLOURS.get(state, "")))
+        text, bar = f"{service['Name']:{width}}  {state} {done}", (service["Running"], service["Wanted"])
+        rows.append(ProgressRow(text, _COLOURS.get(state, ""), bar, _pace(service, elapsed)))
         if state != "converged":
             rows += list(_tasks(service))[:room]
     return rows
@@ -156,7 +157,7 @@ def emptying(answer: Json, most: int, elapsed: float) -> Sight:
     moving = {task["TaskID"]: line for task, line in zip(left, lines, strict=True) if task["Says"] != "runs"}
     steps = {"": head, **moving}
     rows = [
-        ProgressRow(f"{head}  {bar(most - len(left), most)}  {elapsed:.0f} s"),
+        ProgressRow(head, bar=(most - len(left), most), note=f"{elapsed:.0f} s"),
         *map(ProgressRow, moving.values()),
         *(ProgressRow(line) for line in lines if line not in moving.values()),
     ]

@@ -10,6 +10,7 @@ from typing import Any
 from urllib.parse import quote
 
 from swarm_agent.cli.client import Failed, add_command, call
+from swarm_agent.cli.terminal import print_table
 
 
 def set_version(path: str, arguments: argparse.Namespace) -> None:
@@ -25,12 +26,13 @@ def set_version(path: str, arguments: argparse.Namespace) -> None:
 
 def versions(path: str, arguments: argparse.Namespace) -> None:
     """List the kept versions, newest last, and the services that use each."""
+    rows = []
     for version in call(path, "GET", _versions(arguments)):
         mark = "*" if version["Current"] else " "
         users = ", ".join(version["Services"]) or "-"
-        print(
-            f"{mark} {version['Number']:>4}  {version['CreatedAt']}  {version['Digest'][:19]}  {version['Size']:>7}  {users}"
-        )
+        digest = version["Digest"][:19]
+        rows.append((mark, version["Number"], version["CreatedAt"], digest, version["Size"], users))
+    print_table(("", "VERSION", "CREATED", "DIGEST", "SIZE", "SERVICES"), rows, "{} {:>4}  {}  {}  {:>7}  {}")
 
 
 def _versions(arguments: argparse.Namespace) -> str:
@@ -53,8 +55,6 @@ def register(commands: Any) -> None:
             help="the content; - (the default) reads standard input",
         )
         verb.set_defaults(kind=kind)
-        verb = add_command(
-            verbs, "versions", "list the kept versions and the services that use them", versions
-        )
+        verb = add_command(verbs, "versions", "list versions and the services that use them", versions)
         verb.add_argument("name", metavar="NAME", help=f"name or id of the {kind}")
         verb.set_defaults(kind=kind)

@@ -11,6 +11,7 @@ from urllib.parse import quote, urlencode
 
 from swarm_agent.cli.client import Failed, add_command, call
 from swarm_agent.cli.progress import left_on, progress, told, wait_for_services, wait_until_empty
+from swarm_agent.cli.terminal import print_table
 from swarm_agent.cli.watching import add_wait, patience
 
 Json = dict[str, Any]
@@ -134,12 +135,12 @@ def history(path: str, arguments: argparse.Namespace) -> None:
     if arguments.json:
         print(json.dumps(answer, indent=2))
         return
+    rows = []
     for entry in answer:
         revision = f"r{entry['Revision']}" if entry["Revision"] else "-"
-        where = entry["Node"] or "-"
-        print(
-            f"{entry['CreatedAt'][:19]}  {entry['TaskID'][:12]}  {revision}  {where}  {entry['State']}  {entry['Text']}"
-        )
+        task = entry["CreatedAt"][:19], entry["TaskID"][:12], revision
+        rows.append((*task, entry["Node"] or "-", entry["State"], entry["Text"]))
+    print_table(("CREATED", "TASK", "REVISION", "NODE", "STATE", "REASON"), rows, "{}  {}  {}  {}  {}  {}")
 
 
 def revisions(path: str, arguments: argparse.Namespace) -> None:
@@ -148,11 +149,12 @@ def revisions(path: str, arguments: argparse.Namespace) -> None:
     if arguments.json:
         print(json.dumps(answer, indent=2))
         return
+    rows = []
     for revision in answer:
         mark = "*" if revision["Current"] else "<" if revision["Previous"] else " "
-        print(
-            f"{mark} {revision['Number'] or '-':>4}  {revision['CreatedAt'][:19]}  {revision['Tasks']:>4} tasks  {revision['Image']}"
-        )
+        created = revision["CreatedAt"][:19]
+        rows.append((mark, revision["Number"] or "-", created, revision["Tasks"], revision["Image"]))
+    print_table(("", "REVISION", "CREATED", "TASKS", "IMAGE"), rows, "{} {:>4}  {}  {:>4} tasks  {}")
 
 
 def rollback(path: str, arguments: argparse.Namespace) -> None:
@@ -215,9 +217,7 @@ def rebalance(path: str, arguments: argparse.Namespace) -> None:
 
 # --- arguments -------------------------------------------------------------------------------------------------------------
 def register(commands: Any) -> None:
-    command = add_command(
-        commands, "plan", "show what a change to a service would do, without making it", plan
-    )
+    command = add_command(commands, "plan", "preview a change to a service (dry run)", plan)
     _service(command)
     command.add_argument(
         "--spec",
@@ -255,7 +255,7 @@ def register(commands: Any) -> None:
     command = add_command(
         commands,
         "drain",
-        "show which tasks a node still runs, and what keeps them there; with --wait, until it is empty",
+        "show or wait for the progress of a node drain",
         drain,
     )
     command.add_argument("node", metavar="NODE", help="id or host name of the node")
@@ -263,17 +263,16 @@ def register(commands: Any) -> None:
     command = add_command(
         commands,
         "history",
-        "list all kept tasks of a slot, oldest first: why each was created and how it ended",
+        "show the task history of a slot",
         history,
+        alias="story",
     )
     command.add_argument("task", metavar="TASK", help="id or name of any task of the slot")
     _json(command)
-    command = add_command(
-        commands, "revisions", "list the revisions a service can be rolled back to", revisions
-    )
+    command = add_command(commands, "revisions", "list a service's revisions", revisions)
     _service(command)
     _json(command)
-    command = add_command(commands, "rollback", "roll a service back to a kept revision", rollback)
+    command = add_command(commands, "rollback", "roll a service back to a revision", rollback)
     _service(command)
     command.add_argument(
         "--to",
@@ -283,14 +282,14 @@ def register(commands: Any) -> None:
         help="the revision, as numbered by swarmctl revisions",
     )
     add_wait(command)
-    command = add_command(commands, "pause", "have the update of a service replace no more tasks", pause)
+    command = add_command(commands, "pause", "pause a rolling update", pause)
     _service(command)
-    command = add_command(commands, "run", "run a job again now", run_job)
+    command = add_command(commands, "run", "run a job now", run_job)
     command.add_argument("service", metavar="JOB", help="id or name of the job")
     command = add_command(
         commands,
         "rebalance",
-        "show which tasks would move to spread services evenly; --apply moves them",
+        "spread tasks evenly across nodes (dry run without --apply)",
         rebalance,
     )
     command.add_argument(
@@ -318,4 +317,4 @@ def _json_or_wait(command: argparse.ArgumentParser) -> None:
 
 
 def _json(command: Any) -> None:
-    command.add_argument("--json", action="store_true", help="print the API's answer as JSON")
+    command.add_argument("--json", action="store_true", help="print JSON")

@@ -13,7 +13,9 @@ from typing import Any
 from urllib.parse import quote
 
 from swarm_agent.cli.client import Failed, add_command, call, fetch
+from swarm_agent.cli.contexts import find_docker_config
 from swarm_agent.cli.progress import wait_for_services
+from swarm_agent.cli.terminal import print_table
 from swarm_agent.cli.watching import TIMEOUT_S
 from swarm_agent.compose.env_file import parse_env_file
 from swarm_agent.compose.nodes import ComposeError
@@ -109,7 +111,7 @@ def _logins(helper_errors: dict[str, Failed]) -> Json:
 
     ``helper_errors`` receives failures by registry: they matter only if the stack uses that registry.
     """
-    folder = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker")
+    folder = find_docker_config()
     try:
         config: Json = json.loads((folder / "config.json").read_text())
     except FileNotFoundError:
@@ -245,9 +247,11 @@ def diff(path: str, arguments: argparse.Namespace) -> None:
 
 def history(path: str, arguments: argparse.Namespace) -> None:
     """List the latest deployments, oldest first, and what each changed."""
+    rows = []
     for deployment in call(path, "GET", _target(arguments.stack))["Deployments"]:
         changes = ", ".join(deployment["Changes"]) or "nothing had to be changed"
-        print(f"{deployment['Number']:>4}  {deployment['At'][:19]}  {changes}")
+        rows.append((deployment["Number"], deployment["At"][:19], changes))
+    print_table(("NUMBER", "DEPLOYED", "CHANGES"), rows, "{:>4}  {}  {}")
 
 
 def export(path: str, arguments: argparse.Namespace) -> None:
@@ -268,14 +272,14 @@ def register(commands: Any) -> None:
     stack = add_command(commands, "stack", "plan, deploy and remove stacks from Compose files")
     verbs = stack.add_subparsers(dest="verb", required=True, metavar="COMMAND", title="commands")
     for name, text, run in (
-        ("plan", "show what deploying the files would change, and where tasks would run", plan),
-        ("deploy", "create or change a stack at once, and wait for the result", deploy),
+        ("plan", "preview changes and task placement (dry run)", plan),
+        ("deploy", "deploy a stack atomically and wait for it to converge", deploy),
     ):
         _files(add_command(verbs, name, text, run), waits=run is deploy)
     for name, text, run in (
-        ("diff", "show what was changed since the last deployment by other means", diff),
+        ("diff", "show drift since the last deployment", diff),
         ("history", "list the latest deployments and what each changed", history),
-        ("export", "write a stack as it runs as a Compose file", export),
+        ("export", "export a running stack as a Compose file", export),
         ("rm", "remove a stack with its services, networks, secrets and configs; volumes stay", remove),
     ):
         add_command(verbs, name, text, run).add_argument("stack", metavar="STACK", help="name of the stack")
@@ -290,7 +294,8 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
         "--compose-file",
         action="append",
         metavar="FILE",
-        help="a Compose file, - for standard input; a later one changes the earlier ones (default: compose.yaml and its like, with compose.override.yaml)",
+        help="a Compose file, - for stdin; later files override earlier ones "
+        "(default: compose.yaml or docker-compose.yml, and its override file)",
     )
     command.add_argument(
         "--env-file",
@@ -311,16 +316,16 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
     command.add_argument(
         "--strict",
         action="store_true",
-        help="change nothing if the files ask for something that a swarm does not do",
+        help="treat warnings about the files as errors",
     )
     command.add_argument(
         "--resolve-image",
         choices=("always", "never"),
         default="always",
-        help="whether to ask registries for the digests of images, so that all hosts run the same (default %(default)s)",
+        help="resolve image tags to digests at the registry (default %(default)s)",
     )
     command.add_argument(
-        "--with-registry-auth", action="store_true", help="give the hosts the logins of docker login"
+        "--with-registry-auth", action="store_true", help="send registry credentials to the nodes"
     )
     if waits:
         command.add_argument("-d", "--detach", action="store_true", help="do not wait for the result")
@@ -332,4 +337,4 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
             help="how long to wait for the result (default %(default)g)",
         )
     else:
-        command.add_argument("--json", action="store_true", help="print the API's answer as JSON")
+        command.add_argument("--json", action="store_true", help="print JSON")

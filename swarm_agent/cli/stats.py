@@ -10,7 +10,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from swarm_agent.cli.client import Failed, add_command, call
-from swarm_agent.cli.watching import plain
+from swarm_agent.cli.terminal import print_table
 from swarm_agent.objects.limits import USAGE_HISTORIES
 from swarm_agent.objects.units import format_bytes, format_cores, format_rate
 
@@ -40,7 +40,7 @@ def show_stats(path: str, arguments: argparse.Namespace) -> None:
         _format_row(kind, row) | {f"{key.upper()} 1H": draw_sparkline(history.get(row["ID"], []), key, 12)}
         for row in rows
     ]
-    _print_table([tuple(table[0]), *(tuple(map(plain, row.values())) for row in table)])
+    print_table(tuple(table[0]), (tuple(row.values()) for row in table))
     for row in rows:
         if kind == "Services" and row["TasksSampled"] < row["Tasks"]:
             sampled = f"{row['TasksSampled']} of {row['Tasks']}"
@@ -86,12 +86,6 @@ def _format_row(kind: str, row: Json) -> dict[str, str]:
     else:
         cells["THROTTLED"] = f"{row['ThrottledPercent']}%"
     return cells | {"OOM": str(row["OomKills"])}
-
-
-def _print_table(rows: list[tuple[str, ...]]) -> None:
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    for row in rows:
-        print("  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
 
 
 def register(commands: Any) -> None:

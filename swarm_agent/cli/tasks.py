@@ -256,7 +256,7 @@ def _put(stream: int, data: bytes) -> None:
 
 
 def register(commands: Any) -> None:
-    command = add_command(commands, "exec", "run a command in a task, on whatever node it runs", execute)
+    command = add_command(commands, "exec", "run a command in a task on any node", execute)
     command.add_argument(
         "task",
         metavar="TASK",
@@ -266,33 +266,33 @@ def register(commands: Any) -> None:
     command.add_argument(
         "words", metavar="COMMAND", nargs=argparse.REMAINDER, help="the command and its arguments"
     )
-    command.add_argument("-u", "--user", default="", help="the user to run it as")
-    command.add_argument("-w", "--workdir", default="", metavar="PATH", help="the directory to run it in")
+    command.add_argument("-u", "--user", default="", metavar="USER", help="user name or UID")
+    command.add_argument("-w", "--workdir", default="", metavar="PATH", help="working directory")
     command.add_argument(
         "-e", "--env", action="append", metavar="NAME=VALUE", help="set a variable; may be repeated"
     )
-    command.add_argument("-T", "--no-tty", action="store_true", help="use no terminal, even if there is one")
+    command.add_argument("-T", "--no-tty", action="store_true", help="do not allocate a TTY")
     change = command.add_mutually_exclusive_group()
     change.add_argument(
-        "--allow", action="store_true", help="allow this command in the whole swarm; at first it is forbidden"
+        "--allow", action="store_true", help="enable exec for the swarm (disabled by default)"
     )
-    change.add_argument("--forbid", action="store_true", help="forbid it again")
+    change.add_argument("--forbid", action="store_true", help="disable exec for the swarm")
 
-    command = add_command(commands, "logs", "show what tasks have written", logs)
+    command = add_command(commands, "logs", "show the logs of a service or task", logs)
     command.add_argument(
         "task",
         metavar="TASK",
         help='"web" for all tasks of the service web, "web.2" for its second, or a task\'s id',
     )
-    command.add_argument("-f", "--follow", action="store_true", help="go on with what is written from now on")
+    command.add_argument("-f", "--follow", action="store_true", help="follow log output")
     command.add_argument(
-        "-n", "--tail", default="all", metavar="LINES", help="only the last lines of each task"
+        "-n", "--tail", default="all", metavar="LINES", help="number of lines from the end of each log"
     )
-    command.add_argument("-t", "--timestamps", action="store_true", help="show the time of each line")
+    command.add_argument("-t", "--timestamps", action="store_true", help="show timestamps")
     command.add_argument(
         "--since",
         default="",
         metavar="TIME",
-        help="leave out what is older: 2026-01-31T12:00:00Z, or 10m for ten minutes ago",
+        help="show logs since a timestamp (2026-01-31T12:00:00Z) or relative time (10m)",
     )
-    command.add_argument("--until", default="", metavar="TIME", help="leave out what is younger")
+    command.add_argument("--until", default="", metavar="TIME", help="show logs before this time")

@@ -21,7 +21,7 @@ from urllib.parse import quote
 from swarm_agent.cli.client import Failed, add_command, call, exchange
 from swarm_agent.cli.services import explained
 from swarm_agent.cli.stats import draw_sparkline, fetch_history, format_bounds
-from swarm_agent.cli.watching import plain
+from swarm_agent.cli.terminal import plain
 from swarm_agent.objects.units import format_bytes, format_cores
 
 EVERY_S: Final = 1.0

@@ -6,6 +6,7 @@ import argparse
 from typing import Any
 
 from swarm_agent.cli.client import add_command, call
+from swarm_agent.cli.terminal import print_table
 
 
 def register(commands: Any) -> None:
@@ -24,6 +25,4 @@ def list_versions(path: str, arguments: argparse.Namespace) -> None:  # noqa: AR
         for node in call(path, "GET", "/nodes")
     )
     rows.insert(0, ("NODE", "ROLE", "STATUS", "AGENT", "ENGINE"))
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    for row in rows:
-        print("  ".join(map(str.ljust, row, widths)).rstrip())
+    print_table(rows[0], rows[1:])

@@ -9,6 +9,7 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 from swarm_agent.cli.client import add_command, call
+from swarm_agent.cli.terminal import print_table
 
 _TARGET = "/swarm-agent/volumes"
 
@@ -28,9 +29,7 @@ def list_(path: str, arguments: argparse.Namespace) -> None:
         rows += [
             (name, c["Node"], "missing", c["Service"]) for c in volume["Claims"] if c["NodeID"] not in nodes
         ]
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    for row in rows:
-        print("  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
+    print_table(rows[0], rows[1:])
     for volume in volumes:
         for warning in volume["Warnings"]:
             print(f"warning: {warning}", file=sys.stderr)

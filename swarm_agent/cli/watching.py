@@ -6,8 +6,6 @@ Exit codes of all commands that wait: 0 done, 2 refused or failed, 3 rolled back
 from __future__ import annotations
 
 import argparse
-import os
-import re
 import shutil
 import signal
 import sys
@@ -16,6 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from swarm_agent.cli.client import Failed
+from swarm_agent.cli.terminal import LiveRows, ProgressRow, is_terminal, plain
 
 MOST_ROWS: Final = 20
 EVERY_S: Final = 0.5
@@ -23,15 +22,6 @@ TIMEOUT_S: Final = 600.0
 EXIT_ROLLED_BACK: Final = 3
 EXIT_TIMED_OUT: Final = 4
 EXIT_INTERRUPTED: Final = 128 + signal.SIGINT
-_COLOURS: Final = {"red": "\x1b[31m", "green": "\x1b[32m"}
-_CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")  # a terminal would obey them
-
-
-class ProgressRow(NamedTuple):
-    """``colour``: red, green or "" for none."""
-
-    text: str
-    colour: str = ""
 
 
 class Sight(NamedTuple):
@@ -48,52 +38,32 @@ class Sight(NamedTuple):
     code: int = 0
 
 
-def plain(text: str) -> str:
-    """Without characters that a terminal would obey."""
-    return _CONTROL.sub("", text)
-
-
-def bar(done: int, of: int, width: int = 18) -> str:
-    full = width * min(done, of) // of if of else width
-    return f"[{'#' * full}{'.' * (width - full)}]"
-
-
 class ProgressDisplay:
     """Rows that are drawn again over the last ones, or lines where the output is no terminal."""
 
     def __init__(self) -> None:
-        self._in_place = sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
-        self._coloured = not os.environ.get("NO_COLOR")
-        self._drawn = 0
+        self._live = LiveRows() if is_terminal() else None
         self._told: Mapping[str, str] = {}
 
     def show(self, rows: Sequence[ProgressRow], steps: Mapping[str, str]) -> None:
         """Draw ``rows``, or print those of ``steps`` that have changed."""
-        if not self._in_place:
+        if self._live is None:
             for subject, text in steps.items():
                 if self._told.get(subject) != text:
                     print(plain(text), flush=True)
             self._told = dict(steps)
             return
-        width, height = shutil.get_terminal_size()
+        height = shutil.get_terminal_size().lines
         most = max(1, min(MOST_ROWS, height - 1))
         if len(rows) > most:
             rows = [*rows[: most - 1], ProgressRow(f"  and {len(rows) - most + 1} more")]
-        up = f"\x1b[{self._drawn}A" if self._drawn else ""
-        lines = "".join(f"\x1b[2K{self._painted(plain(row.text)[:width], row.colour)}\n" for row in rows)
-        # wide characters take two columns: without line wrapping, a row stays one row
-        sys.stdout.write(f"\r{up}\x1b[?7l{lines}\x1b[J\x1b[?7h")
-        sys.stdout.flush()
-        self._drawn = len(rows)
+        self._live.draw(rows)
 
     def interrupted(self) -> None:
         """Wipe out the ^C that a terminal has written."""
-        if self._in_place:
+        if self._live is not None:
             sys.stdout.write("\r\x1b[K")
             sys.stdout.flush()
-
-    def _painted(self, text: str, colour: str) -> str:
-        return f"{_COLOURS[colour]}{text}\x1b[0m" if colour and self._coloured else text
 
 
 def watch(
@@ -101,7 +71,7 @@ def watch(
     *,
     timeout: float,
     goal: str,
-    goes_on: str = "the swarm goes on with it, and swarmctl top shows how far it is",
+    goes_on: str = "the operation continues; see swarmctl top",
     pause: Callable[[float], object] = time.sleep,
 ) -> None:
     """Show what ``look`` sees until it has ended, and say how.
@@ -134,7 +104,7 @@ def watch(
 def add_wait(command: argparse.ArgumentParser, instead_of: Any = None) -> None:
     """Add --wait and --timeout, which :func:`patience` reads. ``instead_of``: a group of options that --wait excludes."""
     (instead_of or command).add_argument(
-        "--wait", action="store_true", help="show progress until it is done, or has failed"
+        "--wait", action="store_true", help="show progress and wait for the result"
     )
     command.add_argument(
         "--timeout",
@@ -147,7 +117,7 @@ def add_wait(command: argparse.ArgumentParser, instead_of: Any = None) -> None:
 def patience(arguments: argparse.Namespace) -> float | None:
     """How many seconds to wait; None for not at all. Raises Failed."""
     if arguments.timeout is not None and not arguments.wait:
-        raise Failed("--timeout says how long to wait, so it needs --wait")
+        raise Failed("--timeout needs --wait")
     if not arguments.wait:
         return None
     return TIMEOUT_S if arguments.timeout is None else float(arguments.timeout)

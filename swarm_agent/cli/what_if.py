@@ -9,6 +9,7 @@ from typing import Any
 from urllib.parse import urlencode
 
 from swarm_agent.cli.client import Failed, add_command, call
+from swarm_agent.cli.terminal import print_table
 from swarm_agent.objects.limits import WHAT_IF_S
 
 EXIT_HARM = 3
@@ -109,9 +110,7 @@ def _table(outcomes: list[dict[str, Any]]) -> None:
                 "yes" if one["Quorum"] else "no",
             )
         )
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    for row in rows:
-        print("  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
+    print_table(rows[0], rows[1:])
     for text in dict.fromkeys(volume["Text"] for one in outcomes for volume in one.get("Volumes", ())):
         print(f"data at risk: {text}")
 

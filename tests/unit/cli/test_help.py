@@ -3,33 +3,28 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Iterator
+import re
+import shlex
+import subprocess
 
 import pytest
 
 from swarm_agent.cli import arguments_parser
 from swarm_agent.cli.client import add_command
-
-
-def parsers(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParser]:
-    """The parser and those of all its commands, however deep."""
-    yield parser
-    for action in parser._actions:
-        if isinstance(action, argparse._SubParsersAction):
-            for command in action.choices.values():
-                yield from parsers(command)
+from swarm_agent.cli.help import EXAMPLES, GROUPS, build_completion, list_examples, walk_commands
 
 
 def without_help(root: argparse.ArgumentParser) -> list[str]:
     """Each command, option and argument below ``root`` that the help does not explain."""
     found = []
-    for parser in parsers(root):
+    for parser in walk_commands(root):
         if not parser.description:
             found.append(parser.prog)
         for action in parser._actions:
             if isinstance(action, argparse._SubParsersAction):
                 told = {row.dest for row in action._choices_actions if _says(row.help)}
-                found += [f"{parser.prog} {name}" for name in action.choices if name not in told]
+                names = [command.prog.split()[-1] for command in action.choices.values()]
+                found += [f"{parser.prog} {name}" for name in names if name not in told]
             elif not _says(action.help):
                 found.append(f"{parser.prog} {'/'.join(action.option_strings) or action.dest}")
     return found
@@ -64,7 +59,7 @@ def test_what_lacks_help_is_found() -> None:
     ]
 
 
-@pytest.mark.parametrize("parser", list(parsers(arguments_parser())), ids=lambda p: p.prog)
+@pytest.mark.parametrize("parser", list(walk_commands(arguments_parser())), ids=lambda p: p.prog)
 def test_help_can_be_printed(parser: argparse.ArgumentParser) -> None:
     """argparse fills in ``%``: a stray one fails only when the help is asked for."""
     assert parser.format_help().startswith(f"usage: {parser.prog} ")
@@ -80,7 +75,27 @@ def test_the_help_lists_the_commands(
     said = capsys.readouterr().out
     for line in (
         "why          explain why a service is not in its desired state",
-        "history      list all kept tasks of a slot",
-        "recover      restore a swarm from a backup",
+        "history      show the task history of a slot",
+        "restore      restore a swarm from a backup",
     ):
         assert line in said
+
+
+def test_every_command_is_in_a_group():
+    names = {parser.prog.split()[1] for parser in list(walk_commands(arguments_parser()))[1:]}
+    assert names <= set(" ".join(GROUPS.values()).split())
+
+
+def test_examples_parse():
+    root = arguments_parser()
+    examples = [example for parser in walk_commands(root) for example in list_examples(parser)]
+    assert len(examples) == sum(map(len, EXAMPLES.values()))
+    for example in examples:
+        assert root.parse_args(shlex.split(re.split("[<>]", example)[0])[1:]).run
+
+
+@pytest.mark.parametrize(("typed", "expected"), [("stack dep", "deploy"), ("logs --fo", "--follow")])
+def test_bash_completes_commands_and_options(typed, expected):
+    script = build_completion(arguments_parser(), "bash")
+    script += f'\nCOMP_WORDS=(swarmctl {typed}); COMP_CWORD=2; _shtab_swarmctl; echo "${{COMPREPLY[@]}}"'
+    assert subprocess.check_output(["bash"], input=script, text=True).strip() == expected

@@ -20,7 +20,8 @@ from swarm_agent import cli
 from swarm_agent.cli import progress
 from swarm_agent.cli.client import Failed
 from swarm_agent.cli.progress import emptying, outcome, rows_of
-from swarm_agent.cli.watching import MOST_ROWS, ProgressDisplay, ProgressRow, Sight, watch
+from swarm_agent.cli.terminal import ProgressRow
+from swarm_agent.cli.watching import MOST_ROWS, ProgressDisplay, Sight, watch
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.records import UpdateStatus
 from tests.unit.api.backend_double import NODE_ID, House, play, replace
@@ -50,12 +51,13 @@ def test_a_service_and_its_tasks() -> None:
     ]
     services = [service(Tasks=tasks), service("database", "converged", 9)]
     assert [row.text for row in rows_of(services, 38.4)] == [
-        "web       updating 4/9  [########..........]  start-first, 2 at a time, 38 s",
+        "web       updating 4/9",
         "  .3   node2  stopping",
         "  .5   node1  preparing",
         "  .6   -      pending  no suitable node (insufficient resources on 2 nodes)",
-        "database  converged 9/9  [##################]",
+        "database  converged 9/9",
     ]
+    assert rows_of(services, 38.4)[0][2:] == ((4, 9), "start-first, 2 at a time, 38 s")
 
 
 def test_large_stacks_fit() -> None:
@@ -94,8 +96,9 @@ def test_tasks_that_move_come_first() -> None:
         {"Service": "web", "Slot": 2, "TaskID": "b", "Says": "is stopping"},
     ]
     seen = emptying({"Node": "host1", "Availability": "drain", "Left": left}, 4, 7)
+    assert seen.rows[0].bar == (2, 4)
     assert [row.text for row in seen.rows] == [
-        "host1 is drain, 2 tasks left  [#########.........]  7 s",
+        "host1 is drain, 2 tasks left",
         "  web.2  is stopping",
         "  web.1  runs",
     ]
@@ -111,7 +114,7 @@ def test_a_task_that_failed_is_shown_until_another_runs(tmp_path: Path) -> None:
         home.backend.put(replace(first, status=status))
         (found,) = await home.get("/swarm-agent/progress?services=web")
         assert [row.text for row in rows_of([found], 0)] == [
-            "web  starting 2/3  [############......]  0 s",
+            "web  starting 2/3",
             "  .1   host1  failed  task: non-zero exit (1)",
         ]
 
@@ -268,10 +271,10 @@ def test_a_drain_in_a_terminal(tmp_path: Path) -> None:
         home.backend.put(replace(node, spec=replace(node.spec, availability="drain")))
         terminal = Terminal(home.path, "drain", "host1", "--wait", colour=False)
         seen = await asyncio.to_thread(until, terminal.end, "and 6 more")
-        assert "host1 is drain, 9 tasks left  [..................]" in seen
+        assert "host1 is drain, 9 tasks left" in seen
         assert max(map(len, re.sub(r"\x1b\[\??\d*[a-zA-Z]", "", seen).splitlines())) <= 60
         seen = await asyncio.to_thread(until, terminal.end, "more")
-        assert "\x1b[5A" in seen, "drawn again over the first rows"
+        assert "\x1b[1A\x1b[2K" * 5 in seen, "drawn again over the first rows"
         home.backend.settle()
         await asyncio.to_thread(until, terminal.end, "host1 is empty")
         assert await asyncio.to_thread(terminal.code) == 0

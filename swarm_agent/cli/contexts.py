@@ -1,0 +1,64 @@
+"""Chooses the agent to connect to, from options, variables and Docker contexts."""
+
+from __future__ import annotations
+
+import argparse
+import hashlib
+import json
+import os
+from pathlib import Path
+
+from swarm_agent.cli.client import CONTEXT, SSH, Failed
+from swarm_agent.config import AgentConfig
+
+AGENT_CONFIG = "/etc/swarm-agent"
+_UNIX = "unix://"
+
+
+def choose_endpoint(arguments: argparse.Namespace) -> str:
+    """Return a socket's path, or a URL that ``ApiConnection`` accepts. Raises Failed."""
+    if arguments.socket:
+        return str(arguments.socket)
+    if arguments.context:
+        return _read_context(arguments.context)
+    if host := arguments.host:
+        if not host.startswith((SSH, _UNIX)):
+            raise Failed(
+                f"--host {host}: only hosts like ssh://root@manager-1 can be reached; use --context for TCP"
+            )
+        return str(host.removeprefix(_UNIX))
+    if "SWARM_AGENT_SOCKET" in os.environ:
+        return os.environ["SWARM_AGENT_SOCKET"]
+    local = AgentConfig().socket
+    # Scripts on a node mean its own agent, whichever context is current.
+    if os.environ.get("DOCKER_HOST") or any(map(os.path.exists, (AGENT_CONFIG, local))):
+        return local
+    return _read_context(os.environ.get("DOCKER_CONTEXT") or _read_current_context())
+
+
+def find_docker_config() -> Path:
+    return Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker")
+
+
+def _read_current_context() -> str:
+    path = find_docker_config() / "config.json"
+    try:
+        return str(json.loads(path.read_bytes()).get("currentContext") or "default")
+    except FileNotFoundError:
+        return "default"
+    except (OSError, ValueError, AttributeError) as err:
+        raise Failed(f"cannot read the current Docker context from {path}: {err}") from err
+
+
+def _read_context(name: str) -> str:
+    if name == "default":
+        return AgentConfig().socket
+    digest = hashlib.sha256(os.fsencode(name)).hexdigest()
+    path = find_docker_config() / "contexts/meta" / digest / "meta.json"
+    try:
+        host = str(json.loads(path.read_bytes())["Endpoints"]["docker"]["Host"])
+    except FileNotFoundError:
+        raise Failed(f"Docker context {name!r} not found: see docker context ls") from None
+    except (OSError, ValueError, LookupError, TypeError) as err:
+        raise Failed(f"cannot read Docker context {name!r} from {path}: {err}") from err
+    return host.removeprefix(_UNIX) if host.startswith((SSH, _UNIX)) else CONTEXT + name

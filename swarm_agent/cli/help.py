@@ -1,0 +1,87 @@
+"""Groups of commands, examples and shell completion."""
+
+from __future__ import annotations
+
+import argparse
+import shutil
+import textwrap
+from collections.abc import Iterator
+
+GROUPS = {
+    "Deploy": "stack plan revisions rollback pause run rebalance",
+    "Data": "volume secret config registry backup restore",
+    "Monitor": "status top stats logs dashboard plot audit",
+    "Troubleshoot": "doctor why history drain exec whatif net log-level",
+    "Settings": "completion",
+}
+DEPRECATED = {"story": "history"}
+EXAMPLES = {
+    "": ("stack deploy -c compose.yaml shop", "why shop_web", "--context production doctor"),
+    "stack plan": ("shop", "-c base.yaml -c production.yaml shop"),
+    "stack deploy": ("shop", "--env-file production.env --prune shop"),
+    "stack export": ("shop > compose.yaml",),
+    "plan": ("web --image nginx:1.27 --replicas 5",),
+    "rollback": ("web --to 3 --wait",),
+    "rebalance": ("web", "--apply --wait"),
+    "secret set": ("db_password password.txt",),
+    "config set": ("nginx_conf nginx.conf",),
+    "registry login": ("-u deploy --password-stdin registry.example.com < token.txt",),
+    "backup": ("swarm.backup --key-file backup.key",),
+    "restore": ("swarm.backup --key-file backup.key --advertise-addr 192.0.2.11",),
+    "stats": ("--sort cpu", "--nodes", "web"),
+    "logs": ("-f --since 10m web", "-n 100 web.2"),
+    "dashboard": ("--open",),
+    "doctor trace": ("203.0.113.7 443",),
+    "doctor mute": ("SERVICE_SHORT --service web --for 2d --reason 'waiting for a new node'",),
+    "why": ("web",),
+    "drain": ("node2 --wait",),
+    "exec": ("--allow", "web.1 -- ls /"),
+    "whatif lose": ("node2", "--each zone"),
+    "completion": ("bash > /etc/bash_completion.d/swarmctl",),
+}
+
+
+class CommandParser(argparse.ArgumentParser):
+    """Adds examples to a command's help, and lists the top-level commands in groups."""
+
+    def format_help(self) -> str:
+        text = super().format_help()
+        if " " not in self.prog:
+            text = text.partition("\ncommands:\n")[0] + self._format_groups()
+        if examples := list_examples(self):
+            text += "\nexamples:\n" + "".join(f"  {example}\n" for example in examples)
+        return text
+
+    def _format_groups(self) -> str:
+        (commands,) = (action for action in self._actions if isinstance(action, argparse._SubParsersAction))
+        summaries = {row.dest: row.help for row in commands._choices_actions}
+        width = max(40, shutil.get_terminal_size().columns - 2)
+        lines = []
+        for title, names in GROUPS.items():
+            lines += ["", f"{title.lower()}:"]
+            for name in names.split():
+                lines += textwrap.wrap(f"  {name:12} {summaries[name]}", width, subsequent_indent=" " * 15)
+        return "\n".join([*lines, "", f"Run '{self.prog} COMMAND --help' for details.", ""])
+
+
+def list_examples(parser: argparse.ArgumentParser) -> list[str]:
+    return [f"{parser.prog} {rest}" for rest in EXAMPLES.get(parser.prog.partition(" ")[2], ())]
+
+
+def walk_commands(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParser]:
+    """Yield the parser and those of all commands below it, once each."""
+    yield parser
+    for action in parser._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            for command in dict.fromkeys(action.choices.values()):
+                yield from walk_commands(command)
+
+
+def build_completion(parser: argparse.ArgumentParser, shell: str) -> str:
+    import shtab  # noqa: PLC0415
+
+    for command in walk_commands(parser):
+        for action in command._actions:
+            if action.metavar == "FILE":
+                vars(action)["complete"] = shtab.FILE
+    return shtab.complete(parser, shell)

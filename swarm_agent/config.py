@@ -17,6 +17,7 @@ from swarm_agent.migrations.files import RENAMED_KEYS, rename_keys
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.records import Generic
+from swarm_agent.objects.text_files import decode_text
 from swarm_agent.objects.underlay import WIREGUARD_PORT
 
 log = logging.getLogger(__name__)
@@ -228,12 +229,12 @@ def load_config(path: Path, *, must_exist: bool) -> AgentConfig:
 def read_config(path: Path, *, must_exist: bool) -> str:
     """The file's text; "" if it is missing and need not exist."""
     try:
-        return path.read_text()
+        return decode_text(path.read_bytes())
     except FileNotFoundError as err:
         if must_exist:
             raise InvalidSpec(f"{path}: no such file") from err
         return ""
-    except (OSError, UnicodeDecodeError) as err:
+    except (OSError, UnicodeError) as err:
         raise InvalidSpec(f"{path}: {err}") from err
 
 

@@ -62,3 +62,9 @@ def fetch_compose() -> Path:
     """Return the ``docker-compose`` program, which also runs without ``docker``."""
     root = build_once(f"releases/{_COMPOSE}", lambda root: unpack_conda(_COMPOSE, _COMPOSE_SHA256, root))
     return next(root.rglob("docker-compose"))
+
+
+if __name__ == "__main__":
+    fetch_cli()
+    fetch_compose()
+    fetch_engine("28")

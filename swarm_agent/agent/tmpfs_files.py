@@ -140,7 +140,7 @@ def _file_system(folder: Path) -> str:
     """The type of the file system that contains ``folder``."""
     kind, longest = "", -1
     place = os.path.realpath(folder)
-    for line in Path("/proc/self/mountinfo").read_text().splitlines():
+    for line in Path("/proc/self/mountinfo").read_text(errors="surrogateescape").splitlines():
         before, _, after = line.partition(" - ")
         point = before.split()[4].replace("\\040", " ")
         inside = place == point or place.startswith(point.rstrip("/") + "/")

@@ -17,6 +17,7 @@ from swarm_agent.cli.client import EXIT_FAILED, ApiConnection, Failed, add_comma
 from swarm_agent.cli.terminal import ProgressRow
 from swarm_agent.cli.watching import EXIT_INTERRUPTED, EXIT_TIMED_OUT, ProgressDisplay, Sight, watch
 from swarm_agent.objects.backup_key import new_backup_key, shown
+from swarm_agent.objects.text_files import decode_text
 
 PIECE: Final = 1 << 20
 RECOVER_S: Final = 120.0  # how long the agent may take to start a swarm from a backup
@@ -123,10 +124,12 @@ def _mib(size: int) -> str:
 def _backup_key(path: str, *, make: bool) -> str:
     """The key in the file ``path``. With ``make``, a file that does not exist is created with a new key."""
     try:
-        return Path(path).read_text().strip()
+        return decode_text(Path(path).read_bytes()).strip()
     except FileNotFoundError as err:
         if not make:
             raise Failed(f"{path}: no such file. The key file was created together with the backup") from err
+    except UnicodeError as err:
+        raise Failed(f"{path} is not a key file: {err}") from err
     except OSError as err:
         raise Failed(str(err)) from err
     key = shown(new_backup_key(os.urandom))

@@ -13,6 +13,7 @@ from swarm_agent.cli.client import Failed, add_command, call
 from swarm_agent.cli.progress import left_on, progress, told, wait_for_services, wait_until_empty
 from swarm_agent.cli.terminal import print_table
 from swarm_agent.cli.watching import add_wait, patience
+from swarm_agent.objects.text_files import decode_text
 
 Json = dict[str, Any]
 
@@ -22,7 +23,9 @@ def plan(path: str, arguments: argparse.Namespace) -> None:
     """Show what a change to a service would do, without making it."""
     if arguments.spec:
         try:
-            text = sys.stdin.read() if arguments.spec == "-" else Path(arguments.spec).read_text()
+            text = (
+                sys.stdin.read() if arguments.spec == "-" else decode_text(Path(arguments.spec).read_bytes())
+            )
             spec = json.loads(text)
         except (OSError, ValueError) as err:
             raise Failed(f"cannot read a ServiceSpec from {arguments.spec}: {err}") from err

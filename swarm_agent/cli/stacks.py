@@ -17,9 +17,11 @@ from swarm_agent.cli.contexts import find_docker_config
 from swarm_agent.cli.progress import wait_for_services
 from swarm_agent.cli.terminal import print_table
 from swarm_agent.cli.watching import TIMEOUT_S
+from swarm_agent.compose.budget import ExpansionBudget, ProjectTooLarge
 from swarm_agent.compose.env_file import parse_env_file
 from swarm_agent.compose.nodes import ComposeError
 from swarm_agent.objects.registries import find_config_key
+from swarm_agent.objects.text_files import decode_text
 
 Json = dict[str, Any]
 DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
@@ -87,23 +89,28 @@ def _content(file: Path) -> str | None:
 def _environment(arguments: argparse.Namespace, folder: Path, warnings: list[str]) -> dict[str, str]:
     """The variables of this process and, where it has none, of the file .env beside the first Compose file. ``warnings``: receives those about that file."""
     found: dict[str, str] = {}
+    # As UTF-8 in any locale; one variable that is no text must not fail the request.
+    own = {k.decode(errors="replace"): v.decode(errors="replace") for k, v in os.environb.items()}
     for name in arguments.env_file or [folder / ".env"]:
         try:
-            text = Path(name).read_text()
+            text = decode_text(Path(name).read_bytes())
             values = parse_env_file(
                 text,
                 str(name),
-                {**found, **os.environ},
+                {**found, **own},
                 lambda place, said: warnings.append(f"{place}: {said}"),
+                ExpansionBudget(),
             )
         except FileNotFoundError as err:
             if arguments.env_file:
                 raise Failed(f"there is no file {name}") from err
             continue
-        except (OSError, ComposeError, UnicodeDecodeError) as err:
+        except ProjectTooLarge as err:
+            raise Failed(": ".join(map(str, err.args))) from err
+        except (OSError, ComposeError, UnicodeError) as err:
             raise Failed(f"cannot read {name}: {err}") from err
         found |= {key: value for key, value in values.items() if value is not None}
-    return {**found, **os.environ}
+    return {**found, **own}
 
 
 def _logins(helper_errors: dict[str, Failed]) -> Json:
@@ -113,7 +120,7 @@ def _logins(helper_errors: dict[str, Failed]) -> Json:
     """
     folder = find_docker_config()
     try:
-        config: Json = json.loads((folder / "config.json").read_text())
+        config: Json = json.loads((folder / "config.json").read_bytes())
     except FileNotFoundError:
         return {}
     except (OSError, ValueError) as err:

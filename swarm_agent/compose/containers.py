@@ -76,10 +76,12 @@ def container(service: ComposeFields, names: StackNames) -> ContainerSpec:
 def _environment(service: ComposeFields) -> tuple[str, ...]:
     """``NAME=value``, sorted, as the docker command sends it. A name without a value takes the one of the client, if that has one."""
     found: dict[str, str | None] = {}
-    for item in service.items("env_file"):
-        found |= _env_file(item)
-    found |= service.pairs("environment") or {}
     client = service.reading.sources.environment
+    for item in service.items("env_file"):
+        found |= {name: value for name, value in _env_file(item).items() if value is not None}
+    found |= service.pairs("environment") or {}
+    inherited = sum(len(client.get(name, "")) for name, value in found.items() if value is None)
+    service.reading.output.charge(service.place, 0, inherited)
     return tuple(
         sorted(
             name if (text := client.get(name) if value is None else value) is None else f"{name}={text}"
@@ -99,9 +101,10 @@ def _env_file(item: ComposeFields) -> dict[str, str | None]:
         text = item.reading.text(path, item.place, required=required is not False)
         if text is None:
             return {}
+        reading = item.reading
         if form == "raw":
-            return parse_raw_env_file(text, path)
-        return parse_env_file(text, path, item.reading.sources.environment, item.reading.warn_of_line)
+            return parse_raw_env_file(text, path, reading.sources.environment, reading.input)
+        return parse_env_file(text, path, reading.sources.environment, reading.warn_of_line, reading.input)
     except ComposeError as err:
         item.reading.error(err.place, item.path, err.message)
         return {}
@@ -156,14 +159,8 @@ def _healthcheck(check: ComposeFields | None) -> Healthcheck | None:
 
 def _hosts(service: ComposeFields) -> tuple[str, ...]:
     """``address name``, the notation of swarmkit."""
-    out = []
-    for name, addresses in service.lists("extra_hosts").items():
-        for address in addresses:
-            if address == "host-gateway":
-                service.warn("extra_hosts", f"{name}: host-gateway has no effect on a swarm; name an address")
-            else:
-                out.append(f"{address} {name}")
-    return tuple(out)
+    hosts = service.lists("extra_hosts")
+    return tuple(f"{address} {name}" for name, addresses in hosts.items() for address in addresses)
 
 
 def _dns(service: ComposeFields) -> DNSConfig | None:

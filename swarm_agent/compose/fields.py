@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import difflib
 import re
-import shlex
 from collections.abc import Callable
 from typing import TypeVar
 
+from swarm_agent.compose.budget import count_bytes
+from swarm_agent.compose.command_line import split_command
 from swarm_agent.compose.nodes import Place, Scalar, YamlNode, scalar_text
 from swarm_agent.compose.sources import Reading
 from swarm_agent.objects.durations import parse_duration
 
 T = TypeVar("T")
-_SIZE = re.compile(r"(\d+(?:\.\d+)?) ?([kmgtp]?)i?b?", re.IGNORECASE)
+_SIZE = re.compile(r"(\d{1,20}(?:\.\d+)?) ?([kmgtp]?)i?b?", re.IGNORECASE)
 _TRUE = ("y", "yes", "true", "on", "1")
 _FALSE = ("n", "no", "false", "off", "0")
 
@@ -23,6 +24,7 @@ class ComposeFields:
 
     def __init__(self, reading: Reading, node: YamlNode, path: str) -> None:
         self.reading = reading
+        reading.output.charge(node.place, 1, len(path))
         self.path = path
         self.place = node.place
         self._known: dict[str, None] = {}
@@ -82,6 +84,7 @@ class ComposeFields:
         if isinstance(node.value, dict | list):
             self.reading.error(node.place, path, "must be a single value")
             return None
+        self.reading.output.charge(node.place, 0, len(path) + count_bytes(str(node.value)))
         try:
             return parse(node.value)
         except ValueError as err:
@@ -133,7 +136,9 @@ class ComposeFields:
         node = self._node(key)
         if node is None or isinstance(node.value, list):
             return self.texts(key)
-        return self._read(key, lambda value: tuple(shlex.split(scalar_text(value))))
+        if isinstance(node.value, str):
+            self.reading.output.charge(node.place, sum(map(node.value.count, " \t\r\n'\"\\")))
+        return self._read(key, lambda value: split_command(scalar_text(value)))
 
     def pairs(self, key: str) -> dict[str, str | None] | None:
         """Texts by name; None for a name without a value."""
@@ -143,6 +148,7 @@ class ComposeFields:
         if not isinstance(node.value, dict):
             self.error(key, "must be a mapping")
             return None
+        self.reading.output.charge(node.place, len(node.value), sum(map(len, node.value)))
         out: dict[str, str | None] = {}
         for name, part in node.value.items():
             path = f"{self._path(key)}.{name}"
@@ -151,7 +157,7 @@ class ComposeFields:
                 self.reading.warn(
                     part.place,
                     path,
-                    f"{part.written} is a number and means {out[name]}: write it in quotes to keep it as it is",
+                    "YAML changes the spelling of this number or boolean: quote it to keep it as it is",
                 )
         return out
 

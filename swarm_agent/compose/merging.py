@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import json
+
 from swarm_agent.compose.nodes import YamlNode
+
+_encode = json.JSONEncoder(sort_keys=True).encode
 
 
 def merge(base: YamlNode, over: YamlNode) -> YamlNode:
@@ -19,8 +23,9 @@ def merge(base: YamlNode, over: YamlNode) -> YamlNode:
             out[key] = merge(out[key], value) if key in out else value
         return over._replace(value=out)
     if isinstance(base.value, list) and isinstance(over.value, list):
-        known = [plain(node) for node in base.value]
-        return over._replace(value=[*base.value, *(node for node in over.value if plain(node) not in known)])
+        known = {_encode(plain(node)) for node in base.value}
+        added = (node for node in over.value if _encode(plain(node)) not in known)
+        return over._replace(value=[*base.value, *added])
     if over.value is None and isinstance(base.value, dict | list):
         return base  # "networks:" with nothing below it
     return over

@@ -6,6 +6,7 @@ import msgspec
 
 from swarm_agent.compose.fields import ComposeFields, parse_mode, parse_size
 from swarm_agent.compose.names import StackNames
+from swarm_agent.compose.short_forms import UNKNOWN_OPTIONS
 from swarm_agent.objects.specs import BindOptions, DriverSpec, Mount, TmpfsOptions, VolumeOptions
 
 _RECURSIVE: dict[str, dict[str, bool]] = {
@@ -31,6 +32,8 @@ def _mount(item: ComposeFields, names: StackNames) -> Mount:
     for key, given in options.items():
         if given is not None and key != kind:
             item.error(key, f"means nothing for a mount of type {kind}")
+    for option in item.texts(UNKNOWN_OPTIONS) or ():
+        item.warn("", f"option {option!r} has no effect on a mount of type {kind}")
     source = item.text("source")
     if kind == "bind" and not source:
         item.error("source", "a bind mount needs the path on the host")

@@ -10,9 +10,10 @@ from typing import Any, NamedTuple
 
 import yaml
 
+from swarm_agent.compose.budget import MAX_DEPTH, ExpansionBudget, count_bytes
+
 Scalar = str | int | float | bool | None
-MAX_DEPTH = 64
-MAX_NODES = 200_000  # with aliases counted as often as they are used
+MAX_DIGITS = 3500  # also in hex, within the 4300 decimal digits that Python converts
 
 # libyaml's parser delivers events without recursion, so that no document can exhaust the stack
 _LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
@@ -59,7 +60,7 @@ class YamlNode(NamedTuple):
         return self.value if isinstance(self.value, list) else []
 
 
-def parse_documents(text: str, file: str) -> list[YamlNode]:
+def parse_documents(text: str, file: str, budget: ExpansionBudget) -> list[YamlNode]:
     """All documents of a file.
 
     Raises:
@@ -67,7 +68,7 @@ def parse_documents(text: str, file: str) -> list[YamlNode]:
     """
     try:
         events = yaml.parse(text, Loader=_LOADER)
-        return list(_Builder(file, events).documents())
+        return list(_Builder(file, events, budget).documents())
     except yaml.MarkedYAMLError as err:
         mark = err.problem_mark or err.context_mark
         problem = " ".join(filter(None, (err.context, err.problem)))
@@ -76,12 +77,22 @@ def parse_documents(text: str, file: str) -> list[YamlNode]:
         raise ComposeError(Place(file, 1), f"not valid YAML: {err}") from err
 
 
+class _Anchor(NamedTuple):
+    """An anchored value, and what each alias of it expands to."""
+
+    node: YamlNode
+    values: int
+    size: int
+    height: int
+
+
 class _Builder:
-    def __init__(self, file: str, events: Iterator[Any]) -> None:
+    def __init__(self, file: str, events: Iterator[Any], budget: ExpansionBudget) -> None:
         self._file = file
         self._events = events
-        self._anchors: dict[str, tuple[YamlNode, int]] = {}
-        self._count = 0
+        self._anchors: dict[str, _Anchor] = {}
+        self._budget = budget
+        self._deepest = 0  # within the value that is being built
 
     def documents(self) -> Iterator[YamlNode]:
         for event in self._events:
@@ -93,17 +104,20 @@ class _Builder:
         place = Place(self._file, event.start_mark.line + 1)
         if isinstance(event, yaml.AliasEvent):
             if event.anchor not in self._anchors:
-                raise ComposeError(place, f"there is no anchor &{event.anchor} before this")
-            node, size = self._anchors[event.anchor]
-            self._grow(size, place)
-            return node
-        if depth > MAX_DEPTH:
-            raise ComposeError(place, f"values are nested more than {MAX_DEPTH} deep")
-        before = self._count
-        self._grow(1, place)
+                # Without the name: it may be a password that begins with *.
+                raise ComposeError(place, "there is no anchor for this alias; quote text that begins with *")
+            anchor = self._anchors[event.anchor]
+            self._grow(place, anchor.values, anchor.size, depth + anchor.height)
+            return anchor.node
+        budget = self._budget
+        values, size, outer = budget.values, budget.bytes, self._deepest
+        self._deepest = depth
+        self._grow(place, 1, count_bytes(getattr(event, "value", "")), depth)
         tag = event.tag if event.tag in ("!reset", "!override") else ""
         if isinstance(event, yaml.ScalarEvent):
             plain = event.implicit[0] or (tag and not event.value)
+            if plain and _is_too_long(event.value):
+                raise ComposeError(place, f"a number has more than {MAX_DIGITS} digits: quote it")
             value = unquoted_value(event.value) if plain else event.value
             written = event.value if plain and not isinstance(value, str) else ""
             node = YamlNode(value, place, tag, written)
@@ -112,13 +126,16 @@ class _Builder:
         else:
             node = YamlNode(self._mapping(depth), place, tag)
         if event.anchor:
-            self._anchors[event.anchor] = (node, self._count - before)
+            height = self._deepest - depth
+            self._anchors[event.anchor] = _Anchor(node, budget.values - values, budget.bytes - size, height)
+        self._deepest = max(self._deepest, outer)
         return node
 
-    def _grow(self, nodes: int, place: Place) -> None:
-        self._count += nodes
-        if self._count > MAX_NODES:
-            raise ComposeError(place, f"the file has more than {MAX_NODES} values")
+    def _grow(self, place: Place, values: int, size: int, depth: int) -> None:
+        if depth > MAX_DEPTH:
+            raise ComposeError(place, f"values are nested more than {MAX_DEPTH} deep")
+        self._deepest = max(self._deepest, depth)
+        self._budget.charge(place, values, size)
 
     def _sequence(self, depth: int) -> Iterator[YamlNode]:
         while not isinstance(event := next(self._events), yaml.SequenceEndEvent):
@@ -143,10 +160,24 @@ class _Builder:
         return {**{k: v for k, v in merged.items() if k not in own}, **own}
 
 
+def charge_tree(budget: ExpansionBudget, node: YamlNode, place: Place) -> None:
+    """Count one more use of a value."""
+    text = node.value if isinstance(node.value, str) else "".join(node.mapping)
+    budget.charge(place, 1, count_bytes(text))
+    for part in (*node.mapping.values(), *node.sequence):
+        charge_tree(budget, part, place)
+
+
+def _is_too_long(text: str) -> bool:
+    return len(text) > MAX_DIGITS and _INTEGER.fullmatch(text) is not None
+
+
 def unquoted_value(text: str) -> Scalar:
     """The value of a scalar without quotes, as Docker's own parser sees it: 0440 is octal, and ``yes`` is a word."""
     if text in _WORDS:
         return _WORDS[text]
+    if _is_too_long(text):
+        return math.inf
     match = _INTEGER.fullmatch(text)
     if match is not None:
         for digits, base in zip(match.groups()[1:], (2, 8, 16, 10), strict=True):

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import functools
 import posixpath
 from collections.abc import Mapping
 
+from swarm_agent.compose.budget import MAX_DEPTH, MAX_INCLUDES, ProjectTooLarge
 from swarm_agent.compose.env_file import parse_env_file
 from swarm_agent.compose.interpolation import interpolate
 from swarm_agent.compose.merging import merge, plain, without_reset
-from swarm_agent.compose.nodes import ComposeError, Place, YamlNode, parse_documents
+from swarm_agent.compose.nodes import ComposeError, Place, YamlNode, charge_tree, parse_documents
 from swarm_agent.compose.short_forms import Folder, long_resource, long_service
 from swarm_agent.compose.sources import Reading
 
@@ -21,7 +23,7 @@ def load_project(reading: Reading) -> YamlNode:
     sources = reading.sources
     if not sources.files:
         raise ComposeError(Place("", 0), "no Compose file was given")
-    folder = Folder(posixpath.dirname(sources.files[0]), sources.environment.get("HOME", ""))
+    folder = Folder(posixpath.dirname(sources.files[0]), sources.environment.get("HOME", ""), reading.input)
     tree = _Loader(reading, sources.environment).load(sources.files, folder, Place(sources.files[0], 1))
     return without_reset(_enabled(tree, reading))
 
@@ -36,11 +38,14 @@ class _Loader:
         self._reading = reading
         self._variables = variables
         self._within = within  # the files that include this one
+        self._bases: dict[str, YamlNode] = {}  # files that `extends` names
 
     def load(self, paths: tuple[str, ...], folder: Folder, place: Place) -> YamlNode:
         tree = YamlNode({}, place)
         for path in paths:
             for document in self._documents(path, folder, place):
+                # Each document copies the sections that were merged before it.
+                self._reading.input.charge(document.place, sum(len(_section(tree, s)) for s in SECTIONS))
                 own = self._extended(document, tree, path, folder)
                 tree = merge(tree, self._with_included(own, folder))
         return tree
@@ -49,14 +54,15 @@ class _Loader:
         """The documents of a file with its variables replaced and its fields in their long forms."""
         text = self._reading.text(path, place)
         out = []
-        for document in parse_documents(text or "", path):
+        for document in parse_documents(text or "", path, self._reading.input):
             if document.value is None:
                 continue
             if not isinstance(document.value, dict):
                 raise ComposeError(
                     document.place, "a Compose file must be a mapping that begins with services:"
                 )
-            out.append(self._long(interpolate(document, self._variables, self._unset), folder))
+            expanded = interpolate(document, self._variables, self._unset, self._reading.input)
+            out.append(self._long(expanded, folder))
         return out
 
     def _unset(self, node: YamlNode, name: str) -> None:
@@ -119,12 +125,12 @@ class _Loader:
         if file is not None:
             path = folder.absolute(file, str(file.value))
             folder = folder._replace(path=posixpath.dirname(path))
-            tree = YamlNode({}, file.place)
-            for document in self._documents(path, folder, file.place):
-                tree = merge(tree, document)
+            if path not in self._bases:
+                documents = self._documents(path, folder, file.place)
+                self._bases[path] = functools.reduce(merge, documents, YamlNode({}, file.place))
             if path in self._reading.needed:
                 return own
-            known = _section(tree, section)
+            known = _section(self._bases[path], section)
         base = (path, section, name.value)
         seen = (*seen, at)
         if base in seen:
@@ -133,6 +139,9 @@ class _Loader:
             )
         if name.value not in known:
             raise ComposeError(wanted.place, f"there is no {name.value} under {section}: in {path}")
+        if len(seen) > MAX_DEPTH:
+            raise ProjectTooLarge(wanted.place, f"extends is nested more than {MAX_DEPTH} deep")
+        charge_tree(self._reading.input, known[name.value], wanted.place)
         return merge(self._extend(known[name.value], known, base, folder, seen), own)
 
     # --- include -----------------------------------------------------------------------------------------------------------
@@ -160,6 +169,11 @@ class _Loader:
         first = listed["path"][0]
         if first in self._within:
             raise ComposeError(item.place, f"{first} includes itself")
+        if len(self._within) >= MAX_DEPTH:
+            raise ProjectTooLarge(item.place, f"include is nested more than {MAX_DEPTH} deep")
+        self._reading.includes += len(listed["path"])
+        if self._reading.includes > MAX_INCLUDES:
+            raise ProjectTooLarge(item.place, f"the project includes files more than {MAX_INCLUDES} times")
         directory = fields.get("project_directory")
         own = folder._replace(
             path=posixpath.dirname(first)
@@ -170,7 +184,11 @@ class _Loader:
         for path in listed["env_file"] or [posixpath.join(own.path, ".env")]:
             text = self._reading.text(path, item.place, required=bool(listed["env_file"]))
             found = parse_env_file(
-                text or "", path, {**defaults, **self._variables}, self._reading.warn_of_line
+                text or "",
+                path,
+                {**defaults, **self._variables},
+                self._reading.warn_of_line,
+                self._reading.input,
             )
             defaults |= {name: value for name, value in found.items() if value is not None}
         loader = _Loader(self._reading, {**defaults, **self._variables}, (*self._within, first))

@@ -143,6 +143,7 @@ def _data(declared: Declared, sources: tuple[str, ...], *, has_driver: bool = Fa
         value = given.reading.sources.environment.get(text)
         if value is None:
             given.error("environment", f"variable {text} is not set")
+        given.reading.output.charge(given.place, 0, len(value or ""))
         return base64.b64encode((value or "").encode()).decode()
     try:
         data = given.reading.file(text, given.place_of("file"))

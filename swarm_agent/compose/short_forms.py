@@ -11,13 +11,15 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import NamedTuple
 
+from swarm_agent.compose.budget import ExpansionBudget
 from swarm_agent.compose.nodes import ComposeError, YamlNode, scalar_text
 
-MAX_PORTS = 1000  # of one range
+UNKNOWN_OPTIONS = "x-unknown-options"  # of a short mount; Docker's tools drop them, and we warn
 _PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
 _CONSISTENCIES = ("consistent", "cached", "delegated")
 _PORT = re.compile(
-    r"(?:(?P<ip>\[[0-9a-fA-F:.]+\]|[0-9]+(?:\.[0-9]+){3})?:)?(?:(?P<published>[0-9]*(?:-[0-9]+)?):)?(?P<target>[0-9]+(?:-[0-9]+)?)(?:/(?P<protocol>[a-zA-Z]+))?"
+    r"(?:(?P<ip>\[[0-9a-fA-F:.]+\]|[0-9]+(?:\.[0-9]+){3}|(?:[0-9a-fA-F]*:){2,7}[0-9a-fA-F]*(?=:.*:))?:)?"
+    r"(?:(?P<published>[0-9]*(?:-[0-9]+)?):)?(?P<target>[0-9]+(?:-[0-9]+)?)(?:/(?P<protocol>[a-zA-Z]*))?"
 )
 
 
@@ -26,12 +28,14 @@ class Folder(NamedTuple):
 
     path: str
     home: str  # "" if the client did not say
+    budget: ExpansionBudget
 
     def absolute(self, node: YamlNode, text: str) -> str:
         if text == "~" or text.startswith("~/"):
             if not self.home:
                 raise ComposeError(node.place, f"{text}: the variable HOME is not set")
             text = self.home + text[1:]
+        self.budget.charge(node.place, 0, len(self.path) + len(self.home))
         return posixpath.normpath(posixpath.join(self.path, text))
 
 
@@ -142,8 +146,7 @@ def _hosts(node: YamlNode, folder: Folder) -> YamlNode:  # noqa: ARG001
             pairs.append((match[1], item._replace(value=match[2])))
     for name, address in pairs:
         plain = address._replace(value=_text(address).removeprefix("[").removesuffix("]"))
-        known = out.get(name)
-        out[name] = YamlNode([*(known.sequence if known is not None else ()), plain], address.place)
+        out.setdefault(name, YamlNode([], address.place)).sequence.append(plain)
     return node._replace(value=out)
 
 
@@ -188,27 +191,30 @@ def _within(forms: dict[str, _Form], node: YamlNode, folder: Folder) -> YamlNode
 
 
 # --- ports -------------------------------------------------------------------------------------------------------------
-def _ports(node: YamlNode, folder: Folder) -> YamlNode:  # noqa: ARG001
+def _ports(node: YamlNode, folder: Folder) -> YamlNode:
     out = {}
     for item in _items(node):
-        for port in [item] if isinstance(item.value, dict) else _short_port(item):
+        for port in [item] if isinstance(item.value, dict) else _short_port(item, folder.budget):
             given = {"protocol": YamlNode("tcp", port.place), **port.mapping}
             parts = (given.get(key) for key in ("host_ip", "published", "target", "protocol"))
             out[":".join("" if part is None else _text(part).lower() for part in parts)] = port
     return node._replace(value=out)
 
 
-def _short_port(item: YamlNode) -> Iterator[YamlNode]:
+def _short_port(item: YamlNode, budget: ExpansionBudget) -> Iterator[YamlNode]:
     """``[[address:]published:]target[/protocol]``, where ports may be ranges."""
     text = _text(item)
-    match = _PORT.fullmatch(text)
+    match = _PORT.fullmatch(text) if len(text) < 100 else None
     if match is None:
         raise ComposeError(
             item.place, f"{text!r} is no port: write target, published:target or address:published:target"
         )
     targets, published = _range(item, match["target"]), _range(item, match["published"] or "")
+    if published and len(targets) == 1:
+        targets *= len(published)  # as `docker stack` does: every port of the range leads to the target
     if published and len(published) != len(targets):
         raise ComposeError(item.place, f"{text!r}: both ranges must have the same length")
+    budget.charge(item.place, 4 * len(targets))
     for i, target in enumerate(targets):
         port: dict[str, YamlNode] = {"target": YamlNode(target, item.place)}
         port["protocol"] = YamlNode((match["protocol"] or "tcp").lower(), item.place)
@@ -224,7 +230,7 @@ def _range(item: YamlNode, text: str) -> list[int]:
         return []
     first, _, last = text.partition("-")
     ports = range(int(first or 0), int(last or first) + 1)
-    if not ports or ports[-1] > 65535 or len(ports) > MAX_PORTS:
+    if not ports or ports[-1] > 65535:
         raise ComposeError(item.place, f"{text!r} is no range of ports")
     return list(ports)
 
@@ -258,19 +264,25 @@ def _short_mount(item: YamlNode) -> YamlNode:
     source, target = parts[:2]
     kind = "bind" if source[0] in "./~" else "volume"
     mount = {"type": at(kind), "source": at(source), "target": at(target)}
-    for option in parts[2].split(",") if len(parts) == 3 else ():
+    options: dict[str, YamlNode] = {}
+    unknown = []
+    for option in filter(None, parts[2].split(",")) if len(parts) == 3 else ():
         if option in ("ro", "rw"):
             mount["read_only"] = at(option == "ro")
         elif option in _PROPAGATIONS and kind == "bind":
-            mount["bind"] = at({"propagation": at(option)})
+            options["propagation"] = at(option)
         elif option in ("z", "Z") and kind == "bind":
-            mount["bind"] = at({"selinux": at(option)})
+            options["selinux"] = at(option)
         elif option in ("nocopy", "volume-nocopy") and kind == "volume":
-            mount["volume"] = at({"nocopy": at(value=True)})
+            options["nocopy"] = at(value=True)
         elif option in _CONSISTENCIES:
             mount["consistency"] = at(option)
-        else:
-            raise ComposeError(item.place, f"{text!r}: a {kind} has no option {option!r}")
+        elif option != "z":  # the engine gives every volume that label
+            unknown.append(at(option))
+    if options:
+        mount[kind] = at(options)
+    if unknown:
+        mount[UNKNOWN_OPTIONS] = at(unknown)
     return at(mount)
 
 

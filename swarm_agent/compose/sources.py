@@ -6,7 +6,9 @@ from collections.abc import Mapping
 
 import msgspec
 
+from swarm_agent.compose.budget import MAX_ERRORS, ExpansionBudget, ProjectTooLarge
 from swarm_agent.compose.nodes import ComposeError, Place
+from swarm_agent.objects.text_files import decode_text
 
 
 class Sources(msgspec.Struct, frozen=True, kw_only=True):
@@ -47,8 +49,13 @@ class Reading:
         self.errors: dict[Remark, None] = {}
         self.warnings: dict[Remark, None] = {}  # above all, what the files ask for and a swarm does not do
         self.needed: dict[str, None] = {}
+        self.includes = 0
+        self.input = ExpansionBudget()  # of the files
+        self.output = ExpansionBudget()  # of the specs, which repeat a volume's options in each mount
 
     def error(self, place: Place, path: str, text: str) -> None:
+        if len(self.errors) >= MAX_ERRORS:
+            raise ProjectTooLarge(place, f"stopped after {MAX_ERRORS} errors")
         self.errors[Remark(place.file, place.line, path, text)] = None
 
     def warn(self, place: Place, path: str, text: str) -> None:
@@ -66,11 +73,12 @@ class Reading:
         data = self.sources.contents[path]
         if data is None and required:
             raise ComposeError(place, f"there is no file {path}")
+        self.input.charge(place, 1, len(data or b""))
         return data
 
     def text(self, path: str, place: Place, *, required: bool = True) -> str | None:
         data = self.file(path, place, required=required)
         try:
-            return None if data is None else data.decode()
-        except UnicodeDecodeError as err:
-            raise ComposeError(place, f"{path} is not UTF-8 text") from err
+            return None if data is None else decode_text(data)
+        except UnicodeError as err:
+            raise ComposeError(place, f"{path}: {err}") from err

@@ -7,6 +7,7 @@ import re
 import msgspec
 
 from swarm_agent.compose import resources, services
+from swarm_agent.compose.budget import ProjectTooLarge
 from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.names import read_names
 from swarm_agent.compose.nodes import ComposeError
@@ -43,11 +44,12 @@ def read_stack(sources: Sources, name: str = "") -> Project:
     """
     reading = Reading(sources)
     try:
-        tree = load_project(reading)
+        stack = _stack(ComposeFields(reading, load_project(reading), ""), name, reading)
     except ComposeError as err:
-        reading.error(err.place, "", err.message)
-    else:
-        stack = _stack(ComposeFields(reading, tree, ""), name, reading)
+        reading.errors[Remark(*err.place, "", err.message)] = None
+    except ProjectTooLarge as err:
+        place, message = err.args
+        reading.errors[Remark(place.file, place.line, "", message)] = None
     if reading.needed:
         raise FilesNeeded(tuple(reading.needed))
     if reading.errors:
@@ -56,6 +58,7 @@ def read_stack(sources: Sources, name: str = "") -> Project:
 
 
 def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
+    has_errors = bool(reading.errors)  # services with errors are missing from the tree
     given = project.text("name")
     name = name or given or ""
     if not _NAME.fullmatch(name):
@@ -66,7 +69,7 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
     project.ignore(models="run the model as a service")
     names = read_names(name, project)
     entries, jobs = project.entries("services"), project.entries("jobs")
-    if not entries and not jobs:
+    if not entries and not jobs and not has_errors:
         project.error("services", "there is no service")
     for both in entries.keys() & jobs.keys():
         project.error("jobs", f"{both} is a service, too: names must differ")

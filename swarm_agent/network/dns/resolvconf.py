@@ -109,7 +109,7 @@ def for_container(search: tuple[str, ...], options: tuple[str, ...], host: Resol
 
 def _text(path: Path) -> str:
     try:
-        return path.read_text()
+        return path.read_text("utf-8", "replace")
     except (OSError, UnicodeDecodeError):
         return ""
 

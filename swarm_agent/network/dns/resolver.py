@@ -148,8 +148,8 @@ class Zone:
 def upstreams(path: Path) -> list[str]:
     """The host's DNS servers, in order; none if the file cannot be read."""
     try:
-        text = path.read_text()
-    except (OSError, UnicodeDecodeError) as error:
+        text = path.read_text("utf-8", "replace")
+    except OSError as error:
         log.warning(f"cannot read {path}, so containers cannot resolve names outside the swarm: {error}")
         return []
     words = [line.split() for line in text.splitlines()]

@@ -132,7 +132,7 @@ class Programs:
                 return
             try:
                 found = {_inode(fd) for fd in (folder / "fd").iterdir()} & unknown
-                name = (folder / "comm").read_text().strip() if found else ""
+                name = (folder / "comm").read_text("utf-8", "replace").strip() if found else ""
             except OSError:  # the process has ended in the meantime
                 continue
             for inode in found:

@@ -313,7 +313,7 @@ def test_all_faults_are_reported_with_their_places() -> None:
         ("services: [", "not valid YAML"),
         ("just text", "must be a mapping"),
         ("services: {a: {image: x}, a: {image: y}}", "a is already defined in line 1"),
-        ("services: {a: *b}", "there is no anchor &b"),
+        ("services: {a: *b}", "there is no anchor"),
         ("[" * 100, "nested more than 64 deep"),
         ("services: {a: {image: '${X'}}", "closing brace is missing"),
         ("services: {a: {image: '${X:?say which}'}}", "variable X needs a value: say which"),
@@ -343,7 +343,7 @@ def test_what_a_swarm_cannot_do_is_said_with_its_line() -> None:
 def test_a_number_that_loses_its_form_is_pointed_out() -> None:
     stack = read("services: {web: {image: a, environment: {VERSION: 1.10, PORT: 80}}}")
     assert [remark.text for remark in stack.warnings] == [
-        "1.10 is a number and means 1.1: write it in quotes to keep it as it is"
+        "YAML changes the spelling of this number or boolean: quote it to keep it as it is"
     ]
 
 
@@ -351,7 +351,7 @@ def test_variables_without_a_value_in_env_files_are_pointed_out() -> None:
     text = "services: {web: {image: a, env_file: e_env}}".replace("e_env", "e.env")
     project = read(text, e_env="A=1\nPW=pa$word\nB='pa$word'\nC=${A}${D:-}\n")
     assert [str(warning) for warning in project.warnings] == [
-        "/app/e.env:2: PW: variable word is not set and counts as empty; to keep the dollar sign, put the value in single quotes"
+        "/app/e.env:2: PW: a variable in the value is not set and counts as empty; to keep the dollar sign, put the value in single quotes"
     ]
 
 

@@ -1,0 +1,34 @@
+"""Limits on the expanded size of a project. Files can expand without bound, and a manager reads them."""
+
+from __future__ import annotations
+
+MAX_VALUES = 200_000
+MAX_BYTES = 32 << 20
+MAX_DEPTH = 64  # of values, of `extends` and of `include`
+MAX_INCLUDES = 1000
+MAX_ERRORS = 100
+
+
+class ProjectTooLarge(Exception):
+    """Ends the reading at once, unlike the errors that are collected."""
+
+
+class ExpansionBudget:
+    """Counts what aliases, variables, ranges and files expand to, each time they are used."""
+
+    def __init__(self) -> None:
+        self.values = 0
+        self.bytes = 0
+
+    def charge(self, place: object, values: int, size: int = 0) -> None:
+        """Call before the expansion. Raises ProjectTooLarge, which names ``place``."""
+        self.values += values
+        self.bytes += size
+        if self.values > MAX_VALUES:
+            raise ProjectTooLarge(place, f"the project expands to more than {MAX_VALUES} values")
+        if self.bytes > MAX_BYTES:
+            raise ProjectTooLarge(place, f"the project expands to more than {MAX_BYTES >> 20} MiB")
+
+
+def count_bytes(text: str) -> int:
+    return len(text) if text.isascii() else len(text.encode(errors="replace"))

@@ -1,0 +1,113 @@
+"""Projects that expand without bound, files as editors save them, and passwords in invalid lines."""
+
+import pytest
+
+from swarm_agent.compose.sources import Sources
+from swarm_agent.compose.stack import read_stack
+from swarm_agent.config import read_config
+from swarm_agent.objects.text_files import decode_text
+from tests.unit.compose.test_stack import ctr, faults, read, web
+
+BIG = "x" * 200_000
+WITH_ENV_FILE = "services: {a: {image: a, env_file: a.env}}"
+
+
+def repeat(line, count):
+    return "".join(line.replace("@", str(n + 1)).replace("%", str(n)) + "\n" for n in range(count))
+
+
+def repeat_service(fields, count=1000):
+    return "services:\n" + repeat(f"  s@: {{image: a, {fields}}}", count)
+
+
+OVERSIZED = {
+    "aliased text": ("32 MiB", f"x-a: &a {BIG}\nx-b: [{'*a,' * 10_000}]", {}),
+    "aliased depth": ("64 deep", "x-0: &a0 x\n" + repeat(f"x-@: &a@ {'[' * 50}*a%{']' * 50}", 20), {}),
+    "variables": ("32 MiB", f"x-a: {'$A' * 10_000}", {"env": {"A": BIG}}),
+    "inherited variables": ("32 MiB", repeat_service("environment: [A]"), {"env": {"A": BIG}}),
+    "doubling env file": ("32 MiB", WITH_ENV_FILE, {"a_env": "A=x\n" + "A=$A$A\n" * 60}),
+    "shared env file": ("32 MiB", repeat_service("env_file: a.env"), {"a_env": f"A={BIG}"}),
+    "env file lines": ("200000 values", WITH_ENV_FILE, {"a_env": "A=1\n" * 200_001}),
+    "shared secret": ("32 MiB", "secrets:\n" + repeat("  s@: {file: key}", 1000), {"key": BIG}),
+    "extended text": ("32 MiB", repeat_service("extends: base") + f"  base: {{user: {BIG}}}", {}),
+    "extends chain": ("64 deep", repeat_service("extends: s%") + "  s0: {}", {}),
+    "volume labels": (
+        "32 MiB",
+        repeat_service("volumes: ['v:/v']") + f"volumes: {{v: {{labels: {{a: {BIG}}}}}}}",
+        {},
+    ),
+    "port ranges": ("200000 values", repeat_service("ports: [1-60000]"), {}),
+    "include chain": ("64 deep", "include: [f0]", {f"f{n}": f"include: [f{n + 1}]" for n in range(70)}),
+    "include tree": (
+        "1000 times",
+        "include: [f0]",
+        {"f30": "", **{f"f{n}": f"include: [f{n + 1}, f{n + 1}]" for n in range(30)}},
+    ),
+    "errors": ("100 errors", repeat("unknown@: 1", 1000), {}),
+    "number": ("0.yml:2: a number has more than", f"\nx-a: {'9' * 5000}", {}),
+    "port number": ("is no port", repeat_service(f"ports: ['{'9' * 5000}']", 1), {}),
+    "size": ("is not a size", repeat_service(f"mem_limit: {'9' * 500}g", 1), {}),
+}
+
+
+@pytest.mark.parametrize("name", OVERSIZED)
+def test_oversized_project_is_rejected(name):
+    message, text, more = OVERSIZED[name]
+    assert message in faults(text, _env=None, **more)[-1]
+
+
+def test_range_of_10000_ports_is_read():
+    assert len(web("ports: ['20000-29999:20000-29999/udp']")["EndpointSpec"]["Ports"]) == 10_000
+
+
+def test_extended_file_counts_once():
+    base = f"x-big: {BIG}\nservices: {{b: {{user: u}}}}"
+    assert len(read(repeat_service("extends: {file: b, service: b}", 100), b=base).spec.services) == 100
+
+
+@pytest.mark.parametrize("value", ["hunter2${", "${hunter2!}", "'a'hunter2", '"hunter2'])
+def test_env_file_error_omits_the_value(value):
+    (error,) = faults(WITH_ENV_FILE, a_env=f"A='1\n2'\nPASSWORD={value}")
+    assert "a.env:3" in error
+    assert "hunter2" not in error
+
+
+@pytest.mark.parametrize("field", ["user: 'hunter2${'", "user: *hunter2", "command: a 'hunter2"])
+def test_field_error_omits_the_value(field):
+    (error,) = faults(repeat_service(field, 1))
+    assert "hunter2" not in error
+
+
+def test_env_file_warning_omits_the_value():
+    (warning,) = read(WITH_ENV_FILE, a_env="PASSWORD=a$hunter2").warnings
+    assert "hunter2" not in str(warning)
+
+
+def test_passwords_keep_hash_and_dollar_signs():
+    fields = "env_file: a.env\nenvironment: ['D=${D:-$2y$05$1abc}']"
+    found = ctr(fields, a_env="A=#secret\nB=pa55$\nC= # comment")
+    assert found["Env"] == ["A=#secret", "B=pa55$", "C=", "D=$2y$05$1abc"]
+
+
+def test_unknown_mount_option_is_a_warning():
+    (warning,) = read(repeat_service("volumes: ['/a:/b:r0']", 1)).warnings
+    assert "option 'r0' has no effect" in str(warning)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
+def test_encodings_and_line_ends_are_read(encoding, end, tmp_path):
+    files = {"/c.yml": f"# é\n{WITH_ENV_FILE}\n", "/a.env": "# c\nA=é\nB='1\n2'\n"}
+    contents = {name: text.replace("\n", end).encode(encoding) for name, text in files.items()}
+    (spec,) = read_stack(Sources(files=("/c.yml",), contents=contents), "s").spec.services
+    assert spec.task_template.container_spec.env == ("A=é", "B=1\n2")
+    (tmp_path / "agent.toml").write_bytes(f"# é{end}".encode(encoding))
+    assert read_config(tmp_path / "agent.toml", must_exist=True) == "# é\n"
+
+
+@pytest.mark.parametrize(
+    ("encoding", "text", "cause"), [("cp1252", "\né", "line 2"), ("utf-16-le", "A", "NUL")]
+)
+def test_unknown_encoding_is_rejected(encoding, text, cause):
+    with pytest.raises(UnicodeError, match=cause):
+        decode_text(text.encode(encoding))

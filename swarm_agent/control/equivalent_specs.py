@@ -7,6 +7,7 @@ differently, or complete image names. Changing the client must not replace tasks
 from __future__ import annotations
 
 import posixpath
+from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
@@ -32,8 +33,8 @@ def keep_stored_spelling(spec: ServiceSpec, stored: ServiceSpec) -> ServiceSpec:
         env=lambda entries: sorted(entries, key=lambda entry: entry.partition("=")[0]),
         hosts=lambda entries: sorted(entries, key=lambda entry: entry.partition(" ")[2]),
         mounts=_normalise_mounts,
-        secrets=lambda references: {(one.secret_name, one.file) for one in references},
-        configs=lambda references: {(one.config_name, one.file) for one in references},
+        secrets=Counter,
+        configs=Counter,
         healthcheck=lambda check: None if check.test == ("NONE",) else check,
     )
     template = _keep(

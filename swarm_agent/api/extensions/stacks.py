@@ -18,6 +18,7 @@ from swarm_agent.api.leader.stack_writes import with_ids
 from swarm_agent.compose.export import compose_file
 from swarm_agent.compose.sources import FilesNeeded, Sources
 from swarm_agent.compose.stack import read_stack
+from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.objects import defaults
@@ -245,7 +246,9 @@ def _drift(store: Store, stack: Stack, services: list[Service]) -> list[Json]:
             out.append({"Service": deployed.name, "Says": "was removed"})
             continue
         try:
-            wanted = service_rows.resolved(store, with_ids(store, deployed))
+            wanted = keep_stored_spelling(
+                service_rows.resolved(store, with_ids(store, deployed)), service.spec
+            )
         except SwarmError as err:
             out.append({"Service": deployed.name, "Says": str(err)})
             continue

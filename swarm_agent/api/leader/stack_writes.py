@@ -140,7 +140,6 @@ class _Draft:
         there: Service | None = self._theirs(Service, given.name)
         if there is not None:
             given, unknown = service_rows.with_known_digest(given, there.spec)
-            given = keep_stored_spelling(given, there.spec)
             self.warnings += unknown
         self._given.append(given)
         spec = service_rows.resolved(view, with_ids(view, given))
@@ -152,7 +151,7 @@ class _Draft:
         else:
             force = there.spec.task_template.force_update
             template = msgspec.structs.replace(spec.task_template, force_update=force)
-            spec = msgspec.structs.replace(spec, task_template=template)
+            spec = keep_stored_spelling(msgspec.structs.replace(spec, task_template=template), there.spec)
             service_rows.acceptable(backend, view, spec, there.spec)
             service, revision = service_rows.updated(backend, view, there, spec, auth or there.registry_auth)
             fields = service_diff(there.spec, spec)

@@ -348,7 +348,7 @@ def test_strict_refuses_what_a_swarm_does_not_do(shop: Run) -> None:
         s.write("compose.yaml", SHOP)
         s.write(".env", "A=1\nPASSWORD=pa$word\n")
         told = "\n".join(await s.deploy("--strict"))
-        assert "warning: .env:2: PASSWORD: variable word is not set and counts as empty" in told
+        assert "warning: .env:2: PASSWORD: a variable in the value is not set" in told
         assert "nothing was changed" in told
         assert await s.home.get("/services") == []
 

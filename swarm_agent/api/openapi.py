@@ -199,6 +199,7 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("GET", "/swarm-agent/dashboard/events"): Operation("The index of the state whenever it has changed, as server-sent events", "text/event-stream"),
     ("GET", "/swarm-agent/nodes/{id}/drain"): Operation("The tasks that a node still has, and what keeps them", a.DrainView),
     ("GET", "/swarm-agent/tasks/{id}/history"): Operation("All kept tasks of the same slot, oldest first", list[a.PastTaskView]),
+    ("GET", "/swarm-agent/tasks/{id}/story"): Operation("Deprecated: use /history", list[a.PastTaskView]),
     ("POST", "/swarm-agent/tasks/{id}/exec"): Operation("Prepare a command in a task's container, as Docker's call for containers", Json, Json, status=201),
     ("POST", "/swarm-agent/tasks/{id}/exec/{exec}/start"): Operation("Run it; the connection becomes its terminal", STREAM, Json),
     ("POST", "/swarm-agent/tasks/{id}/exec/{exec}/resize"): Operation("Resize its terminal", query=("h", "w")),

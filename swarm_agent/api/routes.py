@@ -204,6 +204,7 @@ ROUTES: tuple[ApiRoute, ...] = (
     _route(Where.NODE, "GET", "/swarm-agent/dashboard/events", _defer("serving", "events")),
     _route(Where.MANAGER, "GET", "/swarm-agent/nodes/{id}/drain", explain.why_node),
     _route(Where.MANAGER, "GET", "/swarm-agent/tasks/{id}/history", explain.task_history),
+    _route(Where.MANAGER, "GET", "/swarm-agent/tasks/{id}/story", explain.task_story),
     _dry_run("POST", "/swarm/update", swarm.parse_update),
     _dry_run("POST", "/nodes/{id}/update", nodes.parse_update),
     _dry_run("DELETE", "/nodes/{id}", nodes.parse_remove),

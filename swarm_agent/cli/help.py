@@ -10,7 +10,7 @@ from collections.abc import Iterator
 GROUPS = {
     "Deploy": "stack plan revisions rollback pause run rebalance",
     "Data": "volume secret config registry backup restore",
-    "Monitor": "status top stats logs dashboard plot audit",
+    "Monitor": "status versions top stats logs dashboard plot audit",
     "Troubleshoot": "doctor why history drain exec whatif net log-level",
     "Settings": "completion",
 }

@@ -292,7 +292,7 @@ def test_control_c_ends_the_watching_only(tmp_path: Path) -> None:
         terminal = Terminal(home.path, "rollback", "web", "--to", "1", "--wait", colour=True)
         await asyncio.to_thread(until, terminal.end, "rolling back 0/3")
         said = await asyncio.to_thread(press, terminal.end, "\x03", "swarmctl top")
-        assert "no longer watching: the swarm goes on with it" in said
+        assert "no longer watching: the operation continues" in said
         assert await asyncio.to_thread(terminal.code) == 130
         assert (await home.get("/services/web"))["UpdateStatus"]["State"] == "rollback_started"
 

@@ -28,6 +28,7 @@ import h11
 
 from swarm_agent.http_connection import ServerConnection
 from swarm_agent.netd import lease_watchdog as guarding
+from swarm_agent.netd.container_dns import ContainerDNS
 from swarm_agent.netd.fallback_proxy import StandIn
 from swarm_agent.netd.plugin import Plugin
 from swarm_agent.netd.port_holds import Holds
@@ -51,7 +52,8 @@ _IN_MOVED_TO, _IN_DELETE, _IN_NONBLOCK, _IN_CLOEXEC = 0x80, 0x200, 0o4000, 0o200
 class PluginServer:
     """An HTTP server on a unix socket that supports what the engine's plugin client needs."""
 
-    def __init__(self, plugin: Plugin, worker: ThreadPoolExecutor) -> None:
+    def __init__(self, plugin: Plugin, worker: ThreadPoolExecutor, dns: ContainerDNS | None = None) -> None:
+        self._dns = dns
         self._plugin = plugin
         self._worker = worker
         self._server: asyncio.Server | None = None
@@ -91,6 +93,8 @@ class PluginServer:
         response = await asyncio.get_running_loop().run_in_executor(
             self._worker, self._plugin.handle, request.target.decode(), body
         )
+        if self._dns is not None and request.target.endswith((b".Join", b".DeleteEndpoint")):
+            await self._dns.refresh()  # before the engine starts the container's program
         return await connection.respond(200, _CONTENT_TYPE, response, keep_alive=True)
 
 
@@ -134,6 +138,7 @@ class Netd:
         self._socket = plugin_socket
         self._zone = Zone(journal, random.Random())
         self._names = NameServer(self._zone, forwarder or Forwarder())
+        self._container_dns = ContainerDNS(journal, self._zone)
         self._holds = Holds(journal)
         self._changed = asyncio.Event()
         self._stopping = asyncio.Event()
@@ -145,7 +150,7 @@ class Netd:
     async def run(self) -> None:
         self._journal.prepare()
         worker = ThreadPoolExecutor(1, thread_name_prefix="ports")
-        server = PluginServer(Plugin(self._journal), worker)
+        server = PluginServer(Plugin(self._journal), worker, self._container_dns)
         folder = self._journal.folder
         watcher = Watcher(
             [folder, *(folder / name for name in FOLDERS if name in {"records", "tasks"})], self._changed.set
@@ -174,6 +179,7 @@ class Netd:
             await stand_in.close()
             await server.close()
             await self._names.close()
+            await self._container_dns.close()
             self._holds.close()
             watcher.close()
             worker.shutdown()
@@ -182,6 +188,7 @@ class Netd:
         self._zone.reload()
         self._holds.keep()
         await self._names.listen(self._journal.get_resolver().listen)
+        await self._container_dns.refresh()
 
     async def _sweep(self, worker: ThreadPoolExecutor) -> None:
         sweeper = Sweeper(self._journal)

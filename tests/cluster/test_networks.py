@@ -314,10 +314,6 @@ def test_a_container_is_connected_and_disconnected(
 ) -> None:
     """It began on a network of the engine's own, which stays its way out."""
     host = lab[number]
-    # the engine asks a resolver on the host's loopback itself, and any other from within the container
-    resolv = host.folder / "resolv.conf"
-    request.addfinalizer(partial(resolv.write_text, resolv.read_text()))
-    resolv.write_text("nameserver 192.0.2.53\n")
     run(lab, number, "late")
     request.addfinalizer(partial(host.swarm, "rm", "-f", "late"))
     if before:
@@ -334,9 +330,6 @@ def test_a_container_is_connected_and_disconnected(
     assert {"bridge", attachable} <= set(networks)
     host.swarm("network", "disconnect", attachable, "late")
     assert "error" in probe([*host.in_container("late"), *HASTY], "tcp", vip, 7000, 1)[0]
-    if host.engine_release == "28":
-        reason = "Engine 28 forwards this container's queries from the host's namespace, past our DNS server"
-        request.applymarker(pytest.mark.xfail(reason=reason, strict=True))
     assert resolved == [[vip], [vip]]
 
 

@@ -16,18 +16,20 @@ import socket
 import struct
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final, cast
+from typing import Final, Protocol, cast
 
 from swarm_agent.network.dns import dnswire
-from swarm_agent.network.dns.resolver import Zone, upstreams
+from swarm_agent.network.dns.resolver import read_engine_servers, upstreams
 from swarm_agent.network.kernel import namespaces
 
 log = logging.getLogger(__name__)
 
 IP_FREEBIND: Final = 15
 _CHAOS: Final = 3
-UPSTREAM_TIMEOUT: Final = 1.5
-"""Seconds to wait for each of the host's servers, so that two can be asked before Docker's own resolver gives up after five."""
+UPSTREAM_TIMEOUT: Final = 4.0
+"""Seconds to wait for each server, as the engine's resolver does."""
+NEXT_SERVER_AFTER: Final = 1.5
+"""Seconds until the next server is queried as well, so that three are tried before the client gives up."""
 FORWARDS_AT_ONCE: Final = 512
 TCP_CLIENTS: Final = 256
 TCP_IDLE: Final = 10.0
@@ -51,26 +53,35 @@ async def answers(server: str, seconds: float = 1.0) -> bool:
 
 
 class Forwarder:
-    """Forwards queries to the host's servers, each with a new socket, port and id."""
+    """Forwards queries to the engine's servers, or else the host's, each with a new socket, port and id."""
 
-    def __init__(self, resolv_conf: Path = Path("/etc/resolv.conf"), port: int = 53) -> None:
+    def __init__(
+        self,
+        resolv_conf: Path = Path("/etc/resolv.conf"),
+        port: int = 53,
+        engine_config: Path = Path("/etc/docker/daemon.json"),
+        timeout: float | None = None,
+    ) -> None:
         self._path = resolv_conf
         self._port = port
-        self._stamp: tuple[int, int] | None = None
+        self._engine_config = engine_config
+        self._timeout = timeout or UPSTREAM_TIMEOUT
+        self._stamp: object = None
         self._servers: list[str] = []
         self._busy = 0
         self.own: set[str] = set()  # our own listeners' addresses: skipped, to avoid forwarding loops
 
     def servers(self) -> list[str]:
-        try:
-            status = self._path.stat()
-            stamp = (status.st_mtime_ns, status.st_ino)
-        except OSError:
-            stamp = None
-        if stamp is None or stamp != self._stamp:
+        stamp = (_stat(self._path), _stat(self._engine_config))
+        if stamp != self._stamp:
             self._stamp = stamp
-            self._servers = upstreams(self._path)
+            self._servers = read_engine_servers(self._engine_config) or upstreams(self._path)
         return [server for server in self._servers if server not in self.own]
+
+    def open_socket(self, server: str, kind: int) -> socket.socket:
+        return socket.socket(
+            socket.AF_INET6 if ":" in server else socket.AF_INET, kind | socket.SOCK_NONBLOCK
+        )
 
     async def ask(
         self, data: bytes, question: dnswire.Question, *, stream: bool, wanted: tuple[str, ...] = ()
@@ -82,21 +93,38 @@ class Forwarder:
         if self._busy >= FORWARDS_AT_ONCE:
             return dnswire.failure(question, dnswire.SERVFAIL)
         self._busy += 1
+        pending: set[asyncio.Task[bytes]] = set()
         try:
-            for server in servers:
-                with contextlib.suppress(OSError, TimeoutError, asyncio.IncompleteReadError):
-                    async with asyncio.timeout(UPSTREAM_TIMEOUT):
-                        ask = self._ask_stream if stream else self._ask_datagram
-                        return await ask(server, data, question)
+            while servers or pending:
+                if servers:
+                    pending.add(asyncio.create_task(self._try(servers.pop(0), data, question, stream=stream)))
+                done, pending = await asyncio.wait(
+                    pending,
+                    timeout=NEXT_SERVER_AFTER if servers else None,
+                    return_when=asyncio.FIRST_COMPLETED,
+                )
+                for task in done:
+                    if reply := task.result():
+                        return reply
         finally:
             self._busy -= 1
+            for task in pending:
+                task.cancel()
         return dnswire.failure(question, dnswire.SERVFAIL)
+
+    async def _try(self, server: str, data: bytes, question: dnswire.Question, *, stream: bool) -> bytes:
+        """One server's response; empty if another server should be tried."""
+        with contextlib.suppress(OSError, TimeoutError, asyncio.IncompleteReadError):
+            async with asyncio.timeout(self._timeout):
+                reply = await (self._ask_stream if stream else self._ask_datagram)(server, data, question)
+            if len(reply) >= 12 and reply[3] & 0xF not in (dnswire.SERVFAIL, dnswire.REFUSED):
+                return reply
+        return b""
 
     async def _ask_datagram(self, server: str, data: bytes, question: dnswire.Question) -> bytes:
         loop = asyncio.get_running_loop()
         identifier = secrets.token_bytes(2)
-        family = socket.AF_INET6 if ":" in server else socket.AF_INET
-        with socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as udp:
+        with self.open_socket(server, socket.SOCK_DGRAM) as udp:
             udp.connect((server, self._port))
             await loop.sock_sendall(udp, identifier + data[2:])
             while True:
@@ -109,7 +137,13 @@ class Forwarder:
                     return data[:2] + reply[2:]
 
     async def _ask_stream(self, server: str, data: bytes, question: dnswire.Question) -> bytes:
-        reader, writer = await asyncio.open_connection(server, self._port)
+        tcp = self.open_socket(server, socket.SOCK_STREAM)
+        try:
+            await asyncio.get_running_loop().sock_connect(tcp, (server, self._port))
+        except BaseException:
+            tcp.close()
+            raise
+        reader, writer = await asyncio.open_connection(sock=tcp)
         try:
             writer.write(struct.pack("!H", len(data)) + data)
             await writer.drain()
@@ -119,6 +153,14 @@ class Forwarder:
         if reply[:2] != data[:2]:
             return dnswire.failure(question, dnswire.SERVFAIL)
         return reply
+
+
+class NameSource(Protocol):
+    """As ``resolver.Zone``."""
+
+    def answer(self, question: dnswire.Question, asker: str, limit: int, /) -> bytes | None: ...
+
+    def servers(self, asker: str, /) -> tuple[str, ...]: ...
 
 
 class _Datagrams(asyncio.DatagramProtocol):
@@ -139,7 +181,7 @@ class _Datagrams(asyncio.DatagramProtocol):
 class NameServer:
     """Listens on the given addresses, and again when a namespace was recreated."""
 
-    def __init__(self, zone: Zone, forwarder: Forwarder, port: int = 53) -> None:
+    def __init__(self, zone: NameSource, forwarder: Forwarder, port: int = 53) -> None:
         self._zone = zone
         self._forwarder = forwarder
         self._port = port
@@ -176,11 +218,16 @@ class NameServer:
         if netns and not identity:
             return
         try:
-            udp, tcp = _sockets(netns, address, self._port)
+            udp, tcp = open_sockets(netns, address, self._port)
         except OSError as error:
             if error.errno not in {errno.ENOENT, errno.EINVAL}:
                 log.error(f"cannot listen for DNS queries on {address} in {netns}, trying again: {error}")
             return
+        self._open[netns, address] = (identity, await self.serve(udp, tcp))
+        log.info(f"answering DNS queries on {address} in {netns or 'this namespace'}")
+
+    async def serve(self, udp: socket.socket, tcp: socket.socket) -> Callable[[], None]:
+        """Answer queries on bound sockets. Returns a function that closes them."""
         transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(
             lambda: _Datagrams(self), sock=udp
         )
@@ -190,8 +237,7 @@ class NameServer:
             transport.close()
             server.close()
 
-        self._open[netns, address] = (identity, close)
-        log.info(f"answering DNS queries on {address} in {netns or 'this namespace'}")
+        return close
 
     # --- answering
 
@@ -252,11 +298,19 @@ class NameServer:
         return await self._forwarder.ask(data, question, stream=True, wanted=wanted)
 
 
+def _stat(path: Path) -> tuple[int, ...]:
+    try:
+        status = path.stat()
+    except OSError:
+        return ()
+    return status.st_ctime_ns, status.st_ino, status.st_size
+
+
 def _identity(netns: str) -> int:
     return namespaces.identity(netns) if netns else 0
 
 
-def _sockets(netns: str, address: str, port: int) -> tuple[socket.socket, socket.socket]:
+def open_sockets(netns: str, address: str, port: int) -> tuple[socket.socket, socket.socket]:
     with contextlib.ExitStack() as stack:
         if netns:
             stack.enter_context(namespaces.entered(netns))

@@ -6,6 +6,7 @@ different addresses for two tasks. Sockets are in ``dnsserver``; ``plan`` decide
 
 from __future__ import annotations
 
+import json
 import logging
 import os
 import random
@@ -88,19 +89,22 @@ class Zone:
         """The DNS servers that this client's task specifies for names outside the swarm; empty: the host's."""
         return self._servers.get(asker, ())
 
+    def get_task(self, task_id: str) -> TaskEntry | None:
+        return self._tasks.get(task_id)
+
     # --- answering
 
     def answer(self, question: Question, asker: str, limit: int) -> bytes | None:
         """The answer's bytes, or None if the name is not one of ours: then forward the query. Never None for a client on internal networks alone."""
-        known = self._answer(question, asker, limit)
+        known = self.answer_on(question, self._askers.get(asker, ()), limit)
         if known is None and asker in self._internal:
             return dnswire.failure(question, dnswire.NXDOMAIN)
         return known
 
-    def _answer(self, question: Question, asker: str, limit: int) -> bytes | None:
+    def answer_on(self, question: Question, networks: Sequence[str], limit: int) -> bytes | None:
+        """The answer for a client on these networks, or None if they do not have the name."""
         if question.klass not in {dnswire.IN, dnswire.ANY}:
             return dnswire.failure(question, dnswire.REFUSED)
-        networks = self._askers.get(asker, ())
         if question.name.endswith(dnswire.REVERSED):
             pointer = self._pointer(question.name, networks)
             if pointer is None:
@@ -154,3 +158,13 @@ def upstreams(path: Path) -> list[str]:
         return []
     words = [line.split() for line in text.splitlines()]
     return [word[1].partition("%")[0] for word in words if len(word) >= 2 and word[0] == "nameserver"][:3]
+
+
+def read_engine_servers(path: Path) -> list[str]:
+    """The ``dns`` setting of the engine's configuration; none if the file is missing or invalid."""
+    try:
+        settings = json.loads(path.read_bytes())
+    except (OSError, ValueError):
+        return []
+    servers = settings.get("dns") if isinstance(settings, dict) else None
+    return [str(server) for server in servers[:3]] if isinstance(servers, list) else []

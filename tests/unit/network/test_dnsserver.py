@@ -7,6 +7,7 @@ import random
 import socket
 import struct
 from collections.abc import Awaitable, Callable
+from contextlib import closing
 from pathlib import Path
 from typing import cast
 
@@ -69,7 +70,7 @@ class Bench:
         zone.reload()
         (folder / "resolv.conf").write_text("".join(f"nameserver {server}\n" for server in servers))
         self.upstream_port, self.port = free_port(), free_port()
-        self.forwarder = Forwarder(folder / "resolv.conf", self.upstream_port)
+        self.forwarder = Forwarder(folder / "resolv.conf", self.upstream_port, folder / "daemon.json")
         self.server = NameServer(zone, self.forwarder, self.port)
 
     async def listen(self) -> None:
@@ -253,5 +254,47 @@ def test_it_listens_where_it_is_told_and_never_asks_itself(tmp_path: Path) -> No
         assert bench.server.listening() == []
         await bench.server.listen((("", HOME),))
         assert addresses(await bench.ask("web")) == ["10.0.9.200"]
+
+    run(bench, work)
+
+
+def test_engine_dns_setting_overrides_the_hosts(tmp_path):
+    forwarder = Bench(tmp_path).forwarder
+    assert forwarder.servers() == [HOME]
+    for text, expected in (('{"dns": ["192.0.2.53"]}', "192.0.2.53"), ('{"dns": []}', HOME), ("{", HOME)):
+        (tmp_path / "daemon.json").write_text(text)
+        assert forwarder.servers() == [expected]
+
+
+async def ask_two_servers(bench, first, second):
+    loop = asyncio.get_running_loop()
+    other, _ = await loop.create_datagram_endpoint(lambda: first, ("127.0.0.9", bench.upstream_port))
+    with closing(other), closing(await bench.upstream(second)):
+        return await bench.ask("example.org")
+
+
+@pytest.mark.parametrize(
+    ("code", "expected"),
+    [(dnswire.SERVFAIL, ["192.0.2.7"]), (dnswire.REFUSED, ["192.0.2.7"]), (dnswire.NXDOMAIN, [])],
+)
+def test_next_server_is_tried_after_a_server_error_only(tmp_path, code, expected):
+    bench = Bench(tmp_path, ("127.0.0.9", HOME))
+    failing = Upstream(lambda data: [dnswire.failure(dnswire.read_question(data), code)])
+
+    async def work():
+        assert addresses(await ask_two_servers(bench, failing, Upstream())) == expected
+
+    run(bench, work)
+
+
+def test_slow_response_counts_after_the_next_server_was_tried(tmp_path, monkeypatch):
+    monkeypatch.setattr(dnsserver, "NEXT_SERVER_AFTER", 0.01)
+    bench = Bench(tmp_path, ("127.0.0.9", HOME))
+    slow, silent, held = Upstream(), Upstream(), []
+    slow.datagram_received = lambda data, addr: held.append((reply_to(data), addr))
+    silent.datagram_received = lambda *_: slow.transport.sendto(*held[0])
+
+    async def work():
+        assert addresses(await ask_two_servers(bench, slow, silent)) == ["192.0.2.7"]
 
     run(bench, work)

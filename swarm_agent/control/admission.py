@@ -75,11 +75,12 @@ def _where(view: View, wanted: list[PortKey]) -> dict[PortKey, list[tuple[str, s
     found: dict[PortKey, list[tuple[str, str]]] = {}
     if not wanted:
         return found
+    keys = set(wanted)
     for node in sorted(view.nodes.all(), key=lambda n: (n.description.hostname, n.id)):
         if node.status.state != NodeState.READY:
             continue
         for port in node.description.held_ports:
-            if ports.key(port) in wanted:
+            if ports.key(port) in keys:
                 name = node.description.hostname or node.id
                 found.setdefault(ports.key(port), []).append((name, port.holder))
     return found

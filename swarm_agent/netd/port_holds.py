@@ -25,6 +25,7 @@ log = logging.getLogger(__name__)
 _LINK = b"swarm0"
 _KINDS = {"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM}
 _NO_MORE_FILES = {errno.EMFILE, errno.ENFILE}
+_RESERVED_FILES = 4096  # for DNS, the plugin and the state files
 
 Key = tuple[str, int]
 
@@ -34,7 +35,10 @@ class Holds:
 
     def __init__(self, journal: StateFiles) -> None:
         self._journal = journal
-        self._held: dict[Key, tuple[socket.socket, ...]] = {}
+        self._held: dict[Key, socket.socket] = {}
+        self._inodes: dict[Key, int] = {}
+        self._wanted: set[Key] = set()
+        self._stamp: tuple[int, ...] = ()
         self._complained = False
         with contextlib.suppress(ValueError, OSError):
             _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -42,17 +46,21 @@ class Holds:
 
     def keep(self) -> None:
         """Hold the ports in the state files, release all others, and write down the inodes of our sockets."""
-        wanted = {(str(protocol), int(number)) for protocol, number in self._journal.get_ports().hold}
+        if (stamp := self._journal.stat_ports()) != self._stamp:
+            self._stamp = stamp
+            # The kernel may have no sockets for SCTP.
+            self._wanted = {key for key in self._journal.get_ports().hold if key[0] in _KINDS}
+        wanted = self._wanted
         for key in self._held.keys() - wanted:
             self._let_go(key)
         made = self._make(sorted(wanted - self._held.keys()), len(wanted))
         if made:  # before binding, so that the daemon never takes one for another program's socket
             self._held |= made
+            self._inodes |= {key: os.fstat(held.fileno()).st_ino for key, held in made.items()}
             self._write()
-        for key, sockets in made.items():
+        for key, held in made.items():
             try:
-                for held in sockets:
-                    held.bind(("", key[1]))
+                held.bind(("", key[1]))
             except OSError:  # another program has the port: retried with the next call
                 self._let_go(key)
         self._write()
@@ -61,14 +69,17 @@ class Holds:
         for key in list(self._held):
             self._let_go(key)
 
-    def _make(self, keys: list[Key], wanted: int) -> dict[Key, tuple[socket.socket, ...]]:
+    def _make(self, keys: list[Key], wanted: int) -> dict[Key, socket.socket]:
         """Create the sockets to bind. Some are left out if there are too many open files, or while ``swarm0`` is missing."""
-        made = {}
+        limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+        capacity = limit - min(_RESERVED_FILES, limit // 2)
+        made: dict[Key, socket.socket] = {}
         for key in keys:
+            if len(self._held) + len(made) >= capacity:
+                self._complain(wanted)
+                break
             try:
-                made[key] = _sockets(key[0])
-            except KeyError:
-                continue  # SCTP, for which the kernel may have no sockets
+                made[key] = _open_socket(key[0])
             except OSError as error:
                 if error.errno in _NO_MORE_FILES:
                     self._complain(wanted)
@@ -76,40 +87,33 @@ class Holds:
         return made
 
     def _let_go(self, key: Key) -> None:
-        for held in self._held.pop(key):
-            held.close()
+        self._held.pop(key).close()
+        del self._inodes[key]
 
     def _write(self) -> None:
-        inodes = [os.fstat(held.fileno()).st_ino for sockets in self._held.values() for held in sockets]
-        self._journal.put_holds(HoldsEntry(tuple(sorted(inodes))))
+        self._journal.put_holds(HoldsEntry(tuple(sorted(self._inodes.values()))))
 
     def _complain(self, wanted: int) -> None:
         if not self._complained:
             log.warning(
-                f"only {len(self._held)} of {wanted} published ports can be shown as in use, because of the limit on open files. "
+                f"not all {wanted} published ports can be shown as in use, because of the limit on open files. "
                 "Raise LimitNOFILE of swarm-agent-net. The ports work in any case"
             )
         self._complained = True
 
 
-def _sockets(protocol: str) -> tuple[socket.socket, ...]:
-    """One socket for each address family; only one on a host without IPv6."""
-    made: list[socket.socket] = []
+def _open_socket(protocol: str) -> socket.socket:
+    """A socket for both address families, or for IPv4 on a host without IPv6."""
     try:
-        for family in (socket.AF_INET, socket.AF_INET6):
-            try:
-                one = socket.socket(family, _KINDS[protocol])
-            except OSError as error:
-                if family == socket.AF_INET6 and error.errno not in _NO_MORE_FILES:
-                    continue  # no IPv6 here
-                raise
-            made.append(one)
-            if family == socket.AF_INET6:
-                one.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-            if protocol == "udp":
-                one.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, _LINK)
-    except (OSError, KeyError):
-        for one in made:
-            one.close()
+        made = socket.socket(socket.AF_INET6, _KINDS[protocol])
+    except OSError:
+        made = socket.socket(socket.AF_INET, _KINDS[protocol])
+    try:
+        if made.family == socket.AF_INET6:
+            made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+        if protocol == "udp":
+            made.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, _LINK)
+    except OSError:
+        made.close()
         raise
-    return tuple(made)
+    return made

@@ -209,6 +209,14 @@ class StateFiles:
     def get_ports(self) -> PortsEntry:
         return self._read(PortsEntry, self.folder / "ports.json") or PortsEntry()
 
+    def stat_ports(self) -> tuple[int, ...]:
+        """A value that changes whenever the ports are written."""
+        try:
+            status = (self.folder / "ports.json").stat()
+        except OSError:
+            return ()
+        return status.st_mtime_ns, status.st_ino, status.st_size
+
     def put_holds(self, record: HoldsEntry) -> bool:
         return self._write(self.folder / "holds.json", record)
 
@@ -241,7 +249,8 @@ class StateFiles:
         return self.folder / kind / task_id
 
     def _write(self, path: Path, record: _Record) -> bool:
-        text = json.dumps(asdict(record), sort_keys=True, separators=(",", ":")).encode()
+        document = {f.name: getattr(record, f.name) for f in fields(record)}  # asdict would copy each value
+        text = json.dumps(document, default=asdict, sort_keys=True, separators=(",", ":")).encode()
         try:
             if path.read_bytes() == text:
                 return False

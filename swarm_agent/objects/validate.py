@@ -60,6 +60,7 @@ _MIN_NANO_CPUS = 1_000_000
 _MILLISECOND = 1_000_000
 _LONGEST = (1 << 63) - 1  # nanoseconds
 _HOUR = 3600 * defaults.SECOND
+MAX_PORTS = 12_500  # of a service: an update writes four copies of the list into one entry of the log
 _DRIVERS = ("overlay", "")
 PREDEFINED_NETWORKS = ("host", "bridge", "none")  # exist on every engine; a service may use them
 
@@ -342,6 +343,11 @@ def endpoint(spec: EndpointSpec | None) -> None:
         return
     if spec.mode and spec.mode not in ENDPOINT_MODES:
         raise BadWord(f'invalid resolution mode: "{spec.mode}"')
+    if (count := len(spec.ports or ())) > MAX_PORTS:
+        raise InvalidSpec(
+            f"a service can publish at most {MAX_PORTS} ports, not {count}: use --network host for more",
+            "EndpointSpec.Ports",
+        )
     seen: set[tuple[str, int]] = set()
     for i, port in enumerate(spec.ports or ()):
         _port(port, f"EndpointSpec.Ports[{i}]")

@@ -52,7 +52,7 @@ class RaftConfig(msgspec.Struct, frozen=True, kw_only=True):
     """Maximum ticks until an election after the connection to the leader was reset; 0 or more. A reset nearly always means a dead
     process, and the pre-vote makes a wrong guess harmless."""
 
-    max_entry_bytes: int = 1536 << 10
+    max_entry_bytes: int = 4 << 20
     """Maximum bytes of one proposal. An append with one entry must stay below the transport's frame limit (16 MiB)."""
 
     max_append_bytes: int = 1 << 20

@@ -1,7 +1,7 @@
 """Checks the size of messages (``objects.limits``), by the caller's role, the call and the kind of message. Before decoding. Pure.
 
 Decoding a message of many megabytes blocks the event loop for most of a second, even if the message is refused afterwards. Everything that
-becomes a row has to fit into one entry of Raft's log (1.5 MiB), so legitimate messages are far below these limits.
+becomes a row has to fit into one entry of Raft's log (4 MiB), so legitimate messages are below these limits.
 """
 
 from __future__ import annotations

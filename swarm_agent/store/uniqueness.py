@@ -34,14 +34,19 @@ def taken_port(services: Rows[Service], wanted: Service, stored: Service | None)
     """A conflict of ``wanted`` with the ports of other services. An ingress port conflicts with any other use of its number, a host-mode port
     only with ingress ports. What ``stored``, the row that it replaces, publishes already is not checked again."""
     has = frozenset(map(_claim, ports.of_service(stored))) if stored is not None else frozenset()
+    claims: dict[str, frozenset[tuple[PortKey, str]]] = {}  # by service; each may have thousands
     for port in ports.of_service(wanted):
         claim = _claim(port)
         if claim in has:
             continue
         key, mode = claim
         for other in services.by("port", key):
-            for theirs, their_mode in map(_claim, ports.of_service(other)):
-                if other.id != wanted.id and theirs == key and "ingress" in (mode, their_mode):
+            if other.id == wanted.id:
+                continue
+            if other.id not in claims:
+                claims[other.id] = frozenset(map(_claim, ports.of_service(other)))
+            for their_mode in ("ingress", "host"):
+                if (key, their_mode) in claims[other.id] and "ingress" in (mode, their_mode):
                     return TakenPort(key, their_mode, other)
     return None
 

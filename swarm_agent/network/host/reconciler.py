@@ -32,8 +32,8 @@ from swarm_agent.network.host.engine_networks import (
 from swarm_agent.network.host.left_ports import LeftPorts
 from swarm_agent.network.host.repair import FAILURES, NetworkRepair
 from swarm_agent.network.host.repair_loop import NetworkTrouble, RepairLoop, Told
-from swarm_agent.network.kernel import guards as guarding
 from swarm_agent.network.kernel import (
+    conntrack,
     host_firewalls,
     host_ipv6,
     links,
@@ -43,6 +43,7 @@ from swarm_agent.network.kernel import (
     uplinks,
     veth,
 )
+from swarm_agent.network.kernel import guards as guarding
 from swarm_agent.network.kernel.encryption import Encryption
 from swarm_agent.network.kernel.namespace_handles import Spaces
 from swarm_agent.network.kernel.nft import Loaders
@@ -54,6 +55,7 @@ from swarm_agent.network.model.changes import (
     MakeEncryption,
     MakeNode,
     MakeOverlay,
+    SetAttached,
     SetGuards,
     SetKept,
     SetLocals,
@@ -406,6 +408,7 @@ class HostNetwork:
                 believed = without(believed, change)
                 if isinstance(change, DropOverlay):
                     self._looked = False
+        conntrack.adopt(self._current, believed)
         self._current = believed
         return failures
 
@@ -455,13 +458,15 @@ class HostNetwork:
                 self._set_peers(add, remove)
             case SetKept(name, kept_in, let_out):
                 self._s.get(NODE_NETNS).nft.run(rules.update_kept(self._node, name, kept_in, let_out))
+            case SetAttached(attached):
+                self._s.get(NODE_NETNS).nft.run(rules.update_attached(self._node, attached))
             case SetPorts(put, remove_ports, cuts):
                 ipv6 = self._current.node is not None and self._current.node.ipv6 is not None
                 update = rules.update_ports(self._current.ports, put, remove_ports, ipv6=ipv6)
                 self._s.host().nft.run(update)
                 # Without an address of the host's own, only the host itself has such connections: not worth a look at all that are tracked.
                 outside = self._node.ipv6 is not None and self._node.ipv6.outside
-                sysctl_conntrack.cut(None, cuts, NODE_SUBNETS6 if outside else ())
+                conntrack.cut(None, cuts, NODE_SUBNETS6 if outside else ())
             case MakeOverlay(overlay):
                 links.make_overlay(self._s, overlay)
                 self._journal.put(overlay.network_id, entries.of_overlay(overlay))
@@ -535,7 +540,7 @@ class HostNetwork:
             rules.update_vips(before, change.put, change.remove, change.by_source, subnets6)
         )
         links.set_vip_addresses(self._s, netns, (), change.remove, subnets6)
-        sysctl_conntrack.cut(netns, change.cut, subnets6)
+        conntrack.cut(netns, change.cut, subnets6)
 
     def _subnets6(self, network_id: str) -> Subnets6:
         return self._current.overlays[network_id].subnets6

@@ -5,16 +5,12 @@ Owns the text of table ``inet swarm_guard`` in the host's namespace. Pure. The t
 A container's packets leave the host masqueraded, so to other hosts they come from a member. Forbidden packets must therefore be stopped here, on
 the container's own host: packets to the tunnels' port, IP in IP, and packets to the swarm's control ports, on this host and on any member. For
 incoming packets, a tunnelled one with a member's source address that arrived from a container or out of a tunnel is forged.
-
-Packets that a task sends to an overlay must not leave this host in another way: while the overlay's link is missing in the container, its default
-route would send them to the outside.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarm_agent.network.model.contract import HOST_LINK
 from swarm_agent.network.model.plan import Guards
 
 TABLE = "swarm_guard"
@@ -41,14 +37,10 @@ def table(guards: Guards) -> str:
     inner = _set("inner", "ifname", (f'"{link}"' for link in guards.inner))
     members = _set("members", "ipv4_addr", guards.members)
     control = _set("control", "inet_service", map(str, guards.ports))
-    subnets = _set("subnets", "ipv4_addr; flags interval", guards.subnets)
-    subnets6 = _set("subnets6", "ipv6_addr; flags interval", guards.subnets6)
     return f"""{NO_TABLE}table inet {TABLE} {{
   {inner}
   {members}
   {control}
-  {subnets}
-  {subnets6}
   chain refuse {{ meta l4proto tcp reject with tcp reset; drop; }}
   chain tunnelled {{
     iifname @inner drop
@@ -70,8 +62,6 @@ def table(guards: Guards) -> str:
   chain forward {{ type filter hook forward priority -20; policy accept;
     udp dport {guards.vxlan_port} iifname @inner oifname != @inner drop
     udp dport {guards.vxlan_port} oifname != @inner goto relayed
-    iifname "{HOST_LINK}" ip daddr @subnets reject with icmp type host-unreachable
-    iifname "{HOST_LINK}" ip6 daddr @subnets6 reject with icmpv6 type addr-unreachable
     iifname @inner ip daddr @members goto to_member
   }}
   chain output {{ type filter hook output priority -20; policy accept;

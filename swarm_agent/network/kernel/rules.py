@@ -15,6 +15,7 @@ from swarm_agent.network.kernel.netlink_format import mac_of
 from swarm_agent.network.model import hashing
 from swarm_agent.network.model.contract import HOST_LINK, PortKey
 from swarm_agent.network.model.plan import NodePlan, OverlayPlan, PortPlan
+from swarm_agent.network.model.port_groups import PortGroup, group_ports
 from swarm_agent.objects.ipv6 import NODE_SUBNET, NODE_SUBNETS6, Subnets6, ipv6_on, part_of
 from swarm_agent.objects.underlay import Underlay
 
@@ -242,8 +243,13 @@ def _node_table(family: _Family, node: NodePlan) -> str:
         queries = f"""chain queries {{ type nat hook prerouting priority -100; policy accept;
     iifname "br0" ip saddr @beside meta l4proto {{ tcp, udp }} th dport 53 dnat to {node.gateway}
   }}"""
+    attached = "\n".join(
+        f"chain {name} {{ {''.join(f'{rule}; ' for rule in rules)}}}"
+        for name, rules in _build_attached_chains(family, node, node.attached).items()
+    )
     return f"""{family.clear}table {ip} swarm {{
   {zones}
+  {attached}
   map nodes {{ type ether_addr : mark; {_elements(_peer_elements(node.underlay, node.peers))}}}
   set internal {{ type {family.address}; {_elements(map(family.of, node.internal))}}}
   set beside {{ type {family.address}; {_elements(map(family.of, node.beside))}}}
@@ -255,15 +261,46 @@ def _node_table(family: _Family, node: NodePlan) -> str:
   {queries}
   chain postrouting {{ type nat hook postrouting priority 95; policy accept;
     oifname "br0" {ip} daddr @beside snat to {gateway} comment "its answers would leave by another network"
+    oifname "br0" jump shadowed
   }}
   chain forward {{ type filter hook forward priority 0; policy accept;
     iifname "br0" oifname {{ "br0", "{SWING}" }} ct direction original drop
     iifname "br0" {ip} saddr != {family.part(str(node.subnet))} ct direction original drop comment "an address of another network"
     iifname "br0" {ip} saddr @internal ct direction original reject with {reject} type admin-prohibited
+    iifname "br0" ct state new jump misrouted
     {outside}
   }}
 }}
 """
+
+
+def _build_attached_chains(
+    family: _Family, node: NodePlan, attached: Mapping[str, tuple[str, ...]]
+) -> dict[str, list[str]]:
+    """Rules for an overlay's addresses on the node network. They apply to that overlay's containers only.
+
+    ``misrouted``: a container that has lost its link must not send the overlay's traffic to the outside.
+    ``shadowed``: a client on a LAN inside the overlay's subnet would be answered through the overlay.
+    """
+    ip = family.name
+    gateway = node.gateway6 if family.subnets6 else node.gateway
+    error = "icmpv6 type addr-unreachable" if family.subnets6 else "icmp type host-unreachable"
+    chains: dict[str, list[str]] = {"misrouted": [], "shadowed": []}
+    for subnet, addresses in sorted(attached.items()):
+        if (":" in subnet) == bool(family.subnets6):
+            here = f"{{ {', '.join(map(family.of, addresses))} }}"
+            chains["misrouted"].append(f"{ip} daddr {subnet} {ip} saddr {here} reject with {error}")
+            chains["shadowed"].append(f"{ip} saddr {subnet} {ip} daddr {here} snat to {gateway}")
+    return chains
+
+
+def update_attached(node: NodePlan, attached: Mapping[str, tuple[str, ...]]) -> str:
+    lines = []
+    for family in _of_node(node):
+        for name, rules in _build_attached_chains(family, node, attached).items():
+            chain = f"{family.name} swarm {name}"
+            lines += [f"flush chain {chain}", *(f"add rule {chain} {rule}" for rule in rules)]
+    return "\n".join(lines)
 
 
 def update_nodes(node: NodePlan, add: list[int], remove: list[int]) -> str:
@@ -287,20 +324,30 @@ def update_kept(node: NodePlan, name: str, add: tuple[str, ...], remove: tuple[s
 # --- the host
 
 
-def _port_chain(key: PortKey) -> str:
-    return f"port_{key[0]}_{key[1]}"
+def _port_rule(family: _Family, group: PortGroup) -> str:
+    # At other addresses the host refuses.
+    at = f"ip daddr {{ {', '.join(group.addresses)} }} " if group.addresses else ""
+    rule = f"{at}meta l4proto {group.protocol} dnat"
+    if len(group.targets) == 1:
+        (target,) = group.targets.values()
+        kind = f"{family.name} addr . port " if len(group.backends) > 1 else ""
+        return f"{rule} {kind}to {_spread(family, group.backends, target, by_source=group.by_source)}"
+    rule += f" to {_spread(family, group.backends, by_source=group.by_source)}"
+    if all(published == target for published, target in group.targets.items()):
+        return rule
+    pairs = ", ".join(f"{published} : {target}" for published, target in group.targets.items())
+    return f"{rule} : {group.protocol} dport map {{ {pairs} }}"
 
 
-def _port_rule(family: _Family, key: PortKey, port: PortPlan) -> str:
-    at = (
-        f"ip daddr {{ {', '.join(port.addresses)} }} " if port.addresses else ""
-    )  # elsewhere the host refuses
-    target = _spread(family, port.backends, port.target, by_source=port.by_source)
-    return f"{at}meta l4proto {key[0]} dnat {_target_kind(family, port)}to {target}"
-
-
-def _target_kind(family: _Family, port: PortPlan) -> str:
-    return f"{family.name} addr . port " if len(port.backends) > 1 else ""
+def _list_port_elements(
+    ports: Mapping[PortKey, PortPlan], groups: Mapping[str, PortGroup]
+) -> dict[str, list[str]]:
+    """The elements of the host's sets and maps of ports, by name."""
+    return {
+        "ports": [f"{g.protocol} . {n} : goto {chain}" for chain, g in groups.items() for n in g.targets],
+        "closed": [_port_key(key) for key, port in ports.items() if not port.backends],
+        "spared": [_port_key(key) for key, port in ports.items() if port.spared],
+    }
 
 
 def _port_key(key: PortKey) -> str:
@@ -322,13 +369,9 @@ def host_table(node: NodePlan, ports: dict[PortKey, PortPlan]) -> str:
 
 
 def _host_table(family: _Family, node: NodePlan, ports: dict[PortKey, PortPlan]) -> str:
-    live = {key: port for key, port in ports.items() if port.backends}
-    dead = [_port_key(key) for key, port in ports.items() if not port.backends]
-    spared = [_port_key(key) for key, port in ports.items() if port.spared]
-    chains = "\n".join(
-        f"  chain {_port_chain(key)} {{ {_port_rule(family, key, port)}; }}" for key, port in live.items()
-    )
-    mapped = _elements(f"{_port_key(key)} : goto {_port_chain(key)}" for key in live)
+    groups = group_ports(ports)
+    elements = _list_port_elements(ports, groups)
+    chains = "\n".join(f"  chain {name} {{ {_port_rule(family, group)}; }}" for name, group in groups.items())
     ip, own = family.name, family.of(node.host_address)
     if family.subnets6:
         local = "::1"
@@ -352,9 +395,9 @@ def _host_table(family: _Family, node: NodePlan, ports: dict[PortKey, PortPlan])
         tunnels = f"udp dport {node.underlay.vxlan_port} ip saddr != @peers drop"
         others = ""
     return f"""{family.clear}table {ip} swarm {{
-  map ports {{ type inet_proto . inet_service : verdict; {mapped}}}
-  set closed {{ type inet_proto . inet_service; {_elements(dead)}}}
-  set spared {{ type inet_proto . inet_service; {_elements(spared)}}}
+  map ports {{ type inet_proto . inet_service : verdict; {_elements(elements["ports"])}}}
+  set closed {{ type inet_proto . inet_service; {_elements(elements["closed"])}}}
+  set spared {{ type inet_proto . inet_service; {_elements(elements["spared"])}}}
   {peers}
 {chains}
   chain prerouting {{ type nat hook prerouting priority -105; policy accept;
@@ -398,51 +441,28 @@ def update_ports(
     ipv6: bool = False,
 ) -> str:
     """``old``: the ports in the tables as they are loaded now. ``ipv6``: there is a table for that."""
+    removed = set(remove)
+    new = {key: port for key, port in old.items() if key not in removed} | put
     lines: list[str] = []
     for family in (_IPV4, _NODE_IPV6) if ipv6 else (_IPV4,):
-        had, has = _served(family, old), _served(family, put)
-        gone = [key for key in (*remove, *put) if key not in has]
-        lines += _update_ports(family, had, has, gone)
+        lines += _update_ports(family, _served(family, old), _served(family, new))
     return "\n".join(lines)
 
 
-def _update_ports(
-    family: _Family, old: dict[PortKey, PortPlan], put: dict[PortKey, PortPlan], remove: Iterable[PortKey]
-) -> list[str]:
-    ip = family.name
-    lines: list[str] = []
-    for key in remove:
-        lines += _close(ip, key, old) + _spare(ip, key, old, spared=False)
-    for key, port in put.items():
-        before = old.get(key)
-        lines += _spare(ip, key, old, spared=port.spared)
-        rule = _port_rule(family, key, port) if port.backends else ""
-        if port.backends and before is not None and before.backends:
-            chain = _port_chain(key)
-            lines += [f"flush chain {ip} swarm {chain}", f"add rule {ip} swarm {chain} {rule}"]
-        elif port.backends:
-            lines += _close(ip, key, old)
-            lines += _map(ip, "ports", _port_key(key), _port_chain(key), rule)
-        elif before is None or before.backends:
-            lines += _close(ip, key, old)
-            lines.append(f"add element {ip} swarm closed {{ {_port_key(key)} }}")
+def _update_ports(family: _Family, old: dict[PortKey, PortPlan], new: dict[PortKey, PortPlan]) -> list[str]:
+    table = f"{family.name} swarm"
+    had, has = group_ports(old), group_ports(new)
+    lines = [f"add chain {table} {chain}" for chain in has if chain not in had]
+    for chain, group in has.items():
+        if had.get(chain) != group:
+            lines += [f"flush chain {table} {chain}", f"add rule {table} {chain} {_port_rule(family, group)}"]
+    before = _list_port_elements(old, had)
+    for name, elements in _list_port_elements(new, has).items():
+        was, now = set(before[name]), set(elements)
+        lines += _members(family, name, sorted(now - was), sorted(was - now))
+    for chain in sorted(had.keys() - has.keys()):
+        lines += [f"flush chain {table} {chain}", f"delete chain {table} {chain}"]
     return lines
-
-
-def _spare(ip: str, key: PortKey, old: dict[PortKey, PortPlan], *, spared: bool) -> list[str]:
-    before = old.get(key)
-    if (before is not None and before.spared) == spared:
-        return []
-    return [f"{'add' if spared else 'delete'} element {ip} swarm spared {{ {_port_key(key)} }}"]
-
-
-def _close(ip: str, key: PortKey, old: dict[PortKey, PortPlan]) -> list[str]:
-    before = old.get(key)
-    if before is None:
-        return []
-    if before.backends:
-        return _unmap(ip, "ports", _port_key(key), _port_chain(key))
-    return [f"delete element {ip} swarm closed {{ {_port_key(key)} }}"]
 
 
 def update_peers(before: Iterable[str], after: Iterable[str]) -> str:

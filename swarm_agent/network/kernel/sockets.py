@@ -169,8 +169,9 @@ class HostSockets:
     def seen(self, ours: Callable[[], Collection[int]]) -> Seen:
         """``ours`` returns the inodes of the sockets that hold ports for the swarm. It is called after reading the sockets, so that one of ours that
         was just bound is not mistaken for another program's."""
+        own = set(ours())  # and before, for those that are closed meanwhile
         looked = self._look()
-        own = ours()
+        own.update(ours())
         found = [one for one in looked if one.inode not in own]
         names = self._programs.names({one.inode for one in found if not one.loopback})
         holders: dict[PortKey, str] = {}

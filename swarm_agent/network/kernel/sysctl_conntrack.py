@@ -1,4 +1,4 @@
-"""Changes to the host itself: kernel settings and the removal of tracked connections.
+"""Changes to the host itself: kernel modules and settings.
 
 Owns a few sysctls in the host's namespace. Runs in the worker thread.
 """
@@ -10,14 +10,10 @@ import shutil
 import subprocess
 from pathlib import Path
 
-import msgspec
-
 from swarm_agent.network.kernel import host_ipv6, namespaces, rules
 from swarm_agent.network.kernel.nft import Loader, NftError
-from swarm_agent.network.model.changes import Cut
 from swarm_agent.network.model.contract import HOST_LINK
 from swarm_agent.network.model.plan import HostIPv6, Kernel
-from swarm_agent.objects.ipv6 import Subnets6, ipv6_on
 
 log = logging.getLogger(__name__)
 
@@ -66,45 +62,3 @@ def keep_host_sysctls(ipv6: HostIPv6 | None) -> list[str] | None:
     except FileNotFoundError:
         return None
     return changed
-
-
-# --- tracked connections
-
-
-def cut(netns: str | None, cuts: tuple[Cut, ...], subnets6: Subnets6 = ()) -> None:
-    """Remove tracked connections, if there are any. ``netns``: None for the host's own namespace; ``subnets6``: of the network."""
-    if subnets6:
-        cuts += tuple(_by_ipv6(one, subnets6) for one in cuts)
-    if not cuts:
-        return
-    if not shutil.which("conntrack"):
-        log.warning(
-            "connections to stopped tasks remain until they time out: install the program conntrack (package conntrack)"
-        )
-        return
-    if netns is None:
-        _cut(cuts)
-        return
-    with namespaces.entered(netns):
-        _cut(cuts)
-
-
-def _by_ipv6(cut: Cut, subnets6: Subnets6) -> Cut:
-    vip, backend = (address and ipv6_on(subnets6, address) for address in (cut.vip, cut.backend))
-    return msgspec.structs.replace(cut, vip=vip, backend=backend, family="ipv6")
-
-
-def _cut(cuts: tuple[Cut, ...]) -> None:
-    for one in cuts:
-        arguments = ["conntrack", "-D", "-f", one.family]
-        if one.protocol:
-            arguments += ["-p", one.protocol]
-        if one.vip:
-            arguments += ["--orig-dst", one.vip]
-        if one.port:
-            arguments += ["--orig-port-dst", str(one.port)]
-        if one.backend:
-            arguments += ["--reply-src", one.backend]
-        done = subprocess.run(arguments, capture_output=True, text=True, timeout=60, check=False)
-        if done.returncode not in {0, 1} or (done.returncode == 1 and "0 flow entries" not in done.stderr):
-            log.warning(f"conntrack cannot remove the connections of {one}: {done.stderr.strip()}")

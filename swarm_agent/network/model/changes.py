@@ -30,7 +30,6 @@ class Cut(Struct, frozen=True):
     vip: str = ""
     port: int = 0
     backend: str = ""
-    family: str = "ipv4"
 
 
 class MakeNode(Struct, frozen=True, tag=True):
@@ -61,6 +60,12 @@ class SetKept(Struct, frozen=True, tag=True):
     name: str
     add: tuple[str, ...]
     remove: tuple[str, ...]
+
+
+class SetAttached(Struct, frozen=True, tag=True):
+    """As ``NodePlan.attached``."""
+
+    attached: dict[str, tuple[str, ...]]
 
 
 class MakeOverlay(Struct, frozen=True, tag=True):
@@ -122,6 +127,7 @@ Change = (
     | DropEncryption
     | SetPeers
     | SetKept
+    | SetAttached
     | MakeOverlay
     | DropOverlay
     | SetRemotes
@@ -184,6 +190,8 @@ def _node_changes(old: Plan, new: Plan) -> list[Change]:
         was, now = set(getattr(old.node, name)), set(getattr(new.node, name))
         if was != now:
             found.append(SetKept(name, in_order(now - was), in_order(was - now)))
+    if old.node.attached != new.node.attached:
+        found.append(SetAttached(new.node.attached))
     put = {key: port for key, port in new.ports.items() if old.ports.get(key) != port}
     gone = tuple(key for key in old.ports if key not in new.ports)
     if put or gone:
@@ -217,6 +225,8 @@ def _port_cuts(
     nothing = PortPlan(0, ())
     for protocol, number in keys:
         before, after = old.get((protocol, number), nothing), new.get((protocol, number), nothing)
+        if before == after:
+            continue
         moved = before.target != after.target
         had, has = {*before.backends, *before.draining}, {*after.backends, *after.draining}
         if protocol == "udp":  # a flow sticks to its first backend: cut it when that starts draining
@@ -284,7 +294,7 @@ def _vip_cuts(old: OverlayPlan, new: OverlayPlan, vips: tuple[str, ...]) -> tupl
 
 def without(current: Plan, failed: Change) -> Plan:
     """The assumed state after the change ``failed`` did not succeed: without the affected part, so that the next apply sets it up again."""
-    if isinstance(failed, MakeNode | SetPeers | SetKept | SetPorts):
+    if isinstance(failed, MakeNode | SetPeers | SetKept | SetAttached | SetPorts):
         return msgspec.structs.replace(current, node=None)
     if isinstance(failed, MakeOverlay):
         network_id = failed.overlay.network_id

@@ -8,6 +8,7 @@ Invariant: plans hold sorted tuples and plain dicts with natural keys, so they c
 
 from __future__ import annotations
 
+import functools
 import ipaddress
 from collections.abc import Iterable, Mapping
 
@@ -121,6 +122,7 @@ class NodePlan(Struct, frozen=True):
     underlay: Underlay = Underlay()
     ipv6: HostIPv6 | None = None  # None: this host has none
     encrypted: bool = False
+    attached: dict[str, tuple[str, ...]] = {}  # subnet of an overlay -> node addresses of its containers here
 
     @property
     def shape(self) -> tuple[object, ...]:
@@ -171,17 +173,12 @@ class Left(Struct, frozen=True):
 
 
 class Guards(Struct, frozen=True):
-    """What containers must not reach. ``inner``: the host's links with containers behind them.
-
-    ``subnets``: those of the overlays on this host; packets to them may only travel through the overlay.
-    """
+    """What containers must not reach. ``inner``: the host's links with containers behind them."""
 
     inner: tuple[str, ...]
     members: tuple[str, ...]
     ports: tuple[int, ...]
-    subnets: tuple[str, ...] = ()
     vxlan_port: int = VXLAN_PORT
-    subnets6: tuple[str, ...] = ()
 
 
 class Names(Struct, frozen=True):
@@ -303,6 +300,7 @@ def plan(
             underlay=view.underlay,
             ipv6=ipv6 if able else None,
             encrypted=view.encrypted,
+            attached=_group_by_subnet(view),
         ),
         encryption=_encryption(view),
         overlays=overlays,
@@ -312,6 +310,16 @@ def plan(
         guards=_guards(view, bridges, ports),
         local_networks=local_networks,
     )
+
+
+def _group_by_subnet(view: NetworkView) -> dict[str, tuple[str, ...]]:
+    found: dict[str, tuple[str, ...]] = {}
+    for overlay in view.overlays:
+        if here := in_order([task.address for task in view.local if overlay.network_id in task.networks]):
+            found |= {
+                subnet: here for one in overlay.subnets for subnet in (one.subnet, one.subnet6) if subnet
+            }
+    return found
 
 
 def _mtu(view: NetworkView, *, encrypted: bool) -> int:
@@ -404,10 +412,6 @@ def _guards(view: NetworkView, bridges: Iterable[str], ports: Iterable[int]) -> 
         inner=tuple(sorted({HOST_LINK, *bridges})),
         members=in_order({address for address in addresses if _is_ipv4(address)}),
         ports=tuple(sorted({*ports, *view.control_ports})),
-        subnets=tuple(sorted({one.subnet for overlay in view.overlays for one in overlay.subnets})),
-        subnets6=tuple(
-            sorted({subnet for overlay in view.overlays for _, subnet in ipv6_subnets(overlay.subnets)})
-        ),
         vxlan_port=view.underlay.vxlan_port,
     )
 
@@ -481,21 +485,27 @@ def port_plan(view: NetworkView, key: PortKey) -> PortPlan | None:
 def _ports(view: NetworkView, own: ipaddress.IPv4Network, *, ipv6: bool) -> dict[PortKey, PortPlan]:
     """``ipv6``: whether this host has it. Ports are served by IPv6 only where all hosts have it, since clients may be sent to tasks on any."""
     everywhere = ipv6 and all(peer.ipv6 for peer in view.peers)
+
+    @functools.cache  # all ports of a range have the same backends
+    def select(
+        ready: tuple[str, ...], stopping: tuple[str, ...], mode: str, tasks: str
+    ) -> tuple[tuple[str, ...], tuple[str, ...]]:
+        backends, draining = set(ready), set(stopping) - set(ready)
+        local = {address for address in backends if ipaddress.IPv4Address(address) in own}
+        if mode == "host":
+            backends = local
+            draining = {address for address in draining if ipaddress.IPv4Address(address) in own}
+        elif tasks == "local" or (tasks == "prefer-local" and local):
+            draining |= backends - local  # they keep the connections they have
+            backends = local
+        return rotate(in_order(backends), view.number), in_order(draining)
+
     ports: dict[PortKey, PortPlan] = {}
     # Managers prevent two services on one port. If it happens anyway, the lowest service id wins on every host.
     for port in sorted(view.ports, key=lambda p: (p.service_id, p.protocol, p.published), reverse=True):
-        backends, draining = set(port.backends), set(port.draining) - set(port.backends)
-        local = {address for address in backends if ipaddress.IPv4Address(address) in own}
-        if port.mode == "host":
-            backends = local
-            draining = {address for address in draining if ipaddress.IPv4Address(address) in own}
-        elif port.tasks == "local" or (port.tasks == "prefer-local" and local):
-            draining |= backends - local  # they keep the connections they have
-            backends = local
         ports[port.protocol, port.published] = PortPlan(
             port.target,
-            rotate(in_order(backends), view.number),
-            in_order(draining),
+            *select(port.backends, port.draining, port.mode, port.tasks),
             by_source=port.by_source,
             addresses=port.addresses,
             ipv6=everywhere and not port.addresses,

@@ -14,6 +14,7 @@ from swarm_agent.network.model.changes import (
     MakeEncryption,
     MakeNode,
     MakeOverlay,
+    SetAttached,
     SetGuards,
     SetLocals,
     SetNames,
@@ -312,11 +313,7 @@ def test_a_network_with_several_subnets() -> None:
     ):
         assert of_both in table
     assert found.names["app"].subnets6 == (("10.0.9.0/24", "fd01::/64"), ("10.1.0.0/29", "fd02::/64"))
-    assert found.guards is not None
-    assert (found.guards.subnets, found.guards.subnets6) == (
-        ("10.0.9.0/24", "10.1.0.0/29"),
-        ("fd01::/64", "fd02::/64"),
-    )
+    assert set(found.node.attached) == {"10.0.9.0/24", "10.1.0.0/29", "fd01::/64", "fd02::/64"}
     fewer = plan(view(overlays=(wide,), endpoints=(endpoint(1), far)), kernel=Kernel(ipv6=False))
     assert [one.subnet for one in fewer.overlays["app"].subnets] == ["10.0.9.0/24", "10.1.0.0/29"]
     assert fewer.overlays["app"].subnets6 == ()
@@ -341,16 +338,14 @@ def test_from_nothing_everything_is_made() -> None:
 
 def test_containers_are_kept_off_every_member_whatever_is_told() -> None:
     found = plan(view(peers=PEERS[:2]), ("docker0",), (2377,)).guards
-    assert found == Guards(("docker0", "swarm0"), ("192.0.2.1", "192.0.2.2"), (2377,), ("10.0.9.0/24",))
+    assert found == Guards(("docker0", "swarm0"), ("192.0.2.1", "192.0.2.2"), (2377,))
     told = msgspec.structs.replace(
         view(peers=PEERS[:2]),
         members=("198.51.100.7", "192.0.2.2", "2001:db8::1", "node.example"),
         control_ports=(2378, 2377),
     )
     more = plan(told, ("docker0",), (2377,)).guards
-    assert more == Guards(
-        ("docker0", "swarm0"), ("192.0.2.1", "192.0.2.2", "198.51.100.7"), (2377, 2378), ("10.0.9.0/24",)
-    )
+    assert more == Guards(("docker0", "swarm0"), ("192.0.2.1", "192.0.2.2", "198.51.100.7"), (2377, 2378))
     assert kinds(changes(plan(view(peers=PEERS[:2])), plan(told))) == [SetGuards]
 
 
@@ -456,7 +451,7 @@ def test_a_changed_shape_is_made_sure_of_as_a_whole() -> None:
 def test_a_network_that_is_not_needed_any_more_goes_last() -> None:
     found = changes(plan(view()), plan(view(overlays=(), endpoints=(), vips=())))
     assert found[1:] == [SetNames("app", None), DropOverlay("app")]
-    assert kinds(found[:1]) == [SetGuards]
+    assert kinds(found[:1]) == [SetAttached]
 
 
 def test_what_failed_is_made_anew_next_time() -> None:
@@ -565,6 +560,8 @@ def played(old: Plan, found: list[Change]) -> Plan:
                     "removes what is there"
                 )
                 node = replace(node, peers={k: v for k, v in node.peers.items() if k not in remove} | add)
+            case SetAttached(attached):
+                node = replace(node, attached=attached)
             case SetPorts(put, gone, _):
                 ports = {k: v for k, v in ports.items() if k not in gone} | put
             case MakeOverlay(overlay):

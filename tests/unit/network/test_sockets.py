@@ -184,8 +184,8 @@ def test_a_held_port_is_in_use_for_others_and_refuses_connections(tmp_path: Path
         journal.put_ports(PortsEntry(hold=(("tcp", port),)))
         holds.keep()
         inodes = journal.get_holds().inodes
-        assert len(inodes) in (1, 2)
-        for family in (socket.AF_INET, socket.AF_INET6)[: len(inodes)]:
+        assert len(inodes) == 1
+        for family in (socket.AF_INET, socket.AF_INET6)[: 1 + socket.has_dualstack_ipv6()]:
             with closing(socket.socket(family)) as other:
                 other.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 assert _refused(other.bind, ("", port))

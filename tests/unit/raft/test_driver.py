@@ -156,7 +156,7 @@ def test_large_entries_are_refused_and_too_many_bytes_too() -> None:
         cluster = RaftCluster(3, 3, max_uncommitted_bytes=1000)
         leader = await cluster.start()
         with pytest.raises(EntryTooLarge):
-            await leader.propose(bytes(1536 * 1024 + 1))
+            await leader.propose(bytes((4 << 20) + 1))
         outcomes = await asyncio.gather(
             *(leader.propose(bytes(300)) for _ in range(5)), return_exceptions=True
         )

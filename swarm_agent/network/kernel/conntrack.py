@@ -1,0 +1,107 @@
+"""The kernel's connection tracking: deleting flows through ctnetlink, and timeouts. Blocks."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import logging
+import socket
+import struct
+from collections.abc import Iterator, Sequence
+from functools import cache
+from pathlib import Path
+
+from swarm_agent.network.kernel import namespaces
+from swarm_agent.network.kernel.netlink import Netlink
+from swarm_agent.network.kernel.netlink_format import Message, attribute, attributes, nested
+from swarm_agent.network.kernel.watch import NETLINK_NETFILTER
+from swarm_agent.network.model.changes import Cut
+from swarm_agent.network.model.contract import NODE_NETNS
+from swarm_agent.network.model.flows import Flow, FlowFilter, match_cuts, match_stale_ports, match_stale_vips
+from swarm_agent.network.model.plan import Plan
+from swarm_agent.objects.ipv6 import NODE_SUBNETS6, Subnets6, ipv4_on
+
+log = logging.getLogger(__name__)
+
+_GET, _DELETE = 0x101, 0x102
+_CTA_TUPLE_ORIG, _CTA_ID, _CTA_ZONE = 1, 12, 18
+_PROTOCOLS = {6: "tcp", 17: "udp", 132: "sctp"}
+# A tuple attribute without its headers: source, destination, protocol, source port, destination port.
+# A busy host has too many entries to parse each nested attribute.
+_TUPLES = {
+    socket.AF_INET: struct.Struct("!12x4s4x4s8xB7xH6xH"),
+    socket.AF_INET6: struct.Struct("!12x16s4x16s8xB7xH6xH"),
+}
+_CLOSE_WAIT = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
+_KERNEL_CLOSE_WAIT_S, CLOSE_WAIT_S = 60, 3600
+
+
+def adopt(old: Plan, new: Plan) -> None:
+    """Take over the namespaces that ``old`` does not describe, as after a restart of the agent."""
+    if old.node is None and new.node is not None:
+        _extend_half_closed_timeout(None)
+        _extend_half_closed_timeout(NODE_NETNS)
+        subnets6 = NODE_SUBNETS6 if new.node.ipv6 is not None else ()
+        _delete(None, match_stale_ports(new.node, new.ports), subnets6)
+    for network_id, overlay in new.overlays.items():
+        if old.node is None or network_id not in old.overlays:
+            _extend_half_closed_timeout(overlay.netns)
+            _delete(overlay.netns, match_stale_vips(overlay), overlay.subnets6)
+
+
+def _extend_half_closed_timeout(netns: str | None) -> None:
+    """Keep the NAT of a half-closed connection until its response arrives. An administrator's value stays."""
+    try:
+        with _enter(netns):
+            if int(_CLOSE_WAIT.read_text()) == _KERNEL_CLOSE_WAIT_S:
+                _CLOSE_WAIT.write_text(str(CLOSE_WAIT_S))
+    except OSError as error:
+        log.warning(f"cannot extend the timeout of half-closed connections: {error}")
+
+
+def cut(netns: str | None, cuts: Sequence[Cut], subnets6: Subnets6) -> None:
+    if cuts:
+        _delete(netns, match_cuts(cuts), subnets6)
+
+
+def _delete(netns: str | None, matches: FlowFilter, subnets6: Subnets6) -> None:
+    """Delete matching flows in one pass over a namespace's table (None: the host's). Errors are logged."""
+    try:
+        with _enter(netns), Netlink(NETLINK_NETFILTER) as kernel:
+            for family in _TUPLES if subnets6 else (socket.AF_INET,):
+                found = _list_flows(kernel, family, subnets6)
+                kernel.do(*(_build_deletion(entry) for flow, entry in found if matches(flow)))
+    except OSError as error:
+        log.warning(f"cannot delete connections to stopped tasks (needs nf_conntrack_netlink): {error}")
+
+
+def _enter(netns: str | None) -> contextlib.AbstractContextManager[None]:
+    return contextlib.nullcontext() if netns is None else namespaces.entered(netns)
+
+
+def _list_flows(
+    kernel: Netlink, family: socket.AddressFamily, subnets6: Subnets6
+) -> Iterator[tuple[Flow, bytes]]:
+    @cache
+    def decode(packed: bytes) -> str:
+        address = socket.inet_ntop(family, packed)
+        return address if family == socket.AF_INET else ipv4_on(subnets6, address) or address
+
+    unpack = _TUPLES[family].unpack_from
+    for entry in kernel.dump(_GET, struct.pack("B3x", family)):
+        source, destination, protocol, _, port = unpack(entry, 4)
+        if protocol not in _PROTOCOLS:
+            continue
+        (length,) = struct.unpack_from("=H", entry, 4)
+        backend, client, _, backend_port, _ = unpack(entry, 4 + length)
+        if backend == destination and client != source:
+            continue  # masqueraded egress: the destination port is another machine's
+        translated = decode(backend) if backend != destination else ""
+        yield Flow(_PROTOCOLS[protocol], decode(destination), port, translated, backend_port), entry
+
+
+def _build_deletion(entry: bytes) -> Message:
+    found = attributes(entry[4:])
+    body = entry[:4] + nested(_CTA_TUPLE_ORIG, found[_CTA_TUPLE_ORIG])
+    body += b"".join(attribute(kind, found[kind]) for kind in (_CTA_ID, _CTA_ZONE) if kind in found)
+    return Message(_DELETE, 0, body, "delete", "tracked connection", ignore=(errno.ENOENT,))

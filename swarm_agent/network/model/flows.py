@@ -1,0 +1,72 @@
+"""Decides which tracked connections to delete. Pure; ``kernel.conntrack`` reads and deletes them."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache
+from typing import NamedTuple
+
+from swarm_agent.network.model.changes import Cut
+from swarm_agent.network.model.contract import PortKey
+from swarm_agent.network.model.plan import NodePlan, OverlayPlan, PortPlan
+
+
+class Flow(NamedTuple):
+    """A tracked connection. Addresses of the swarm's networks are in their IPv4 form, as in a plan."""
+
+    protocol: str
+    destination: str
+    port: int
+    backend: str  # the destination after DNAT; "" if it was not translated
+    backend_port: int
+
+
+FlowFilter = Callable[[Flow], bool]
+
+
+def match_cuts(cuts: Sequence[Cut]) -> FlowFilter:
+    """Match the flows that any of the cuts names."""
+    keys = {(cut.protocol, cut.vip or cut.port, cut.backend) for cut in cuts}
+    # A virtual IP serves SCTP as it does TCP.
+    keys |= {("sctp", cut.vip, cut.backend) for cut in cuts if cut.vip and cut.protocol == "tcp"}
+    return lambda flow: any(
+        (flow.protocol, frontend, backend) in keys
+        for frontend in (flow.destination, flow.port)
+        for backend in (flow.backend, "")
+    )
+
+
+def match_stale_ports(node: NodePlan, ports: Mapping[PortKey, PortPlan]) -> FlowFilter:
+    """Match the host's flows that contradict the plan, for when the previous plan is unknown."""
+    network = ipaddress.ip_network(node.underlay.node_network)
+
+    @cache
+    def is_task(address: str) -> bool:
+        return ipaddress.ip_address(address) in network
+
+    def is_stale(flow: Flow) -> bool:
+        port = ports.get((flow.protocol, flow.port))
+        if not flow.backend:
+            return flow.protocol == "udp" and port is not None and bool(port.backends)
+        if not is_task(flow.backend):
+            return False  # another program's DNAT
+        if port is None or port.target != flow.backend_port:
+            return True
+        is_draining = flow.protocol != "udp" and flow.backend in port.draining
+        return not is_draining and flow.backend not in port.backends
+
+    return is_stale
+
+
+def match_stale_vips(overlay: OverlayPlan) -> FlowFilter:
+    """Match an overlay's flows that contradict the plan, for when the previous plan is unknown."""
+    present = {*overlay.locals, *overlay.remotes}
+
+    def is_stale(flow: Flow) -> bool:
+        backends = overlay.vips.get(flow.destination)
+        if not flow.backend:
+            return flow.protocol == "udp" and bool(backends)
+        return backends is None or flow.backend not in (backends if flow.protocol == "udp" else present)
+
+    return is_stale

@@ -1,0 +1,36 @@
+"""Groups published ports that can share one rule, so that a range costs about as much as a port. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from swarm_agent.network.model.contract import PortKey
+from swarm_agent.network.model.plan import PortPlan
+
+# A group has one round-robin counter, so a client that alternates between two ports would always get the
+# same task on each. Services with a few ports therefore keep a rule for each.
+MIN_GROUP = 16
+
+
+class PortGroup(NamedTuple):
+    protocol: str
+    backends: tuple[str, ...]
+    by_source: bool
+    addresses: tuple[str, ...]
+    targets: dict[int, int]  # by published port
+
+
+def group_ports(ports: Mapping[PortKey, PortPlan]) -> dict[str, PortGroup]:
+    """Return the ports that have backends, by the name of their chain."""
+    alike: dict[tuple[str, tuple[str, ...], bool, tuple[str, ...]], dict[int, int]] = {}
+    for (protocol, number), port in ports.items():
+        if port.backends:
+            key = (protocol, port.backends, port.by_source, port.addresses)
+            alike.setdefault(key, {})[number] = port.target
+    groups = {}
+    for key, targets in alike.items():
+        parts = [targets] if len(targets) >= MIN_GROUP else [{n: target} for n, target in targets.items()]
+        for part in parts:
+            groups[f"port_{key[0]}_{min(part)}"] = PortGroup(*key, part)
+    return groups

@@ -93,7 +93,7 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     None: the highest level this release knows."""
 
     skip_entries: tuple[str, ...] = ()
-    """Managers only: entries of the Raft log to do without, "INDEX:DIGEST" each, as the log of a manager that stopped at one names it. Must be the same
+    """Managers only: entries of the Raft log to skip, "INDEX:DIGEST" each, as the log of a manager that stopped at one names it. Must be the same
     on all managers."""
 
     generic_resources: dict[str, int | tuple[str, ...]] = {}

@@ -42,10 +42,12 @@ def read_written(path: Path) -> bytes:
             raise why
         return found
     if found and found != kept and path.stat().st_mtime_ns > _copy_of(path).stat().st_mtime_ns:
-        log.warning("%s was written by another program or release after its copy: it counts", path)
+        log.warning("%s was changed by another program or release: ignoring its backup copy", path)
         return found
     if found != kept:
-        log.warning("%s is %s: its copy counts", path, "missing" if found is None else "damaged or outdated")
+        log.warning(
+            "%s is %s: using its backup copy", path, "missing" if found is None else "damaged or outdated"
+        )
     return kept
 
 
@@ -56,7 +58,7 @@ def keep_private(folder: Path) -> None:
     if mode & 0o077:
         folder.chmod(0o700)
         log.warning(
-            "%s was open to other users (mode %o), and is no more. If somebody else uses this host, replace what they may have read: docs/security.md, Certificates",
+            "%s was readable by other users (mode %o): permissions corrected. If this host is shared, rotate its keys: docs/security.md, Certificates",
             folder, mode,
         )  # fmt: skip
 

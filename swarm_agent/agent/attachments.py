@@ -173,7 +173,7 @@ class Attachments:
             try:
                 await self.look()
             except (SwarmError, OSError) as err:
-                log.info("cannot look after containers on the swarm's networks, trying again: %s", err)
+                log.info("cannot reconcile containers on the swarm's networks, trying again: %s", err)
                 pause = AGAIN_S
             if self._missing or self._view() is None:
                 pause = AGAIN_S

@@ -86,7 +86,7 @@ class TcpAccess:
             what = f"api_addr needs {', '.join(FILES[:-1])} and {KEY} in {self._folder}, which cannot be used: {err}"
             if self._context is None:
                 raise InvalidSpec(what) from err
-            log.warning("%s. The ones that were read before go on", what)
+            log.warning("%s. Keeping the previous certificates", what)
         return self._context
 
     async def _serve(self, sock: socket.socket, visitor: Visitor) -> None:

@@ -89,7 +89,7 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("HEAD", "/_ping"): Operation("The same, without a body"),
     ("GET", "/info"): Operation("The engine, and under Swarm this node's membership", Json),
     ("GET", "/events"): Operation("Events of the engine and, on managers, of the swarm, one JSON object a line", "application/json", query=("since", "until", "filters")),
-    ("POST", "/swarm/init"): Operation("Begin a swarm; returns the node's id", str, InitRequest),
+    ("POST", "/swarm/init"): Operation("Initialize a swarm; returns the node's id", str, InitRequest),
     ("POST", "/swarm/join"): Operation("Join a swarm", a.WarnedView, JoinRequest),
     ("POST", "/swarm/leave"): Operation("Leave the swarm", query=("force",)),
     ("POST", "/swarm/unlock"): Operation("Unlock a manager that has restarted", takes=UnlockRequest),
@@ -105,10 +105,10 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("GET", "/services/{id}"): Operation("A service", a.ServiceView, query=("insertDefaults",)),
     ("POST", "/services/{id}/update"): Operation("Change a service, or roll it back", a.WarnedView, ServiceSpec, (*VERSION, "registryAuthFrom", "rollback"), headers=LOGIN, dry_run=True),
     ("DELETE", "/services/{id}"): Operation("Remove a service", dry_run=True),
-    ("GET", "/services/{id}/logs"): Operation("What a service's tasks have written", STREAM, query=LOGS),
+    ("GET", "/services/{id}/logs"): Operation("Service logs", STREAM, query=LOGS),
     ("GET", "/tasks"): Operation("List tasks", list[a.TaskView], query=LIST),
     ("GET", "/tasks/{id}"): Operation("A task", a.TaskView),
-    ("GET", "/tasks/{id}/logs"): Operation("What a task has written", STREAM, query=LOGS),
+    ("GET", "/tasks/{id}/logs"): Operation("Task logs", STREAM, query=LOGS),
     ("GET", "/secrets"): Operation("List secrets", list[a.SecretView], query=LIST),
     ("POST", "/secrets/create"): Operation("Create a secret", a.CreatedView, SecretSpec, IMPORT, 201, dry_run=True),
     ("GET", "/secrets/{id}"): Operation("A secret, without its data", a.SecretView),
@@ -130,7 +130,7 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("POST", "/networks/{id}/disconnect"): Operation("Disconnect a container", takes=Json),
     ("GET", "/networks"): Operation("List the swarm's networks and the engine's", list[a.AnyNetworkView], query=LIST),
     ("POST", "/networks/create"): Operation("Create a network", a.NetworkCreatedView, NetworkCreate, IMPORT, 201, dry_run=True),
-    ("POST", "/networks/prune"): Operation("Remove networks that nobody uses", a.PrunedView, query=LIST),
+    ("POST", "/networks/prune"): Operation("Remove unused networks", a.PrunedView, query=LIST),
     ("GET", "/networks/{id}"): Operation("A network", a.AnyNetworkView, query=("verbose", "scope")),
     ("DELETE", "/networks/{id}"): Operation("Remove a network", status=204, dry_run=True),
     ("GET", "/swarm-agent/openapi.json"): Operation("This document", Json),
@@ -144,10 +144,10 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("POST", "/swarm-agent/services/{id}/registry-auth"): Operation(
         "Replace only the service's registry credentials", a.ChangedView, headers=LOGIN, dry_run=True
     ),
-    ("POST", "/swarm-agent/services/{id}/pause"): Operation("Have the service's update replace no more tasks; the next update goes on"),
+    ("POST", "/swarm-agent/services/{id}/pause"): Operation("Pause a rolling update; the next update resumes it"),
     ("POST", "/swarm-agent/services/{id}/run"): Operation("Run a job now"),
     ("GET", "/swarm-agent/services/{id}/why"): Operation("Why a service is not in its desired state", a.ExplainedView),
-    ("GET", "/swarm-agent/progress"): Operation("How far services are on their way to what is declared", list[a.ProgressView], query=("services",)),
+    ("GET", "/swarm-agent/progress"): Operation("Progress of services towards their desired state", list[a.ProgressView], query=("services",)),
     ("POST", "/swarm-agent/compose"): Operation("Read Compose files as the spec of a stack", a.ComposeReadView, ComposeRequest),
     ("GET", "/swarm-agent/stacks"): Operation("List stacks", list[a.StackListedView]),
     ("GET", "/swarm-agent/stacks/{id}"): Operation("A stack: progress, deployments, and what was changed by other means", a.StackView),
@@ -156,8 +156,8 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("POST", "/swarm-agent/stacks/{id}/deploy"): Operation("Create or change a stack at once", a.StackAppliedView, StackRequest),
     ("DELETE", "/swarm-agent/stacks/{id}"): Operation("Remove a stack with all that belongs to it", a.StackRemovedView, dry_run=True),
     ("GET", "/swarm-agent/logins"): Operation("List logins to registries", list[a.LoginView]),
-    ("POST", "/swarm-agent/logins"): Operation("Give all nodes a login to a registry", a.LoggedInView, LoginRequest),
-    ("DELETE", "/swarm-agent/logins/{id}"): Operation("Take a login away", status=204),
+    ("POST", "/swarm-agent/logins"): Operation("Store registry credentials", a.LoggedInView, LoginRequest),
+    ("DELETE", "/swarm-agent/logins/{id}"): Operation("Remove registry credentials", status=204),
     ("GET", "/swarm-agent/volumes"): Operation(
         "List the named volumes of all nodes", list[SwarmVolumeView], query=("node",)),
     ("GET", "/swarm-agent/volumes/{id}"): Operation("Inspect a volume's copies", SwarmVolumeView),
@@ -168,7 +168,7 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("GET", "/swarm-agent/audit"): Operation("Who changed what in the swarm: the last thousand entries, oldest first", list[AuditEntry]),
     ("GET", "/swarm-agent/doctor"): Operation("Examine all nodes", a.DiagnosisView),
     ("GET", "/swarm-agent/ports/{id}/trace"): Operation("Where a request from outside to a published port ends", list[a.HopView], query=("client", "protocol")),
-    ("GET", "/swarm-agent/mutes"): Operation("List what the doctor does not show for a while", list[a.MuteView]),
+    ("GET", "/swarm-agent/mutes"): Operation("List muted findings", list[a.MuteView]),
     ("POST", "/swarm-agent/mutes"): Operation("Mute findings of a code; For is in nanoseconds", list[a.MuteView], MuteRequest),
     ("DELETE", "/swarm-agent/mutes/{id}"): Operation("Show findings of a code again", query=("node", "service"), status=204),
     ("GET", "/swarm-agent/what-if"): Operation("What would happen if hosts were lost, or one more were there", list[Outcome], query=("lose", "add", "each", "pairs", "drain", "activate")),
@@ -181,16 +181,16 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("GET", "/swarm-agent/overview"): Operation("The facts that the dashboard shows", SwarmFacts),
     ("GET", "/swarm-agent/plot"): Operation("A plot of tasks by state over the last day, or of how long commits took", "image/svg+xml", query=("of",)),
     ("GET", "/swarm-agent/services/{id}/plot"): Operation("A plot of a service's last update, with a bar for each slot", "image/svg+xml"),
-    ("GET", "/swarm-agent/dashboard/"): Operation("The dashboard for browsers: how the swarm is", "text/html"),
-    ("GET", "/swarm-agent/dashboard/nodes"): Operation("Its page of nodes", "text/html", query=("q",)),
-    ("GET", "/swarm-agent/dashboard/services"): Operation("Its page of services", "text/html", query=("q",)),
-    ("GET", "/swarm-agent/dashboard/services/{id}"): Operation("Its page of one service", "text/html"),
-    ("GET", "/swarm-agent/dashboard/tasks/{id}"): Operation("Its page of one task", "text/html"),
-    ("GET", "/swarm-agent/dashboard/logs/{id}"): Operation("Its page of the logs of a service or a task", "text/html"),
+    ("GET", "/swarm-agent/dashboard/"): Operation("Dashboard: overview", "text/html"),
+    ("GET", "/swarm-agent/dashboard/nodes"): Operation("Dashboard: nodes", "text/html", query=("q",)),
+    ("GET", "/swarm-agent/dashboard/services"): Operation("Dashboard: services", "text/html", query=("q",)),
+    ("GET", "/swarm-agent/dashboard/services/{id}"): Operation("Dashboard: one service", "text/html"),
+    ("GET", "/swarm-agent/dashboard/tasks/{id}"): Operation("Dashboard: one task", "text/html"),
+    ("GET", "/swarm-agent/dashboard/logs/{id}"): Operation("Dashboard: the logs of a service or a task", "text/html"),
     ("GET", "/swarm-agent/dashboard/logs/{id}/lines"): Operation("New lines of such a log, as server-sent events", "text/event-stream"),
-    ("GET", "/swarm-agent/dashboard/stacks"): Operation("Its page of stacks", "text/html"),
-    ("GET", "/swarm-agent/dashboard/network"): Operation("Its page of networks and the paths between hosts; examines all nodes", "text/html"),
-    ("GET", "/swarm-agent/dashboard/managers"): Operation("Its page of managers", "text/html"),
+    ("GET", "/swarm-agent/dashboard/stacks"): Operation("Dashboard: stacks", "text/html"),
+    ("GET", "/swarm-agent/dashboard/network"): Operation("Dashboard: networks and the paths between hosts; examines all nodes", "text/html"),
+    ("GET", "/swarm-agent/dashboard/managers"): Operation("Dashboard: managers", "text/html"),
     ("GET", "/swarm-agent/dashboard/what-if"): Operation("What the loss of each host would mean", "text/html"),
     ("GET", "/swarm-agent/dashboard/time"): Operation("How the swarm was at another time of the last day", "text/html", query=("at", "minutes")),
     ("GET", "/swarm-agent/dashboard/plan"): Operation("What an action of the dashboard would do", "text/html", query=("do", "service", "node", "replicas")),
@@ -206,9 +206,7 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("GET", "/swarm-agent/tasks/{id}/exec/{exec}/json"): Operation("Its state and exit code", Json),
 }  # fmt: skip
 CALLS |= {
-    (method, f"/swarm-agent/dry-run{path}"): call._replace(
-        what=f"Answer as the call without /swarm-agent/dry-run would, and change nothing: {call.what}"
-    )
+    (method, f"/swarm-agent/dry-run{path}"): call._replace(what=f"Dry run: {call.what}")
     for (method, path), call in CALLS.items()
     if call.dry_run
 }

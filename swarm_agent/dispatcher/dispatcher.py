@@ -189,7 +189,7 @@ class Dispatcher:
         now = asyncio.get_running_loop().time()
         pause = self._paces.setdefault(node_id, claims.Pace(now)).spend(units, now)
         if pause:
-            log.info("taking this node's messages more slowly: there are too many", extra={"node": node_id})
+            log.info("rate limiting this node's messages", extra={"node": node_id})
             await asyncio.sleep(pause)
 
     async def _read(self, session: NodeSession, requests: AsyncIterator[Up]) -> None:
@@ -451,7 +451,7 @@ class Dispatcher:
     async def _ask(self, lost: list[str]) -> None:
         """Most nodes, or this manager's own, are silent: confirm that this manager still leads, then give the nodes more time."""
         log.warning(
-            "%d nodes are silent at once: checking this manager's own connection before marking any of them down",
+            "%d nodes missed heartbeats at once: checking this manager's own connection before marking any of them down",
             len(lost),
         )
         try:
@@ -463,7 +463,7 @@ class Dispatcher:
     async def _silent(self, node_id: str) -> None:
         """Mark a node down, and end its session if one is open: only a new hello makes the node ready again."""
         self._liveness.forget(node_id)
-        log.warning("node is silent: marking it down", extra={"node": node_id})
+        log.warning("node missed its heartbeats: marking it down", extra={"node": node_id})
         session = self.sessions.get(node_id)
         if session is not None:
             session.closed = True

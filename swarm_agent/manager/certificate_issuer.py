@@ -146,7 +146,7 @@ class CertificateIssuer:
                 "swarm and join again"
             )
         self._check_clock(request.clock, node.description.hostname)
-        log.info("a new certificate for a node whose own is not accepted any more", extra={"node": node.id})
+        log.info("issuing a certificate to a node whose old one is no longer valid", extra={"node": node.id})
         return await self.renew(subject, request.csr, key)
 
     def _cluster(self) -> Cluster:

@@ -110,7 +110,7 @@ class KeyManager:
                 log.info("the Raft log has a new data key")
             elif not self.codec.keys.settled:
                 await finish(raft, self.codec, save)
-                log.info("all of the Raft log is encrypted with its present data key")
+                log.info("the whole Raft log is encrypted with the current data key")
             elif held.identity_lock < lock_version:
                 await self._renew()
             else:

@@ -153,7 +153,7 @@ async def admit(
 async def let_go(raft: RaftNode, node_id: str, raft_id: int) -> None:
     """Remove a manager's member from Raft at its own request; nothing to do if that is none any more. Raises MembershipRefused if that would cost the majority."""
     if any((member.node_id, member.raft_id) == (node_id, raft_id) for member in raft.status().members):
-        log.warning("manager %s has a damaged log, and begins again with an empty one", node_id)
+        log.warning("manager %s has a damaged log and rejoins with an empty one", node_id)
         await raft.remove_member(raft_id)
 
 

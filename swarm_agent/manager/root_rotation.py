@@ -61,7 +61,7 @@ class RootRotation:
                 try:
                     await self._end()
                 except SwarmError as err:
-                    log.info("cannot end the rotation of the root certificate yet: %s", err)
+                    log.info("cannot finish the rotation of the root certificate yet: %s", err)
                     await asyncio.sleep(RETRY_S)
                     self._wake.set()
         finally:

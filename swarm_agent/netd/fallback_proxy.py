@@ -124,7 +124,7 @@ class StandIn:
             self._meeting_point.chmod(0o600)
             meetings.listen(8)
         except OSError as error:  # containers have to start all the same
-            log.error(f"cannot stand in for the agent at {self._meeting_point}: {error}")
+            log.error(f"cannot start the fallback proxy at {self._meeting_point}: {error}")
             return
         asyncio.get_running_loop().add_reader(meetings, self._meet)
         self._restore()
@@ -221,7 +221,7 @@ class StandIn:
         now = time.monotonic()
         if now - self._came > BACK_SOON_S or self._went == float("-inf"):
             self._went = now
-        log.info("the agent is away: calls about containers go to the engine")
+        log.info("the agent is unavailable: forwarding container requests to the engine")
         self._back.clear()
         self._reconsider()
 

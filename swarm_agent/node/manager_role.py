@@ -244,7 +244,7 @@ class ManagerRole:
         """Begin again as another member of Raft, with an empty log. The leader agrees only if a majority works without this one's."""
         request = LeaveRaft(self._node_files.membership.raft_id)
         await self._ask_leader("LeaveRaft", request, JOIN_TIMEOUT_S)
-        log.warning("the other managers have everything: this one drops its damaged log and gets theirs")
+        log.warning("discarding the damaged Raft log and copying that of the other managers")
         self._node_files.give_up_log()
         self._damaged = False
 
@@ -348,7 +348,7 @@ class ManagerRole:
         try:
             self._node_files.remember(has_log=True)
         except OSError as err:
-            log.warning("cannot note that this manager has a log: %s", err)
+            log.warning("cannot record that this manager has a log: %s", err)
 
     # --- trouble ---------------------------------------------------------------------------------------------------
     def _must_have_room(self) -> None:

@@ -443,7 +443,7 @@ class LocalMember:
         try:
             await self._ask_leader("Examined", Examined(request_id, found), EXAMINED_TIMEOUT_S)
         except SwarmError as err:
-            log.info("the examination of this node did not reach the leader: %s", err)
+            log.info("cannot send this node's diagnostics to the leader: %s", err)
 
     def statuses(self) -> list[tuple[str, TaskStatus]]:
         return self.worker.statuses()

@@ -82,9 +82,9 @@ class Losses:
             found = LossCount(sum(not one.harm for one in outcomes), len(up))
             self._state = store, index
         except SwarmError as err:
-            log.warning("cannot count the hosts that may be lost: %s", err)
+            log.warning("cannot compute which host failures the swarm tolerates: %s", err)
         except Exception:  # a later reader of the metrics tries again
-            log.exception("cannot count the hosts that may be lost")
+            log.exception("cannot compute which host failures the swarm tolerates")
         finally:
             self._found = found
             self._due = began + max(RECOUNT_S, (self._clock() - began) / SHARE)

@@ -155,7 +155,7 @@ LAST_BACKUP = _gauge(
 # One manager: not the leader, as long as there is another.
 HOSTS_THAT_MAY_BE_LOST = _gauge(
     "swarm_hosts_that_may_be_lost",
-    "Hosts that the swarm could lose, one at a time, with a place for each task, no service down for good and a majority of managers",
+    "Hosts whose failure alone leaves quorum, every service, and capacity for every task",
 )
 HOSTS_UP = _gauge(
     "swarm_hosts_up", "Hosts that were not down when swarm_hosts_that_may_be_lost was counted among them"

@@ -46,6 +46,6 @@ class LeftPorts:
                 f"published port {number}/{protocol} is not published on this host: {seen.holders.get((protocol, number))} holds it"
             )
         for protocol, number in sorted((before - found) & self.published):
-            log.info(f"published port {number}/{protocol} is free again: the swarm takes it on this host")
+            log.info(f"published port {number}/{protocol} is free again: publishing it on this host")
         self.left = Left(found, seen.inward & self.published)
         return self.left

@@ -192,7 +192,7 @@ class Prober:
         try:
             echoes = self._open()
         except OSError as err:
-            log.warning("cannot probe peers that the managers do not hear: %s", err)
+            log.warning("cannot probe peers that missed their heartbeats: %s", err)
             return
         try:
             await self._ask(echoes)
@@ -208,11 +208,11 @@ class Prober:
             if gone != self._gone:
                 for node_id in sorted(gone - self._gone):
                     log.warning(
-                        "a peer answers neither the managers nor this node: sending it no new connections",
+                        "a peer is unreachable from the managers and this node: sending it no new connections",
                         extra={"node": node_id},
                     )
                 for node_id in sorted(self._gone - gone):
-                    log.info("a peer is no longer avoided", extra={"node": node_id})
+                    log.info("sending new connections to a peer again", extra={"node": node_id})
                 self._gone = gone
                 self._changed(gone)
             if not self._suspects:

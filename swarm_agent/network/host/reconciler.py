@@ -330,7 +330,7 @@ class HostNetwork:
         found = uplinks.look(bridges, data_addr, self._s.host().route)
         for bridge in sorted(found - self._uplinks):
             log.warning(
-                f"bridge {bridge} of the engine also connects this host to others: containers on it are not kept from the swarm's control ports"
+                f"bridge {bridge} of the engine also connects this host to others: containers on it can reach the swarm's control ports"
             )
         self._uplinks = found
         return tuple(bridge for bridge in bridges if bridge not in found)

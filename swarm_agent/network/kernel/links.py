@@ -372,7 +372,7 @@ def _make_tunnel(way_out: NamespaceHandles, space: NamespaceHandles, name: str, 
     if have is not None and (have.kind, have.vni, have.local, have.port) == identity:
         if way_out.name is None or have.lower == space.route.namespace_id(way_out.held):
             return
-        log.warning(f"tunnel {wanted.vni} had lost the way out of this host: making it again")
+        log.warning(f"tunnel {wanted.vni} lost its underlay interface: recreating it")
     if have is not None:
         space.route.delete_link(name)
     assert space.name is not None

@@ -35,6 +35,12 @@ repos:
         language: system
         pass_filenames: false
         files: *python
+      - id: links
+        name: links
+        entry: .venv/bin/python devtools/lint.py links
+        language: system
+        pass_filenames: false
+        files: \.md$
       - id: yamllint
         name: yamllint
         entry: .venv/bin/python devtools/lint.py yamllint

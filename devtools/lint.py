@@ -52,6 +52,7 @@ def commands() -> dict[str, list[str]]:
         "ruff format": ["ruff", "format", "--check", "."],
         "import contracts": ["lint-imports", "--no-cache"],
         "source rules": [sys.executable, "devtools/source_rules.py"],
+        "links": [sys.executable, "devtools/links.py"],
         "yamllint": ["yamllint", "--strict", "."],
         "shellcheck": ["shellcheck", *_shell_scripts()],
     }

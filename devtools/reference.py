@@ -14,6 +14,7 @@ from unittest import mock
 
 import yaml
 
+from devtools.daemon_reference import GENERATED, render_configuration, render_metrics, render_routes
 from swarm_agent import cli
 from swarm_agent.cli.help import list_examples, walk_commands
 from swarm_agent.compose.fields import ComposeFields
@@ -24,7 +25,6 @@ ROOT = Path(__file__).resolve().parents[1]
 COLLECTION = ROOT / "collections/ansible_collections/swarm/cluster"
 PAGES = ROOT / "docs" / "reference"
 FRAGMENTS = COLLECTION / "plugins" / "doc_fragments"
-GENERATED = "This page is generated from the code: `python -m devtools.reference`.\n"
 Options = Mapping[str, Mapping[str, Any]]
 
 
@@ -251,6 +251,9 @@ def compose() -> str:
 
 
 PAGES_BY_NAME = {
+    "configuration.md": render_configuration,
+    "metrics.md": render_metrics,
+    "routes.md": render_routes,
     "compose.md": compose,
     "variables.md": variables,
     "modules.md": modules,

@@ -1,5 +1,5 @@
 ---
-# The options of the playbooks, which users give with --extra-vars. The playbooks check them, and docs/variables.md lists them.
+# The options of the playbooks, which users give with --extra-vars. The playbooks check them, and docs/reference/variables.md lists them.
 site: {}
 scale:
   cluster_remove:

@@ -66,6 +66,7 @@ _PARTS = (
     _bare("cuts-even", env="SWARM_CUT_ALL=even"),
     _molecule("reset", images="trixie"),
     _molecule("edges"),
+    _molecule("maintenance"),
     Part(
         "sanity",
         "long",

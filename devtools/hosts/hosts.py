@@ -203,6 +203,7 @@ class HostSet:
             "ansible_ssh_private_key_file": str(self.key),
             "ansible_ssh_common_args": f"-o UserKnownHostsFile={known} -o IdentitiesOnly=yes",
             "swarm_engine_registries": registries,
+            "cluster_backup_dir": str(self.directory / "backups"),
         }
         groups = {
             group: {"hosts": {self.name(n): self._variables(n) for n in numbers}}

@@ -13,7 +13,7 @@ from devtools.hosts.swarm import Swarm, play, play_with
 NODE = "Set the node's role, availability and labels"
 UNITS = "Write its configuration and units"
 RESTART = "Restart services with an outdated program, unit or configuration"
-# The worker's drain and the label are of the swarm, the rest of single hosts.
+# The worker's drain is not reverted: the inventory sets no availability.
 EXPECTED = {
     (NODE, 1),
     ("Start the network plugin and the agent", 2),
@@ -22,7 +22,6 @@ EXPECTED = {
     ("Restart the engine", 3),  # a reload corrupts Engine 28's address pools
     (UNITS, 4),
     (RESTART, 4),
-    (NODE, 4),
 }
 
 
@@ -56,7 +55,8 @@ def test_drift_by_hand(swarm: Swarm, inventory: Path) -> None:
     assert (repaired.code, repaired.changed) == (0, expected), repaired.said
     nodes = swarm.nodes(2)
     assert nodes[swarm.hosts.name(1)]["Spec"]["Labels"] == {"zone": "zone-1"}
-    assert nodes[swarm.hosts.name(4)]["Spec"]["Availability"] == "active"
+    assert nodes[swarm.hosts.name(4)]["Spec"]["Availability"] == "drain"
+    swarm.docker(3, "node", "update", "--availability", "active", swarm.hosts.name(4))
     assert _settings(swarm, 3)["live-restore"] is True
 
     again = play(inventory)

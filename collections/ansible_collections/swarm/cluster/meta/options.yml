@@ -35,6 +35,10 @@ reboot:
     type: int
     default: 600
 backup:
+  cluster_backup_dir:
+    description: Directory on the controller for the backup and its key.
+    type: path
+    default: backups
   cluster_backup:
     description: On the controller, the file to write. Without it, C(backups/swarm-DATE.backup).
     type: path
@@ -70,4 +74,23 @@ rotate_ca:
     default: 600
 prune: {}
 doctor: {}
-reset: {}
+reset:
+  cluster_backup_dir:
+    description: Directory on the controller for the backup and its key.
+    type: path
+    default: backups
+  cluster_backup_key:
+    description: Key file on the controller, created if missing. Defaults to C(swarm.key) in the backup directory.
+    type: path
+  cluster_assume_yes:
+    description: Destroy the swarm without a confirmation prompt.
+    type: bool
+    default: false
+  cluster_force:
+    description: Skip the backup and the drain, and continue if the remaining managers are unavailable.
+    type: bool
+    default: false
+  cluster_timeout:
+    description: Drain timeout in seconds.
+    type: int
+    default: 600

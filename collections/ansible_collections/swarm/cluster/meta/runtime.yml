@@ -10,6 +10,7 @@ action_groups:
     - swarm_host_info
     - swarm_info
     - swarm_job
+    - swarm_maintenance
     - swarm_member
     - swarm_network
     - swarm_network_info

@@ -23,9 +23,26 @@
     - name: Find the host in its swarm
       ansible.builtin.include_tasks: tasks/find.yml
 
-    - name: Set its availability, and wait until its tasks have moved
+    - name: Report data that stays on the host
+      swarm.cluster.swarm_maintenance:
+        node: "{{ cluster_node.ID }}"
+        step: report
+      delegate_to: "{{ swarm_manager_seed | default(inventory_hostname, true) }}"
+      when: cluster_availability | default('drain') == 'drain'
+
+    - name: Drain or pause the node
       swarm.cluster.swarm_node:
         node: "{{ cluster_node.ID }}"
         availability: "{{ cluster_availability | default('drain') }}"
         wait_timeout: "{{ cluster_timeout | default(600) }}"
       delegate_to: "{{ swarm_manager_seed | default(inventory_hostname, true) }}"
+      when: cluster_availability | default('drain') != 'active'
+
+    - name: Activate the node and rebalance tasks
+      swarm.cluster.swarm_maintenance:
+        node: "{{ cluster_node.ID }}"
+        step: finish
+        availability: active
+        wait_timeout: "{{ cluster_timeout | default(600) }}"
+      delegate_to: "{{ swarm_manager_seed | default(inventory_hostname, true) }}"
+      when: cluster_availability | default('drain') == 'active'

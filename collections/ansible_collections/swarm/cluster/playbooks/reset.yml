@@ -1,6 +1,7 @@
 ---
-# Removes hosts from the swarm, and swarm-agent from the hosts. Services that ran only there are lost; images and volumes are kept.
-- name: Check the options
+# Removes hosts from the swarm and uninstalls swarm-agent. Images and volumes are kept. If a manager remains
+# (--limit), the hosts are drained first. Otherwise the swarm is backed up and, after confirmation, destroyed.
+- name: Inspect the hosts
   hosts: managers:workers
   gather_facts: false
   tasks:
@@ -8,6 +9,88 @@
       swarm.cluster.swarm_inventory:
         playbook: reset
       run_once: true
+
+    - name: Gather facts about the host
+      swarm.cluster.swarm_host_info:
+        engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
+        max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
+
+    - name: List the remaining managers
+      ansible.builtin.set_fact:
+        cluster_remaining: "{{ groups.managers | reject('in', ansible_play_hosts_all) }}"
+
+    - name: Select a manager
+      ansible.builtin.import_tasks: tasks/select_manager.yml
+      vars:
+        cluster_candidates: "{{ cluster_remaining or groups.managers | select('in', ansible_play_hosts) }}"
+
+    # A host that lost its state or left by force has no ID, but the swarm still lists it.
+    - name: Find the host's nodes
+      ansible.builtin.set_fact:
+        cluster_own_nodes: >-
+          {{ (cluster_nodes | selectattr('ID', 'in', [cluster_facts.swarm.node_id, cluster_facts.stored.node_id])
+              + cluster_nodes | selectattr('Description.Hostname', 'equalto', cluster_facts.hostname)
+                | selectattr('Status.Addr', 'defined')
+                | selectattr('Status.Addr', 'in', cluster_facts.addresses.values() | flatten))
+             | map(attribute='ID') | unique }}
+      vars:
+        cluster_facts: "{{ ansible_facts.cluster_host }}"
+
+    - name: Report data that stays on the host
+      swarm.cluster.swarm_maintenance:
+        node: "{{ item }}"
+        step: report
+      loop: "{{ cluster_own_nodes }}"
+      delegate_to: "{{ cluster_manager or inventory_hostname }}"
+
+- name: Prepare the removal
+  hosts: managers:workers
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Back up the swarm and ask for confirmation
+      ansible.builtin.include_tasks: tasks/confirm_reset.yml
+      when:
+        - not cluster_remaining
+        - not ansible_check_mode
+
+    - name: Drain the hosts
+      when:
+        - cluster_remaining | length > 0
+        - not cluster_force | default(false) | bool
+      block:
+        - name: Fail if no remaining manager can remove the node
+          ansible.builtin.fail:
+            msg: >-
+              {{ inventory_hostname }} is a member of the swarm, but none of the remaining managers
+              ({{ cluster_remaining | join(', ') }}) responds with a quorum, so the node would stay listed.
+              Start the managers, or reset them in the same run. To uninstall anyway, set cluster_force=true
+          when:
+            - not cluster_manager
+            - >-
+              ansible_facts.cluster_host.swarm.state == 'active'
+              or ansible_facts.cluster_host.stored.role == 'manager'
+
+        - name: Drain the node
+          swarm.cluster.swarm_node:
+            node: "{{ item }}"
+            availability: drain
+            wait_timeout: "{{ cluster_timeout | default(600) }}"
+          loop: "{{ cluster_own_nodes }}"
+          delegate_to: "{{ cluster_manager or inventory_hostname }}"
+
+    # Unreachable managers first: until they are demoted, the quorum may need the others.
+    - name: Demote managers
+      swarm.cluster.swarm_node:
+        node: "{{ item }}"
+        role: worker
+      loop: >-
+        {{ cluster_nodes | selectattr('ManagerStatus', 'defined')
+           | sort(attribute='ManagerStatus.Reachability', reverse=true) | map(attribute='ID')
+           | select('in', ansible_play_hosts | map('extract', hostvars, 'cluster_own_nodes') | flatten) }}
+      delegate_to: "{{ cluster_manager or inventory_hostname }}"
+      run_once: true
+      when: cluster_remaining | length > 0
 
 - name: Remove the workers
   hosts: workers

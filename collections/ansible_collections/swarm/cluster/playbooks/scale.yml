@@ -24,7 +24,14 @@
       run_once: true
       register: cluster_found
 
-    - name: Move their tasks elsewhere
+    - name: Report data that stays on the hosts
+      swarm.cluster.swarm_maintenance:
+        node: "{{ item }}"
+        step: report
+      loop: "{{ cluster_found.leaving }}"
+      run_once: true
+
+    - name: Drain the nodes
       swarm.cluster.swarm_node:
         node: "{{ item }}"
         availability: drain

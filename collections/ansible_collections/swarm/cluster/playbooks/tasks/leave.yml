@@ -1,53 +1,5 @@
 ---
-- name: Gather facts about the host
-  swarm.cluster.swarm_host_info:
-    engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
-    max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
-
-- name: List the managers that stay
-  ansible.builtin.set_fact:
-    cluster_remaining: "{{ groups.managers | reject('in', ansible_play_hosts_all) }}"
-
-# If the first one is down, ask the next.
-- name: Find one of them that responds
-  swarm.cluster.swarm_info:
-  delegate_to: "{{ item }}"
-  loop: "{{ cluster_remaining }}"
-  loop_control:
-    index_var: cluster_index
-  run_once: true
-  ignore_unreachable: true
-  failed_when: false
-  register: cluster_asked
-  # In a loop, the variable holds the result of the previous iteration.
-  when: cluster_index == 0 or (cluster_asked is not skipped and cluster_asked.nodes | default([]) | length == 0)
-
-- name: Store its name
-  ansible.builtin.set_fact:
-    cluster_staying: >-
-      {{ cluster_asked.results | default([]) | rejectattr('skipped', 'defined') | selectattr('nodes', 'defined') | selectattr('nodes')
-         | map(attribute='item') | list }}
-
-- name: Check that the managers that stay can be informed
-  ansible.builtin.fail:
-    msg: >-
-      {{ inventory_hostname }} is a member of the swarm, but none of the managers that stay responds ({{ cluster_remaining | join(', ') }}):
-      start them, or remove them in the same run; otherwise they would keep counting this host as a member
-  when:
-    - ansible_facts.cluster_host.swarm.state == 'active'
-    - cluster_remaining | length > 0
-    - cluster_staying | length == 0
-
-- name: Demote the host if it is a manager and others stay
-  swarm.cluster.swarm_node:
-    node: "{{ ansible_facts.cluster_host.swarm.node_id }}"
-    role: worker
-  delegate_to: "{{ cluster_staying | first | default(inventory_hostname) }}"
-  throttle: 1
-  when:
-    - ansible_facts.cluster_host.swarm.manager
-    - cluster_staying | length > 0
-
+# Uninstalls a host that reset.yml has drained and demoted.
 - name: Leave the swarm
   swarm.cluster.swarm_member:
     state: absent
@@ -55,15 +7,23 @@
   register: cluster_left
   when: ansible_facts.cluster_host.swarm.state not in ['absent', 'inactive']
 
-- name: Remove the node from the swarm's records
+- name: Remove the node from the swarm
   swarm.cluster.swarm_node:
-    node: "{{ ansible_facts.cluster_host.swarm.node_id }}"
+    node: "{{ item }}"
     state: absent
     force: true
-  delegate_to: "{{ cluster_staying | first | default(inventory_hostname) }}"
+  loop: "{{ cluster_own_nodes }}"
+  delegate_to: "{{ cluster_manager or inventory_hostname }}"
+  register: cluster_removed
+  until: "'strict singleton' not in cluster_removed.msg | default('')"
+  retries: 30
+  delay: 2
   when:
-    - ansible_facts.cluster_host.swarm.node_id != ''
-    - cluster_staying | length > 0
+    - cluster_remaining | length > 0
+    # In check mode a manager was not demoted, so its removal would be rejected.
+    - >-
+      not ansible_check_mode
+      or item not in cluster_nodes | selectattr('ManagerStatus', 'defined') | map(attribute='ID')
 
 - name: Stop the agent and its network plugin
   swarm.cluster.swarm_unit:

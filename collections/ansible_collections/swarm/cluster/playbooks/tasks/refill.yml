@@ -1,10 +1,14 @@
 ---
-# Gives a host that empty.yml has emptied its former availability, after wait.yml.
-- name: Give it tasks again, if it had any
-  swarm.cluster.swarm_node:
+# Ends the maintenance that empty.yml began, after wait.yml.
+- name: Select a manager
+  ansible.builtin.import_tasks: select_manager.yml
+  vars:
+    cluster_candidates: "{{ ([swarm_manager_seed] + groups.managers) | select | unique }}"
+
+- name: Restore the node's availability and rebalance tasks
+  swarm.cluster.swarm_maintenance:
     node: "{{ cluster_node.ID }}"
-    availability: >-
-      {{ cluster_emptied.node.Spec.Labels['swarm-agent.before-maintenance'] | default(cluster_node.Spec.Availability) }}
-    labels: "{{ cluster_node.Spec.Labels | dict2items | rejectattr('key', 'equalto', 'swarm-agent.before-maintenance') | items2dict }}"
-    labels_mode: replace
-  delegate_to: "{{ inventory_hostname if cluster_node.ManagerStatus is defined else swarm_manager_seed }}"
+    step: finish
+    replicas: "{{ cluster_maintenance.replicas | default({}) }}"
+    wait_timeout: "{{ cluster_timeout | default(600) }}"
+  delegate_to: "{{ cluster_manager or inventory_hostname }}"

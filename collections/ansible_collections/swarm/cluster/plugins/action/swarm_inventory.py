@@ -6,10 +6,11 @@ from __future__ import annotations
 import contextlib
 import difflib
 import ipaddress
+import os
 from pathlib import Path
 
 import yaml
-from ansible.errors import AnsibleError
+from ansible.errors import AnsibleError, AnsiblePromptInterrupt, AnsiblePromptNoninteractive
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.plugins.action import ActionBase
 from ansible.template import trust_as_template
@@ -174,7 +175,7 @@ class ActionModule(ActionBase):
 
     _requires_connection = False
     _supports_check_mode = True
-    _VALID_ARGS = frozenset(("managers", "workers", "nodes", "playbook", "remove"))
+    _VALID_ARGS = frozenset(("managers", "workers", "nodes", "playbook", "remove", "confirm", "assume_yes"))
 
     def run(self, tmp=None, task_vars=None):
         result = super().run(tmp, task_vars)
@@ -182,11 +183,18 @@ class ActionModule(ActionBase):
             {
                 "managers": {"type": "str", "default": "managers"},
                 "workers": {"type": "str", "default": "workers"},
+                "confirm": {"type": "str"},
+                "assume_yes": {"type": "bool", "default": False},
                 "playbook": {"type": "str"},
                 "nodes": {"type": "list", "elements": "dict", "default": []},
                 "remove": {"type": "list", "elements": "str"},
             }
         )
+        if arguments["confirm"]:
+            self._display.warning(arguments["confirm"])
+            if not arguments["assume_yes"] and not self._confirm():
+                result.update(failed=True, msg="Cancelled. Nothing was removed.")
+            return result
         if arguments["playbook"]:
             known = yaml.safe_load(PLAYBOOKS.read_text())
             found = option_problems(arguments["playbook"], load_extra_vars(self._loader), known)
@@ -234,6 +242,18 @@ class ActionModule(ActionBase):
         if found:
             result.update(failed=True, msg="the inventory needs a correction: " + "; ".join(found))
         return result
+
+    def _confirm(self):
+        """Prompt on a terminal. The pause module cannot distinguish an empty answer from an unattended run."""
+        # Some CI systems and ansible-runner (AWX) provide a terminal without a user.
+        if os.environ.get("CI", "").lower() in ("true", "1") or "AWX_ISOLATED_DATA_DIR" in os.environ:
+            return True
+        try:
+            return self._display.prompt_until("Type yes to continue:").strip().lower() == b"yes"
+        except AnsiblePromptNoninteractive:
+            return True
+        except AnsiblePromptInterrupt:
+            return False
 
     def _own(self, variables, name):
         """A host's variable, with its templates resolved. The others stay unresolved: they may need facts."""

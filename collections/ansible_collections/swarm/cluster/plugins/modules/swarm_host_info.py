@@ -353,6 +353,15 @@ def membership(client, patience=0.0):
     }
 
 
+def read_stored_membership():
+    """The node ID and role on disk, for when the agent is stopped or locked. Empty if unknown."""
+    try:
+        stored = json.loads(read_text("/var/lib/swarm-agent/membership.json"))
+        return {"node_id": stored["node_id"], "role": stored["role"]}
+    except (ValueError, KeyError, TypeError):
+        return {"node_id": "", "role": ""}
+
+
 def python():
     version = list(sys.version_info[:3])
     return {"version": version, "tag": "cp%d%d" % tuple(version[:2]), "path": sys.executable}
@@ -407,6 +416,7 @@ def main():
         "engine": dict(answering, unit=units[ENGINE_UNIT], taken_up=taken_up(units[ENGINE_UNIT]["process"], settings)),
         "daemon_json": settings,
         "swarm": membership(_client.Client.of(module), 0.0 if module.check_mode or "member" not in params["checks"] else 20.0),
+        "stored": read_stored_membership(),
         "time": time.time(),
     }
     module.exit_json(changed=False, ansible_facts={"cluster_host": facts})

@@ -45,6 +45,15 @@ options:
       - With O(nodes), host names or ids of nodes to remove. The module then refuses those that are in the inventory.
     type: list
     elements: str
+  confirm:
+    description:
+      - Only print this warning and, on a terminal, fail unless the user confirms.
+    type: str
+  assume_yes:
+    description:
+      - With O(confirm), do not prompt.
+    type: bool
+    default: false
 author:
   - The swarm-agent authors (@swarm-agent)
 """

@@ -53,6 +53,12 @@ options:
     type: str
     choices: [merge, replace]
     default: merge
+  keep_labels:
+    description:
+      - Label keys that O(labels_mode=replace) does not remove.
+    type: list
+    elements: str
+    default: []
   force:
     description:
       - Remove the node even if it is not down.
@@ -155,7 +161,7 @@ class NodeModule:
             if self.params[option] is not None
         ]
         if labels is not None:
-            gone = set(spec.get("Labels") or ()) - set(labels) if self.params["labels_mode"] == "replace" else ()
+            gone = set(spec.get("Labels") or ()) - {*labels, *self.params["keep_labels"]} if self.params["labels_mode"] == "replace" else ()
             # A label may have an empty value, which is not the same as no label.
             found += [_compare.Assignment(("Labels", key), value, lambda v: v) for key, value in sorted(labels.items())]
             found += [_compare.Assignment(("Labels", key), None, lambda v: v) for key in sorted(gone)]
@@ -222,6 +228,7 @@ def main():
         availability={"type": "str", "choices": ["active", "pause", "drain"]},
         labels={"type": "dict"},
         labels_mode={"type": "str", "choices": ["merge", "replace"], "default": "merge"},
+        keep_labels={"type": "list", "elements": "str", "default": []},
         force={"type": "bool", "default": False},
         wait={"type": "bool", "default": True},
         wait_timeout={"type": "int", "default": 120},

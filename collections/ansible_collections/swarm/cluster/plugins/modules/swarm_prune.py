@@ -15,7 +15,9 @@ extends_documentation_fragment:
   - swarm.cluster.attributes
 attributes:
   check_mode:
-    support: none
+    support: partial
+    details:
+      - Reports containers and their volumes, but not images or volumes that are already unused.
   diff_mode:
     support: none
   idempotent:
@@ -82,8 +84,29 @@ def remove_volumes(client):
     return removed
 
 
+def report_containers(module, client):
+    """Warn about the data of stopped containers, and return their ids."""
+    containers = client.get("/containers/json", {"all": "1"})
+    stopped = [c for c in containers if c["State"] in ("created", "exited", "dead")]
+
+    def list_volumes(some):
+        return {m["Name"] for c in some for m in c.get("Mounts") or () if m["Type"] == "volume"}
+
+    if stopped:
+        host = client.get("/info")["Name"]
+        names = sorted((c["Names"] or [c["Id"]])[0].lstrip("/") for c in stopped)
+        module.warn("Pruning %s deletes these stopped containers with their files and logs: %s" % (host, ", ".join(names)))
+        unused = list_volumes(stopped) - list_volumes(c for c in containers if c not in stopped)
+        if unused:
+            module.warn("These volumes on %s become unused, so a volume prune can delete them: %s" % (host, ", ".join(sorted(unused))))
+    return [c["Id"] for c in stopped]
+
+
 def run(module):
     client = _client.Client.of(module)
+    stopped = report_containers(module, client) if module.params["containers"] else []
+    if module.check_mode:
+        return {"changed": bool(stopped), "removed": stopped, "reclaimed": 0}
     calls = []
     if module.params["containers"]:
         calls.append(("/containers/prune", {}, "ContainersDeleted"))
@@ -108,7 +131,7 @@ def main():
         images={"type": "str", "choices": ["none", "dangling", "unused"], "default": "none"},
         volumes={"type": "bool", "default": False},
     )
-    module = AnsibleModule(argument_spec=spec)
+    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
     _outcome.finish(module, "swarm_prune", lambda: run(module))
 
 

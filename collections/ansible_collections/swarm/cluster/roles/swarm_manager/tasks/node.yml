@@ -5,9 +5,11 @@
   swarm.cluster.swarm_node:
     node: "{{ swarm_manager_node.node_id or ansible_facts.cluster_host.hostname }}"
     role: "{{ swarm_manager_role }}"
-    availability: "{{ swarm_node_availability | default('active') }}"
+    availability: "{{ swarm_node_availability | default(omit) }}"
     labels: "{{ swarm_node_labels | default(omit) }}"
     labels_mode: replace
+    # Without them, tasks that wait for this node would start on empty volumes elsewhere.
+    keep_labels: [swarm-agent.before-maintenance, swarm-agent.maintenance]
   delegate_to: "{{ swarm_manager_seed or inventory_hostname }}"
   # Roles of managers change one at a time, because each change affects the majority.
   throttle: "{{ (swarm_manager_role == 'manager') | ternary(1, 0) }}"

@@ -1,0 +1,82 @@
+---
+# Fetches a backup from the current host, a manager. Sets cluster_backup_here and cluster_key_here.
+- name: Back up the swarm
+  vars:
+    cluster_scratch: /var/lib/swarm-agent/backup
+  block:
+    - name: Make a directory that only root can read
+      ansible.builtin.file:
+        path: "{{ cluster_scratch }}"
+        state: directory
+        mode: "0700"
+      changed_when: false
+
+    # A fact, so that the timestamp is evaluated once.
+    - name: Set the backup's paths
+      ansible.builtin.set_fact:
+        cluster_backup_here: >-
+          {{ (cluster_backup_file | default(cluster_backup) | default('') or cluster_dated)
+             | ansible.builtin.expanduser | ansible.builtin.realpath }}
+        cluster_key_here: >-
+          {{ cluster_backup_key | default(cluster_directory ~ '/swarm.key')
+             | ansible.builtin.expanduser | ansible.builtin.realpath }}
+      vars:
+        cluster_directory: "{{ cluster_backup_dir | default('backups') }}"
+        cluster_dated: "{{ cluster_directory }}/swarm-{{ now(utc=true, fmt='%Y-%m-%dT%H%M%SZ') }}.backup"
+
+    - name: Copy the key, if there is one
+      ansible.builtin.copy:
+        src: "{{ cluster_key_here }}"
+        dest: "{{ cluster_scratch }}/key"
+        mode: "0600"
+      diff: false
+      changed_when: false
+      when: cluster_key_here is ansible.builtin.file
+
+    - name: Write the backup
+      swarm.cluster.swarm_backup:
+        path: "{{ cluster_scratch }}/backup"
+        key_file: "{{ cluster_scratch }}/key"
+      register: cluster_backup_written
+
+    - name: Make directories on the controller that only you can read, unless they exist
+      ansible.builtin.file:
+        path: "{{ item | ansible.builtin.dirname }}"
+        state: directory
+        mode: "0700"
+      loop: "{{ [cluster_key_here, cluster_backup_here] | reject('ansible.builtin.exists') | list }}"
+      delegate_to: localhost
+      vars:
+        ansible_become: false  # the keyword would lose against the inventory's variable
+      changed_when: false
+      when: item | ansible.builtin.dirname is not ansible.builtin.directory
+
+    - name: Fetch the key
+      ansible.builtin.fetch:
+        src: "{{ cluster_scratch }}/key"
+        dest: "{{ cluster_key_here }}"
+        flat: true
+      when: cluster_key_here is not ansible.builtin.file
+
+    - name: Fetch the backup
+      ansible.builtin.fetch:
+        src: "{{ cluster_scratch }}/backup"
+        dest: "{{ cluster_backup_here }}"
+        flat: true
+
+    - name: Let nobody else read them
+      ansible.builtin.file:
+        path: "{{ item }}"
+        mode: "0600"
+      loop: ["{{ cluster_key_here }}", "{{ cluster_backup_here }}"]
+      delegate_to: localhost
+      vars:
+        ansible_become: false  # the keyword would lose against the inventory's variable
+      changed_when: false
+      when: not ansible_check_mode
+  always:
+    - name: Remove both from the host
+      ansible.builtin.file:
+        path: "{{ cluster_scratch }}"
+        state: absent
+      changed_when: false

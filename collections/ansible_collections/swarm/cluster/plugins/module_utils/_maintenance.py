@@ -1,0 +1,75 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection: which services depend on a node's data, from the API's JSON. Pure."""
+
+from __future__ import annotations
+
+import copy
+import re
+from typing import Any
+
+Json = dict[str, Any]
+
+# Service label with the id of the node that the service is pinned to. Released agents reject unknown
+# labels that begin with "swarm-agent.".
+PIN_LABEL = "swarm-agent-maintenance-pin"
+AFFINITY_LABEL = "swarm-agent.volume-affinity"
+_SHARED_TYPES = ("nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "tmpfs")
+
+
+def _list_mounts(spec: Json) -> list[Json]:
+    return spec["TaskTemplate"].get("ContainerSpec", {}).get("Mounts") or []
+
+
+def list_local_volumes(spec: Json) -> list[str]:
+    """The named volumes of a service whose data is on the task's node."""
+    names = []
+    for mount in _list_mounts(spec):
+        driver = (mount.get("VolumeOptions") or {}).get("DriverConfig") or {}
+        shared = (driver.get("Options") or {}).get("type") in _SHARED_TYPES
+        local = (driver.get("Name") or "local") == "local" and not shared
+        if mount.get("Type") == "volume" and mount.get("Source") and local:
+            names.append(mount["Source"])
+    return names
+
+
+def list_writable_binds(spec: Json) -> list[str]:
+    binds = [m for m in _list_mounts(spec) if (m.get("Type") or "bind") == "bind" and not m.get("ReadOnly")]
+    return [mount["Source"] for mount in binds if not mount["Source"].endswith(".sock")]
+
+
+def count_replicas(spec: Json) -> int:
+    """The desired replicas; 0 for global services and jobs."""
+    return int((spec["Mode"].get("Replicated") or {}).get("Replicas") or 0)
+
+
+def is_updating(service: Json) -> bool:
+    state = (service.get("UpdateStatus") or {}).get("State") or "completed"
+    return not state.endswith("completed")
+
+
+def is_stateful(spec: Json) -> bool:
+    return bool(list_local_volumes(spec)) and (spec.get("Labels") or {}).get(AFFINITY_LABEL) != "ignore"
+
+
+def needs_pin(spec: Json) -> bool:
+    """Whether a scheduler below feature level 4 could move the service's task away from its volume."""
+    constraints = (spec["TaskTemplate"].get("Placement") or {}).get("Constraints") or ()
+    if not is_stateful(spec) or any(re.match(r"\s*node\.(id|hostname)\s*==", c) for c in constraints):
+        return False
+    required = (spec.get("Labels") or {}).get(AFFINITY_LABEL) == "require"
+    return not required or any("{{" in name for name in list_local_volumes(spec))
+
+
+def set_pin(spec: Json, node_id: str, *, pinned: bool) -> Json:
+    """A copy of the spec with or without a constraint to the node. Neither change restarts a task there."""
+    spec = copy.deepcopy(spec)
+    constraint = f"node.id=={node_id}"
+    placement = spec["TaskTemplate"].setdefault("Placement", {})
+    placement["Constraints"] = [c for c in placement.get("Constraints") or () if c != constraint]
+    spec["Labels"] = {key: value for key, value in (spec.get("Labels") or {}).items() if key != PIN_LABEL}
+    if pinned:
+        placement["Constraints"].append(constraint)
+        spec["Labels"][PIN_LABEL] = node_id
+    elif not placement["Constraints"]:
+        del placement["Constraints"]
+    return spec

@@ -1,0 +1,257 @@
+#!/usr/bin/python
+# SPDX-License-Identifier: Apache-2.0
+"""Protect a node's data during a drain, and return the node to service."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: swarm_maintenance
+short_description: (Internal) Prepare a node for a drain, or return it to service
+version_added: 0.1.0
+description:
+  - Internal to this collection's roles and playbooks.
+  - Must run on a manager.
+extends_documentation_fragment:
+  - swarm.cluster.connection
+  - swarm.cluster.attributes
+attributes:
+  check_mode:
+    support: partial
+    details:
+      - Does not predict rebalancing.
+  diff_mode:
+    support: none
+  idempotent:
+    support: full
+options:
+  node:
+    description: ID of the node.
+    type: str
+    required: true
+  step:
+    description:
+      - V(report) warns about the data that services have on the node.
+      - V(start) records the node's availability, and makes tasks with a volume there wait for the node.
+      - V(finish) restores the availability, waits for O(replicas) and rebalances stateless services.
+    type: str
+    choices: [report, start, finish]
+    required: true
+  availability:
+    description: With V(finish), the availability to set instead of the recorded one.
+    type: str
+    choices: [active, pause, drain]
+  replicas:
+    description: With V(finish), the RV(replicas) that V(start) returned.
+    type: dict
+    default: {}
+  wait_timeout:
+    description: Timeout in seconds.
+    type: int
+    default: 600
+author:
+  - The swarm-agent authors (@swarm-agent)
+"""
+
+EXAMPLES = r"""
+- name: Report the data on a node
+  swarm.cluster.swarm_maintenance:
+    node: k55byvyv9qp3vxxh3m1tlyhdz
+    step: report
+"""
+
+RETURN = r"""
+replicas:
+  description: Running tasks by service ID, for the services with a volume on the node.
+  returned: when O(step=start)
+  type: dict
+"""
+
+import functools
+import time
+from collections.abc import Callable
+
+from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _maintenance, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import Json
+
+# Node labels, so that an interrupted run can continue.
+AVAILABILITY_LABEL = "swarm-agent.before-maintenance"
+MAINTENANCE_LABEL = "swarm-agent.maintenance"
+VOLUME_TRACKING_LEVEL = 4
+
+
+class MaintenanceModule:
+    """Runs one step for one node."""
+
+    def __init__(self, module: AnsibleModule) -> None:
+        self.module = module
+        self.client = _client.Client.of(module)
+        self.level = _client.require_manager(self.client)["Swarm"].get("FeatureLevel", 1)
+        self.node_id = module.params["node"]
+        self.path = f"/nodes/{self.node_id}"
+        self.node = self.client.get(self.path)
+        self.hostname = self.node["Description"]["Hostname"]
+        self.deadline = time.monotonic() + module.params["wait_timeout"]
+        self.result: Json = {"changed": False}
+
+    def run(self) -> Json:
+        {"report": self.report, "start": self.start, "finish": self.finish}[self.module.params["step"]]()
+        return self.result
+
+    def report(self) -> None:
+        found = []
+        tracked = self.level >= VOLUME_TRACKING_LEVEL
+        for volume in self.client.get("/swarm-agent/volumes", {"node": self.node_id}) if tracked else ():
+            for copy in volume["Copies"]:
+                if copy["NodeID"] == self.node_id and copy["State"] in ("current", "previous"):
+                    found += [f"volume {volume['Name']} ({name})" for name in copy["Services"]]
+        for service in self.list_services_on_node():
+            spec = service["Spec"]
+            found += [f"bind mount {path} ({spec['Name']})" for path in _maintenance.list_writable_binds(spec)]
+            if not tracked:
+                found += [f"volume {name} ({spec['Name']})" for name in _maintenance.list_local_volumes(spec)]
+        if found:
+            self.module.warn(
+                f"This data stays on {self.hostname}: {', '.join(sorted(found))}. "
+                "Tasks that move to another node start without it."
+            )
+
+    def start(self) -> None:
+        spec = self.node["Spec"]
+        labels = spec.get("Labels") or {}
+        before = labels.get(AVAILABILITY_LABEL, "drain") if spec["Availability"] == "drain" else spec["Availability"]
+        services = [s for s in self.list_services_on_node() if _maintenance.is_stateful(s["Spec"])]
+        self.result["replicas"] = {service["ID"]: self.count_running(service) for service in services}
+        added = {AVAILABILITY_LABEL: before}
+        if before != "drain":  # otherwise the tasks would wait for ever
+            added[MAINTENANCE_LABEL] = "true"
+            if self.level < VOLUME_TRACKING_LEVEL:
+                self.pin([service for service in services if _maintenance.needs_pin(service["Spec"])])
+        self.update(self.path, lambda now: {**now, "Labels": {**(now.get("Labels") or {}), **added}})
+
+    def pin(self, services: list[Json]) -> None:
+        """Substitute a constraint for the maintenance label, which older schedulers ignore."""
+        for service in services:
+            if _maintenance.count_replicas(service["Spec"]) > 1 or _maintenance.is_updating(service):
+                raise ApiError(
+                    f"{self.hostname} was not drained: service {service['Spec']['Name']} could start on an "
+                    f"empty volume elsewhere. Preventing that needs feature level {VOLUME_TRACKING_LEVEL}: run "
+                    "upgrade.yml with cluster_engine=false and without swarm_agent_feature_level. If the data "
+                    f"is disposable, label the service {_maintenance.AFFINITY_LABEL}=ignore"
+                )
+        for service in services:
+            self.set_pin(service, pinned=True)
+            self.module.warn(
+                f"Service {service['Spec']['Name']} is constrained to {self.hostname} during its maintenance. "
+                "This replaces the spec that docker service rollback returns to."
+            )
+
+    def finish(self) -> None:
+        spec = self.node["Spec"]
+        recorded = (spec.get("Labels") or {}).get(AVAILABILITY_LABEL, spec["Availability"])
+        availability = self.module.params["availability"] or recorded
+        # A paused node is active for a moment, to take back the tasks that wait for it.
+        if availability == "active" or (availability == "pause" and self.module.params["replicas"]):
+            if not self.wait(lambda: self.client.get(self.path)["Status"]["State"] == "ready"):
+                raise ApiError(f"timed out waiting for {self.hostname} to be ready; see docker node ls")
+            self.update(self.path, lambda now: {**now, "Availability": "active"})
+            self.wait(lambda: not self.list_degraded())
+        own = {AVAILABILITY_LABEL} if availability == "drain" else {AVAILABILITY_LABEL, MAINTENANCE_LABEL}
+
+        def restore(now: Json) -> Json:
+            labels = {key: value for key, value in (now.get("Labels") or {}).items() if key not in own}
+            return {**now, "Availability": availability, "Labels": labels}
+
+        if availability != "drain" and (degraded := self.list_degraded()):
+            raise ApiError(
+                f"{self.hostname} is active, but tasks of {', '.join(degraded)} did not start in time; see "
+                "docker service ps. Then run the playbook again, or drain.yml with cluster_availability=active"
+            )
+        for service in self.client.get("/services"):
+            if (service["Spec"].get("Labels") or {}).get(_maintenance.PIN_LABEL) == self.node_id:
+                self.set_pin(service, pinned=False)
+        self.update(self.path, restore)
+        if availability == "active" and spec["Availability"] == "drain" and not self.module.check_mode:
+            try:
+                self.rebalance()
+            except ApiError as error:
+                self.module.warn(f"Could not rebalance onto {self.hostname}: {error}. Run swarmctl rebalance.")
+
+    def rebalance(self) -> None:
+        names = [
+            service["Spec"]["Name"]
+            for service in self.client.get("/services")
+            if _maintenance.count_replicas(service["Spec"]) > 1
+            and not _maintenance.is_stateful(service["Spec"])
+            and not _maintenance.list_writable_binds(service["Spec"])
+            and not _maintenance.is_updating(service)
+        ]
+        if not names:  # an empty list would select all services
+            return
+        moves = self.client.call("POST", "/swarm-agent/rebalance", body={"Services": names})["Moves"]
+        names = sorted({move["Service"] for move in moves if move["To"] == self.hostname})
+        if not names:
+            return
+        self.client.call("POST", "/swarm-agent/rebalance", body={"Services": names, "Apply": True})
+        query = {"services": ",".join(names)}
+        if not self.wait(lambda: not any(s["Rebalancing"] for s in self.client.get("/swarm-agent/progress", query))):
+            raise ApiError("timed out")
+
+    def list_services_on_node(self) -> list[Json]:
+        tasks = self.client.get("/tasks", {"filters": {"node": {self.node_id: True}}})
+        ids = {task["ServiceID"] for task in tasks if task["DesiredState"] in ("ready", "running")}
+        return [s for s in self.client.get("/services") if s["ID"] in ids and _maintenance.count_replicas(s["Spec"])]
+
+    def count_running(self, service: Json) -> int:
+        tasks = self.client.get("/tasks", {"filters": {"service": {service["ID"]: True}}})
+        return sum(task["DesiredState"] == task["Status"]["State"] == "running" for task in tasks)
+
+    def list_degraded(self) -> list[str]:
+        """The services that run fewer tasks than before the drain."""
+        before = self.module.params["replicas"]
+        return [
+            service["Spec"]["Name"]
+            for service in self.client.get("/services")
+            if service["ID"] in before
+            and self.count_running(service) < min(before[service["ID"]], _maintenance.count_replicas(service["Spec"]))
+        ]
+
+    def set_pin(self, service: Json, *, pinned: bool) -> None:
+        edit = functools.partial(_maintenance.set_pin, node_id=self.node_id, pinned=pinned)
+        self.update(f"/services/{service['ID']}", edit)
+
+    def update(self, path: str, edit: Callable[[Json], Json]) -> None:
+        def attempt() -> None:
+            current = self.client.get(path)
+            spec = edit(current["Spec"])
+            if spec != current["Spec"]:
+                self.result["changed"] = True
+                if not self.module.check_mode:
+                    self.client.call("POST", f"{path}/update", {"version": current["Version"]["Index"]}, spec)
+
+        _client.undisturbed(attempt)
+
+    def wait(self, condition: Callable[[], bool]) -> bool:
+        while not self.module.check_mode and not condition():
+            if time.monotonic() > self.deadline:
+                return False
+            time.sleep(0.5)
+        return True
+
+
+def main() -> None:
+    spec = dict(
+        _client.ARGUMENTS,
+        node={"type": "str", "required": True},
+        step={"type": "str", "choices": ["report", "start", "finish"], "required": True},
+        availability={"type": "str", "choices": ["active", "pause", "drain"]},
+        replicas={"type": "dict", "default": {}},
+        wait_timeout={"type": "int", "default": 600},
+    )
+    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    _outcome.finish(module, "swarm_maintenance", lambda: MaintenanceModule(module).run())
+
+
+if __name__ == "__main__":
+    main()

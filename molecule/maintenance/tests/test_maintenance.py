@@ -1,0 +1,123 @@
+"""The maintenance playbooks keep tasks with their data, and the swarm consistent."""
+
+import contextlib
+import os
+import pty
+import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from devtools.hosts.calls import calling
+from devtools.hosts.hosts import ROOT
+from devtools.hosts.shell import wait_for
+
+
+def get_node(swarm, number):
+    return swarm.nodes(1)[swarm.hosts.name(number)]
+
+
+def reboot(swarm, run, **options):
+    """Reboot host 3. It is a container, which stays off until it is started."""
+    with ThreadPoolExecutor(1) as pool:
+        result = pool.submit(run, "reboot", host=3, cluster_timeout=150, **options)
+        wait_for("shutdown", lambda: result.done() or swarm.hosts.name(3) not in swarm.hosts.running(), timeout=180)
+        if not result.done():
+            wait_for("node down", lambda: get_node(swarm, 3)["Status"]["State"] == "down", timeout=90)
+            swarm.hosts.start(3)
+        return result.result()
+
+
+def reset_on_terminal(inventory, directory, answer):
+    primary, secondary = pty.openpty()
+    command = ["ansible-playbook", "playbooks/reset.yml", "-i", inventory, "-e", f"cluster_backup_dir={directory}"]
+    env = {key: value for key, value in os.environ.items() if key != "CI" and not key.startswith("ANSIBLE_")}
+    streams = dict.fromkeys(("stdin", "stdout", "stderr"), secondary)
+    output = b""
+    with subprocess.Popen(["setsid", "--ctty", *command], cwd=ROOT, env=env, **streams) as process:
+        os.close(secondary)
+        with contextlib.suppress(OSError):  # the terminal was closed
+            while chunk := os.read(primary, 4096):
+                output += chunk
+                if answer and b"Type yes to continue" in output:
+                    time.sleep(2)  # Ansible discards pending input after it prints the prompt
+                    os.write(primary, answer)
+                    answer = b""
+    os.close(primary)
+    print(output.decode())
+    assert b"Type yes to continue" in output
+    return process.returncode
+
+
+def test_reboot_keeps_the_volume_and_rebalances(swarm, run, volume):
+    before = get_node(swarm, 3)["Spec"]
+    with calling(swarm, [1, 2], 8080) as calls:
+        reboot(swarm, run)
+    assert list(swarm.running(1, "db")) == [swarm.hosts.name(3)]
+    assert [n for n in (1, 2, 3) if volume in swarm.docker(n, "volume", "ls", "-q")] == [3]
+    assert not swarm.get(1, "/services/db")["Spec"]["TaskTemplate"]["Placement"].get("Constraints")
+    assert len(swarm.running(1, "web")) == 3
+    assert get_node(swarm, 3)["Spec"] == before
+    assert (calls.lost, calls.answered > 0) == ([], True)
+
+
+def test_drain_reports_data_and_outlasts_site(swarm, run, volume):
+    assert f"stays on {swarm.hosts.name(3)}: " in (output := run("drain", host=3))
+    assert f"volume {volume} (db)" in output
+    swarm.docker(1, "node", "update", "--label-add", "swarm-agent.maintenance=true", swarm.hosts.name(3))
+    assert "changed=0" in run("site", host=3)
+    assert get_node(swarm, 3)["Spec"]["Availability"] == "drain"
+
+    for words in (["--check"], []):
+        assert volume in run("prune", *words, host=3)
+    assert volume in swarm.docker(3, "volume", "ls", "-q")
+
+    run("drain", host=3, cluster_availability="active")
+    assert len(swarm.running(1, "web")) == 3
+
+
+def test_limited_reset_drains_first(swarm, run, volume):
+    assert f"volume {volume} (db)" in run("reset", "--check", host=3)
+    with calling(swarm, [1, 2], 8080) as calls:
+        run("reset", host=3)
+    assert (calls.lost, calls.answered > 0) == ([], True)
+    assert len(swarm.nodes(1)) == 2
+    assert volume in swarm.hosts.ssh(3, "ls /var/lib/docker/volumes")
+
+
+def test_host_that_reboots_without_state_creates_no_swarm(swarm, run, ensure_members):
+    ensure_members(3)
+    swarm.hosts.ssh(3, "echo 'R! /var/lib/swarm-agent/*\nR! /var/lib/swarm-agent/.m*' >/etc/tmpfiles.d/wipe.conf")
+    output = reboot(swarm, run, code=2)
+    swarm.hosts.ssh(3, "rm /etc/tmpfiles.d/wipe.conf")
+    assert "its state is inactive" in output
+    assert swarm.get(3, "/info")["Swarm"]["LocalNodeState"] == "inactive"
+    run("reset", host=3)
+    assert len(swarm.nodes(1)) == 2
+
+
+def test_reset_of_a_stopped_manager_leaves_no_voter(swarm, run, ensure_members):
+    ensure_members(3)
+    swarm.hosts.ssh(3, "systemctl stop swarm-agent")
+    run("reset", host=3)
+    assert len(swarm.nodes(1)) == 2
+    # With a dead third voter, this would cost the quorum.
+    run("reset", host=2)
+    swarm.docker(1, "swarm", "update", "--task-history-limit", "6")
+
+
+def test_full_reset_needs_a_backup_and_confirmation(swarm, run, ensure_members, inventory, tmp_path):
+    ensure_members(1)
+    swarm_id = swarm.get(1, "/swarm")["ID"]
+    (tmp_path / "file").touch()
+    assert "Nothing was removed" in run("reset", code=2, cluster_backup_dir=f"{tmp_path}/file/below")
+    assert reset_on_terminal(inventory, tmp_path / "declined", b"\r") == 2
+    assert swarm.get(1, "/swarm")["ID"] == swarm_id
+
+    assert reset_on_terminal(inventory, tmp_path, b"yes\r") == 0
+    assert "swarm-agent" not in swarm.hosts.ssh(1, "ls /var/lib")
+    (backup,) = tmp_path.glob("*.backup")
+    run("restore", host=1, cluster_backup=str(backup), cluster_backup_key=f"{tmp_path}/swarm.key")
+    assert swarm.get(1, "/swarm")["ID"] == swarm_id
+
+    assert f"Backup: {tmp_path}/swarm-" in run("reset", cluster_backup_dir=str(tmp_path))
+    assert "swarm-agent" not in swarm.hosts.ssh(1, "ls /var/lib")

@@ -1,0 +1,122 @@
+"""The maintenance steps against the real API and scheduler."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from tests.ansible.in_process import Modules
+from tests.unit.api.backend_double import NODE_ID, play
+from tests.unit.api.test_swarmctl_calls import with_nodes
+
+VOLUME = {"source": "data", "target": "/data"}
+NFS = {"source": "shared", "target": "/nfs", "driver_config": {"options": {"type": "nfs"}}}
+
+
+class Cluster(Modules):
+    async def call(self, module, **options):
+        call = asyncio.create_task(self.run(module, **options))
+        while not call.done():
+            await asyncio.sleep(0.002)
+            self.home.backend.settle()
+        return call.result()
+
+    async def step(self, step, **options):
+        return await self.call("swarm_maintenance", node=NODE_ID, step=step, **{"wait_timeout": 20, **options})
+
+    async def deploy(self, name, **options):
+        result = await self.call("swarm_service", name=name, image="app:1", resolve_image="never", wait=False, **options)
+        assert result["changed"], result
+
+    async def set_availability(self, availability):
+        await self.call("swarm_node", node=NODE_ID, availability=availability, wait=False)
+
+    def list_nodes(self, name):
+        return [t.node_id for t in self.home.backend.store.tasks.all() if t.service_name == name and t.ready]
+
+    async def get_specs(self):
+        return [(await self.home.get(path))["Spec"] for path in (f"/nodes/{NODE_ID}", "/services/db")]
+
+
+@pytest.fixture
+def run(tmp_path, capsys):
+    """Run a scenario on two nodes, with the service db and its volume on the first."""
+
+    def run_scenario(scenario, level, **db):
+        async def prepare(home):
+            backend, cluster = home.backend, Cluster(home, capsys)
+            backend.put(replace(backend.store.cluster, feature_level=level))
+            with_nodes(home)
+            await cluster.deploy("db", **{"mounts": [VOLUME], "placement": {"replicas_max_per_node": 9}, **db})
+            with_nodes(home, "host2")
+            node = backend.store.nodes.get(NODE_ID)
+            backend.put(replace(node, description=replace(node.description, volumes=("data",))))
+            await scenario(cluster)
+
+        play(tmp_path, prepare)
+
+    return run_scenario
+
+
+@pytest.mark.parametrize(("level", "availability"), [(1, "active"), (4, "active"), (4, "pause")])
+def test_task_waits_for_its_volume(run, level, availability):
+    async def scenario(cluster):
+        await cluster.deploy("web", replicas=2)
+        await cluster.set_availability(availability)
+        before = await cluster.get_specs()
+        await cluster.step("start", check=True)
+        assert await cluster.get_specs() == before
+
+        started = await cluster.step("start")
+        await cluster.set_availability("drain")
+        assert not (await cluster.step("start"))["changed"], "as in a run after an interruption"
+        assert cluster.list_nodes("db") == []
+        assert NODE_ID not in cluster.list_nodes("web")
+
+        finished = await cluster.step("finish", replicas=started["replicas"])
+        assert finished == {"changed": True, "warnings": []}
+        assert cluster.list_nodes("db") == [NODE_ID]
+        assert cluster.list_nodes("web").count(NODE_ID) == (availability == "active")
+        assert await cluster.get_specs() == before
+
+    run(scenario, level)
+
+
+def test_drained_node_stays_drained(run):
+    async def scenario(cluster):
+        await cluster.set_availability("drain")
+        before = await cluster.get_specs()
+        await cluster.step("start")
+        await cluster.step("finish")
+        assert await cluster.get_specs() == before
+
+    run(scenario, 4)
+
+
+def test_task_that_does_not_return_stops_the_run(run):
+    async def scenario(cluster):
+        started = await cluster.step("start")
+        await cluster.set_availability("drain")
+        await cluster.deploy("db", reservations={"cpus": 99})
+        result = await cluster.step("finish", replicas=started["replicas"], wait_timeout=0)
+        assert "tasks of db did not start" in result["msg"]
+
+    run(scenario, 4)
+
+
+def test_replicas_that_cannot_be_pinned_prevent_the_drain(run):
+    async def scenario(cluster):
+        before = await cluster.get_specs()
+        assert "service db could start on an empty volume" in (await cluster.step("start"))["msg"]
+        assert await cluster.get_specs() == before
+
+    run(scenario, 1, replicas=2)
+
+
+@pytest.mark.parametrize("level", [1, 4])
+def test_report_names_only_local_data(run, level):
+    async def scenario(cluster):
+        (warning,) = (await cluster.step("report"))["warnings"]
+        assert "stays on host1: bind mount /srv (db), volume data (db). " in warning
+
+    run(scenario, level, mounts=[VOLUME, NFS, {"source": "/srv", "target": "/srv"}])

@@ -157,7 +157,9 @@ def test_every_playbook_checks_its_options() -> None:
     for name, options in OPTIONS.items():
         text = (playbooks / f"{name}.yml").read_text()
         assert re.search(rf"playbook: .*\b{name}\b", text), name
-        used = text + "".join(p.read_text() for p in (playbooks / "tasks").glob("*.yml") if p.name in text)
+        used = text
+        for _ in range(2):  # task files include others
+            used += "".join(p.read_text() for p in (playbooks / "tasks").glob("*.yml") if p.name in used)
         assert [option for option in options if option not in used] == [], name
 
 

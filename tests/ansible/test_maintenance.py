@@ -22,10 +22,14 @@ class Cluster(Modules):
         return call.result()
 
     async def step(self, step, **options):
-        return await self.call("swarm_maintenance", node=NODE_ID, step=step, **{"wait_timeout": 20, **options})
+        return await self.call(
+            "swarm_maintenance", node=NODE_ID, step=step, **{"wait_timeout": 20, **options}
+        )
 
     async def deploy(self, name, **options):
-        result = await self.call("swarm_service", name=name, image="app:1", resolve_image="never", wait=False, **options)
+        result = await self.call(
+            "swarm_service", name=name, image="app:1", resolve_image="never", wait=False, **options
+        )
         assert result["changed"], result
 
     async def set_availability(self, availability):
@@ -47,7 +51,9 @@ def run(tmp_path, capsys):
             backend, cluster = home.backend, Cluster(home, capsys)
             backend.put(replace(backend.store.cluster, feature_level=level))
             with_nodes(home)
-            await cluster.deploy("db", **{"mounts": [VOLUME], "placement": {"replicas_max_per_node": 9}, **db})
+            await cluster.deploy(
+                "db", **{"mounts": [VOLUME], "placement": {"replicas_max_per_node": 9}, **db}
+            )
             with_nodes(home, "host2")
             node = backend.store.nodes.get(NODE_ID)
             backend.put(replace(node, description=replace(node.description, volumes=("data",))))
@@ -67,9 +73,10 @@ def test_task_waits_for_its_volume(run, level, availability):
         await cluster.step("start", check=True)
         assert await cluster.get_specs() == before
 
-        started = await cluster.step("start")
+        await cluster.step("start")
         await cluster.set_availability("drain")
-        assert not (await cluster.step("start"))["changed"], "as in a run after an interruption"
+        started = await cluster.step("start")  # as in a run after an interruption
+        assert not started["changed"]
         assert cluster.list_nodes("db") == []
         assert NODE_ID not in cluster.list_nodes("web")
 

@@ -82,7 +82,7 @@ def test_the_life_of_one(module: str, tmp_path: Path, capsys: pytest.CaptureFixt
         ("swarm_settings", {"signing_ca_cert": "x", "signing_ca_key": "a key"}, "swarm_settings: invalid CA certificate"),
         ("swarm_settings", {"rotate_ca": True, "signing_ca_cert": "x"}, "swarm_settings: rotate_ca: "),
         ("swarm_settings", {"external_cas": ["https://ca"]}, "swarm_settings: external_cas: needs signing_ca_cert"),
-        ("swarm_settings", {"external_cas": ["https://ca"], "signing_ca_cert": "x", "signing_ca_key": "a key"}, "external_cas: keep the root CA's key"),
+        ("swarm_settings", {"external_cas": ["https://ca"], "signing_ca_cert": "x", "signing_ca_key": "a key"}, "external_cas: cannot be combined"),
         ("swarm_settings", {"labels": {"swarm-agent.nonsense": "1"}}, "swarm_settings: labels: "),
         ("swarm_stack", {"name": "x", "compose": ["/nowhere"]}, "compose[0]: there is no file /nowhere on this host"),
         ("swarm_stack", {"name": "x", "compose": [{"services": {"a": {"imag": "b"}}}]}, "imag"),
@@ -225,7 +225,7 @@ def test_a_locked_manager_is_unlocked(tmp_path: Path, capsys: pytest.CaptureFixt
     async def story(home: Any) -> None:
         modules = Modules(home, capsys)
         home.backend.state = "locked"
-        assert "state its unlock_key" in (await modules.run("swarm_member"))["msg"]
+        assert "set unlock_key" in (await modules.run("swarm_member"))["msg"]
         assert (await modules.run("swarm_member", check=True, unlock_key="x"))["action"] == "unlock"
         assert "not an unlock key" in (await modules.run("swarm_member", unlock_key="x"))["msg"]
 

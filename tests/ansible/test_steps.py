@@ -71,7 +71,7 @@ def test_the_module_says_what_it_awaits(tmp_path: Path, capsys: pytest.CaptureFi
         await create(home)
         done = await modules.run("swarm_node", node="host1", availability="drain", wait_timeout=0)
         assert (done["failed"], done["changed"], done["changes"]) == (True, True, ["Availability"])
-        assert done["awaited"] == "its last 3 tasks have moved away"
+        assert done["awaited"] == "its last 3 tasks have stopped"
         await asyncio.to_thread(home.backend.settle)
         done = await modules.run("swarm_node", node="host1", availability="drain", wait_timeout=0)
         assert (done.get("failed"), done["changed"]) == (None, False)

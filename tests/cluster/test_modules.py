@@ -87,7 +87,7 @@ def test_commands_in_its_task(lab: Lab, run: Run) -> None:
     )
     assert (read.get("rc"), read.get("stdout")) == (0, "hushhello!"), read
     failed = run("swarm_exec", task="web", argv=["sh", "-c", "echo $WHY >&2; exit 7"], env={"WHY": "because"})
-    assert (failed["rc"], failed["msg"]) == (7, "swarm_exec web: the command ended with 7: because")
+    assert (failed["rc"], failed["msg"]) == (7, "swarm_exec web: the command exited with 7: because")
 
 
 @pytest.mark.usefixtures("web")

@@ -45,7 +45,7 @@ def test_bare_hosts(swarm: Swarm, inventory: Path) -> None:
             ["/usr/sbin/nft"],
         )
     changed = foretold_and_done(inventory)
-    assert {("Install missing commands", swarm.hosts.name(number)) for number in (MANAGER, WORKER)} < changed
+    assert {("Install required packages", swarm.hosts.name(number)) for number in (MANAGER, WORKER)} < changed
     assert {host for task, host in changed if task in ("Create a swarm", "Join the swarm")} == {
         swarm.hosts.name(MANAGER),
         swarm.hosts.name(WORKER),
@@ -81,7 +81,7 @@ def test_a_host_without_the_docker_command_is_taken_out_and_put_in_again(
     swarm.hosts.ssh(WORKER, f"""{init} -d '{{"ListenAddr": "127.0.0.1"}}' http://engine/swarm/init""")
     swarm.hosts.ssh(WORKER, f"{init} -X POST 'http://engine/swarm/leave?force=1'")
     changed = foretold_and_done(inventory, "--limit", name)
-    assert ("Install missing commands", name) in changed
+    assert ("Install required packages", name) in changed
     assert ("Install the program", name) in changed
     assert swarm.docker(WORKER, "info", "--format", "{{.Swarm.LocalNodeState}}") == "active"
 

@@ -17,7 +17,7 @@ RESTART = "Restart services with an outdated program, unit or configuration"
 EXPECTED = {
     (NODE, 1),
     ("Start the network plugin and the agent", 2),
-    ("Write the engine's settings and the registries' certificates", 3),
+    ("Configure daemon.json and registry certificates", 3),
     ("Reload the engine", 3),
     ("Restart the engine", 3),  # a reload corrupts Engine 28's address pools
     (UNITS, 4),
@@ -75,7 +75,7 @@ def test_managers_that_stop_between_two_tasks(
         for number in stopped:
             swarm.hosts.ssh(number, "systemctl stop swarm-agent")
 
-    asking = "Get the nodes and join tokens from the first manager that responds"
+    asking = "Get the nodes and join tokens"
     ended = play_with(inventory, "--limit", worker, at=asking, meanwhile=stop)
     for number in stopped:
         swarm.hosts.ssh(number, "systemctl start swarm-agent")
@@ -85,7 +85,7 @@ def test_managers_that_stop_between_two_tasks(
         assert (ended.code, ended.changed) == (0, set()), ended.said
     else:
         assert ended.code == 2, ended.said
-        assert f"no manager responds any more, so {worker} is left unchanged" in words
+        assert f"no manager is reachable, so {worker} is left unchanged" in words
         for number in stopped:
             assert f"{swarm.hosts.name(number)}: " in words
     wait_for("a leader", lambda: "Leader" in swarm.docker(1, "node", "ls", check=False), timeout=60)

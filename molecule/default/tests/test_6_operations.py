@@ -41,7 +41,7 @@ def test_a_host_is_rebooted_without_its_tasks(swarm: Swarm, inventory: Path) -> 
     thread.start()
     done = _play(inventory, "reboot", "--limit", name, "--extra-vars", "cluster_timeout=120")
     thread.join()
-    assert ("Reboot it", name) in done.changed
+    assert ("Reboot the host", name) in done.changed
     node = swarm.nodes(1)[name]
     assert (node["Status"]["State"], node["Spec"]["Availability"]) == ("ready", "active")
     assert "swarm-agent.before-maintenance" not in node["Spec"]["Labels"]

@@ -92,7 +92,7 @@ def _broken_settings(swarm: Swarm) -> Iterator[None]:
         (_other_clock, ["the clock is 2.0 hours ahead of the controller's: set it (timedatectl set-ntp true)"]),
         (
             _small_disk_and_taken_port,
-            ["only 9 MB are free for /opt/swarm-agent, 500 are needed: make room", "port 2377/tcp is used by process"],
+            ["only 9 MB are free for /opt/swarm-agent, 500 are needed: free disk space", "port 2377/tcp is used by process"],
         ),
         (_broken_settings, ["/etc/docker/daemon.json is not JSON", "repair or remove it"]),
     ],

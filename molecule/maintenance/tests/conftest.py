@@ -18,7 +18,9 @@ def run(swarm, inventory):
 
     def run_playbook(name, *words, host=None, code=0, **variables):
         limit = ("--limit", swarm.hosts.name(host)) if host else ()
-        result = play(inventory, *limit, *words, "-e", json.dumps(variables), playbook=f"playbooks/{name}.yml")
+        result = play(
+            inventory, *limit, *words, "-e", json.dumps(variables), playbook=f"playbooks/{name}.yml"
+        )
         print(result.said)
         assert result.code == code
         return " ".join(result.said.split())

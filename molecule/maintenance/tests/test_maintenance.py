@@ -20,7 +20,9 @@ def reboot(swarm, run, **options):
     """Reboot host 3. It is a container, which stays off until it is started."""
     with ThreadPoolExecutor(1) as pool:
         result = pool.submit(run, "reboot", host=3, cluster_timeout=150, **options)
-        wait_for("shutdown", lambda: result.done() or swarm.hosts.name(3) not in swarm.hosts.running(), timeout=180)
+        wait_for(
+            "shutdown", lambda: result.done() or swarm.hosts.name(3) not in swarm.hosts.running(), timeout=180
+        )
         if not result.done():
             wait_for("node down", lambda: get_node(swarm, 3)["Status"]["State"] == "down", timeout=90)
             swarm.hosts.start(3)
@@ -29,7 +31,14 @@ def reboot(swarm, run, **options):
 
 def reset_on_terminal(inventory, directory, answer):
     primary, secondary = pty.openpty()
-    command = ["ansible-playbook", "playbooks/reset.yml", "-i", inventory, "-e", f"cluster_backup_dir={directory}"]
+    command = [
+        "ansible-playbook",
+        "playbooks/reset.yml",
+        "-i",
+        inventory,
+        "-e",
+        f"cluster_backup_dir={directory}",
+    ]
     env = {key: value for key, value in os.environ.items() if key != "CI" and not key.startswith("ANSIBLE_")}
     streams = dict.fromkeys(("stdin", "stdout", "stderr"), secondary)
     output = b""
@@ -86,7 +95,9 @@ def test_limited_reset_drains_first(swarm, run, volume):
 
 def test_host_that_reboots_without_state_creates_no_swarm(swarm, run, ensure_members):
     ensure_members(3)
-    swarm.hosts.ssh(3, "echo 'R! /var/lib/swarm-agent/*\nR! /var/lib/swarm-agent/.m*' >/etc/tmpfiles.d/wipe.conf")
+    swarm.hosts.ssh(
+        3, "echo 'R! /var/lib/swarm-agent/*\nR! /var/lib/swarm-agent/.m*' >/etc/tmpfiles.d/wipe.conf"
+    )
     output = reboot(swarm, run, code=2)
     swarm.hosts.ssh(3, "rm /etc/tmpfiles.d/wipe.conf")
     assert "its state is inactive" in output

@@ -3,11 +3,11 @@
 site: {}
 scale:
   cluster_remove:
-    description: Host names or ids of nodes to empty and remove, separated by commas. They must have left the inventory.
+    description: Host names or ids of nodes to drain and remove, separated by commas. They must not be in the inventory.
     type: list
     elements: str
   cluster_timeout:
-    description: How many seconds the tasks of a node may take to move elsewhere.
+    description: Drain timeout for each node, in seconds.
     type: int
     default: 600
 upgrade:
@@ -16,22 +16,22 @@ upgrade:
     type: bool
     default: true
   cluster_timeout:
-    description: How many seconds the tasks of a host may take to move elsewhere.
+    description: Drain timeout for each node, in seconds.
     type: int
     default: 600
 drain:
   cluster_availability:
-    description: The availability that the hosts get. With C(active) they take tasks again.
+    description: Availability to set. C(active) also rebalances tasks onto a drained node.
     type: str
     choices: [active, pause, drain]
     default: drain
   cluster_timeout:
-    description: How many seconds the tasks of a host may take to move elsewhere.
+    description: Drain timeout for each node, in seconds.
     type: int
     default: 600
 reboot:
   cluster_timeout:
-    description: How many seconds the tasks of a host may take to move elsewhere, and the host to come back.
+    description: Timeout in seconds for each drain, reboot and task restart.
     type: int
     default: 600
 backup:
@@ -59,17 +59,17 @@ readdress: {}
 rotate_tokens: {}
 rotate_ca:
   cluster_ca_cert:
-    description: On the controller, the certificate of your own root CA, PEM. Without it, the swarm makes a new one.
+    description: On the controller, the certificate of your own root CA, PEM. Generated if unset.
     type: path
   cluster_ca_key:
     description: On the controller, its private key, PEM, not encrypted.
     type: path
   cluster_external_cas:
-    description: URLs of the servers that keep the key instead, and sign with it by cfssl's protocol.
+    description: URLs of external CAs (CFSSL protocol) that hold the key instead.
     type: list
     elements: str
   cluster_timeout:
-    description: How many seconds to wait until all nodes have new certificates.
+    description: Seconds to wait until all nodes have new certificates.
     type: int
     default: 600
 prune: {}

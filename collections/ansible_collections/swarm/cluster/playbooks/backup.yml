@@ -10,7 +10,7 @@
         playbook: backup
       run_once: true
 
-    - name: Find the managers that respond
+    - name: Find reachable managers
       ansible.builtin.include_tasks: tasks/responding.yml
 
     - name: Back up from one manager

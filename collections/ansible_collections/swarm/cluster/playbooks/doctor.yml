@@ -1,6 +1,6 @@
 ---
-# Fails if anything is wrong with the swarm, and says what.
-- name: Examine the swarm
+# Runs diagnostics on all nodes, and fails if there are findings.
+- name: Run swarm diagnostics
   hosts: managers
   gather_facts: false
   tasks:
@@ -9,15 +9,15 @@
         playbook: doctor
       run_once: true
 
-    - name: Find the managers that respond
+    - name: Find reachable managers
       ansible.builtin.include_tasks: tasks/responding.yml
 
-    - name: Examine all nodes from one manager
+    - name: Check all nodes
       swarm.cluster.swarm_doctor_info:
       run_once: true
       register: cluster_doctor
 
-    - name: Fail if anything is wrong
+    - name: Fail if there are findings
       ansible.builtin.fail:
         msg: "{{ cluster_said }}"
       vars:

@@ -1,6 +1,6 @@
 ---
-# Moves all tasks away from hosts, one host at a time: --limit names them. With -e cluster_availability=active they take tasks again.
-- name: Move the tasks of hosts elsewhere
+# Drains the hosts in --limit, one at a time. -e cluster_availability=active returns them to service.
+- name: Set node availability
   hosts: managers:workers
   gather_facts: false
   serial: 1
@@ -13,14 +13,14 @@
         playbook: drain
       run_once: true
 
-    - name: Refuse to drain the whole swarm
+    - name: Require --limit for a drain
       ansible.builtin.fail:
-        msg: "name the hosts with --limit: without it, the tasks of all hosts would have nowhere to go"
+        msg: "name the hosts with --limit: draining all nodes would stop every service"
       when:
         - cluster_availability | default('drain') == 'drain'
         - ansible_limit is not defined
 
-    - name: Find the host in its swarm
+    - name: Look up the node
       ansible.builtin.include_tasks: tasks/find.yml
 
     - name: Report data that stays on the host

@@ -1,6 +1,6 @@
 ---
 # Frees disk space on all hosts: removes stopped containers, and images that no container uses. Volumes stay.
-- name: Remove what no container uses
+- name: Prune containers and images
   hosts: managers:workers
   gather_facts: false
   tasks:

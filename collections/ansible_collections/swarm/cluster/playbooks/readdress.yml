@@ -2,7 +2,7 @@
 # Tells the swarm the new addresses of hosts, one host after the other. Change the addresses first, on the hosts and in the inventory, of
 # fewer than half of the managers at a time. Hosts that still have the address that the swarm knows are left unchanged, unless the inventory
 # states another one of theirs (swarm_advertise_addr).
-- name: Tell the swarm the hosts' new addresses
+- name: Update advertise addresses
   hosts: managers:workers
   gather_facts: false
   serial: 1
@@ -25,13 +25,13 @@
         engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
         max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
 
-    - name: Fail if it is in no swarm
+    - name: Fail if the host is not in a swarm
       ansible.builtin.fail:
-        msg: "{{ inventory_hostname }} is in no swarm, or its agent does not run: run site.yml first"
+        msg: "{{ inventory_hostname }} is not in a swarm, or its agent is stopped: run site.yml first"
       when: ansible_facts.cluster_host.swarm.node_id == ''
 
     # Once, because the role's variable of the next task is one of those that it comes from.
-    - name: Choose its address
+    - name: Select the advertise address
       ansible.builtin.set_fact:
         cluster_chosen: "{{ cluster_address }}"
 

@@ -1,6 +1,7 @@
 ---
-# Reboots hosts one after the other, each without its tasks. A host that does not come back ends the run.
-- name: Reboot one host after the other
+# Drains and reboots hosts one at a time. Tasks with a local volume wait for their host. The run stops at the
+# first host that does not return.
+- name: Reboot hosts one at a time
   hosts: workers:managers
   gather_facts: false
   serial: 1
@@ -14,26 +15,26 @@
         playbook: reboot
       run_once: true
 
-    - name: Find the host in its swarm
+    - name: Look up the node
       ansible.builtin.include_tasks: tasks/find.yml
 
-    - name: Empty it
+    - name: Drain the node
       ansible.builtin.include_tasks: tasks/empty.yml
 
-    - name: Reboot it
+    - name: Reboot the host
       ansible.builtin.reboot:
         reboot_command: systemctl reboot
         # Containers that are hosts (LXC) have the kernel's boot id, and a first process of their own.
         boot_time_command: cat /proc/sys/kernel/random/boot_id && cut --delimiter=' ' --fields=22 /proc/1/stat
         reboot_timeout: "{{ cluster_timeout | default(600) }}"
 
-    - name: Wait until the agent has started
+    - name: Start the agent
       swarm.cluster.swarm_unit:
         units: [swarm-agent-net.service, swarm-agent.service]
         state: started
 
-    - name: Wait for it
+    - name: Wait for the node
       ansible.builtin.include_tasks: tasks/wait.yml
 
-    - name: Fill it again
+    - name: Return the node to service
       ansible.builtin.include_tasks: tasks/refill.yml

@@ -1,6 +1,7 @@
 ---
-# Replaces the root CA of the swarm: by the given one, or by a new one. Nodes get new certificates, join tokens change, and tasks run on.
-- name: Replace the root CA
+# Rotates the root CA, to a given or a generated one. Node certificates and join tokens change; tasks keep
+# running.
+- name: Rotate the root CA
   hosts: managers
   gather_facts: false
   tasks:
@@ -9,10 +10,10 @@
         playbook: rotate_ca
       run_once: true
 
-    - name: Find the managers that respond
+    - name: Find reachable managers
       ansible.builtin.include_tasks: tasks/responding.yml
 
-    - name: Replace it on one manager, and wait for all nodes
+    - name: Rotate the CA and wait for new node certificates
       swarm.cluster.swarm_settings:
         rotate_ca: "{{ cluster_ca_cert is not defined }}"
         signing_ca_cert: "{{ lookup('ansible.builtin.file', cluster_ca_cert) if cluster_ca_cert is defined else omit }}"

@@ -1,6 +1,6 @@
 ---
-# Makes the join tokens worthless that anybody may know. Members of the swarm do not need them.
-- name: Renew the join tokens
+# Rotates the join tokens. Existing nodes are not affected.
+- name: Rotate the join tokens
   hosts: managers
   gather_facts: false
   tasks:
@@ -9,10 +9,10 @@
         playbook: rotate_tokens
       run_once: true
 
-    - name: Find the managers that respond
+    - name: Find reachable managers
       ansible.builtin.include_tasks: tasks/responding.yml
 
-    - name: Renew both on one manager
+    - name: Rotate the worker and manager tokens
       swarm.cluster.swarm_settings:
         rotate_worker_token: true
         rotate_manager_token: true

@@ -1,6 +1,6 @@
 ---
 # Makes the swarm match the inventory: as with site.yml, new hosts join, and hosts that changed their group are promoted or demoted. Nodes
-# that have left the inventory are emptied and removed only if they are named: -e cluster_remove=host4,host5
+# that have left the inventory are drained and removed only if they are named: -e cluster_remove=host4,host5
 - name: Configure the hosts of the inventory
   ansible.builtin.import_playbook: site.yml
   vars:
@@ -10,14 +10,14 @@
   hosts: managers
   gather_facts: false
   tasks:
-    - name: End here if none is named
+    - name: Skip removal if cluster_remove is empty
       ansible.builtin.meta: end_play
       when: not cluster_remove | default('', true)
 
-    - name: Find the managers that respond
+    - name: Find reachable managers
       ansible.builtin.include_tasks: tasks/responding.yml
 
-    - name: Find the nodes, and refuse those of the inventory
+    - name: Resolve the nodes to remove
       swarm.cluster.swarm_inventory:
         nodes: "{{ cluster_asked.nodes }}"
         remove: "{{ cluster_remove }}"
@@ -40,14 +40,14 @@
       run_once: true
 
     # One after the other. The swarm refuses if it would lose its majority.
-    - name: Demote those that are managers
+    - name: Demote managers
       swarm.cluster.swarm_node:
         node: "{{ item }}"
         role: worker
       loop: "{{ cluster_found.leaving }}"
       run_once: true
 
-    - name: Remove them
+    - name: Remove the nodes
       swarm.cluster.swarm_node:
         node: "{{ item }}"
         state: absent

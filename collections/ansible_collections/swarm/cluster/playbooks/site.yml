@@ -18,7 +18,7 @@
   hosts: managers:workers
   gather_facts: false
   pre_tasks:
-    - name: Refuse an unfit host before it is changed
+    - name: Run preflight checks
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_agent
         tasks_from: check.yml
@@ -59,7 +59,7 @@
       register: cluster_found
       when: swarm_manager_seed | default('') != ''
 
-    - name: Warn of nodes that are not in the inventory
+    - name: Warn about nodes missing from the inventory
       swarm.cluster.swarm_inventory:
         nodes: "{{ cluster_found.nodes | rejectattr('Description.Hostname', 'in', cluster_leaving) }}"
       vars:

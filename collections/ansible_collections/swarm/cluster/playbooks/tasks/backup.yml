@@ -4,7 +4,7 @@
   vars:
     cluster_scratch: /var/lib/swarm-agent/backup
   block:
-    - name: Make a directory that only root can read
+    - name: Create a private temporary directory
       ansible.builtin.file:
         path: "{{ cluster_scratch }}"
         state: directory
@@ -24,7 +24,7 @@
         cluster_directory: "{{ cluster_backup_dir | default('backups') }}"
         cluster_dated: "{{ cluster_directory }}/swarm-{{ now(utc=true, fmt='%Y-%m-%dT%H%M%SZ') }}.backup"
 
-    - name: Copy the key, if there is one
+    - name: Upload the existing key
       ansible.builtin.copy:
         src: "{{ cluster_key_here }}"
         dest: "{{ cluster_scratch }}/key"
@@ -39,7 +39,7 @@
         key_file: "{{ cluster_scratch }}/key"
       register: cluster_backup_written
 
-    - name: Make directories on the controller that only you can read, unless they exist
+    - name: Create backup directories on the controller
       ansible.builtin.file:
         path: "{{ item | ansible.builtin.dirname }}"
         state: directory
@@ -64,7 +64,7 @@
         dest: "{{ cluster_backup_here }}"
         flat: true
 
-    - name: Let nobody else read them
+    - name: Restrict permissions of the backup and key
       ansible.builtin.file:
         path: "{{ item }}"
         mode: "0600"
@@ -75,7 +75,7 @@
       changed_when: false
       when: not ansible_check_mode
   always:
-    - name: Remove both from the host
+    - name: Remove the temporary directory
       ansible.builtin.file:
         path: "{{ cluster_scratch }}"
         state: absent

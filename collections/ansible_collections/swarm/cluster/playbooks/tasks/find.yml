@@ -10,16 +10,16 @@
     name: swarm.cluster.swarm_manager
     tasks_from: find.yml
 
-- name: Fail if there is none
+- name: Fail if the host is not in the swarm
   ansible.builtin.fail:
-    msg: "{{ inventory_hostname }} is in no swarm that a manager of the inventory knows: run site.yml first"
+    msg: "{{ inventory_hostname }} is not a node of the inventory's swarm: run site.yml first"
   when: cluster_node.ID is not defined
 
-- name: Fail if the swarm would lose its majority without this host
+- name: Check that quorum holds without this manager
   ansible.builtin.fail:
     msg: >-
-      {{ inventory_hostname }} is needed: without it, only {{ cluster_reachable | join(', ') or 'none' }} of
-      {{ cluster_managers | length }} managers can be reached. Get the others running first (docker node ls, swarmctl doctor)
+      {{ inventory_hostname }} is required for quorum: without it, only {{ cluster_reachable | join(', ') or 'none' }} of
+      {{ cluster_managers | length }} managers can be reached. Start the other managers first (docker node ls, swarmctl doctor)
   vars:
     cluster_managers: "{{ swarm_manager_swarm.nodes | selectattr('ManagerStatus', 'defined') }}"
     cluster_reachable: >-

@@ -70,7 +70,7 @@
   swarm.cluster.swarm_engine_settings:
     state: absent
 
-- name: Remove program, configuration and state
+- name: Remove the agent's files and state
   swarm.cluster.swarm_files:
     files:
       - {path: /etc/systemd/system/swarm-agent.service, state: absent}
@@ -99,7 +99,7 @@
       # The engine would keep calling a plugin whose socket exists.
       - {path: /run/docker/plugins/swarm.sock, state: absent}
 
-- name: Move the engine's socket back to its usual path
+- name: Restore the default Docker socket
   ansible.builtin.include_role:
     name: swarm.cluster.swarm_agent
     tasks_from: socket.yml
@@ -107,17 +107,17 @@
     swarm_agent_socket: own
   when: ansible_facts.cluster_host.engine.socket == '/run/docker-engine.sock'
 
-- name: Remove what is left at its former path
+- name: Remove the stale engine socket
   swarm.cluster.swarm_files:
     files:
       - {path: /run/docker-engine.sock, state: absent}
   when: ansible_facts.cluster_host.engine.aside
 
-- name: Reload systemd's units
+- name: Reload systemd
   ansible.builtin.systemd_service:
     daemon_reload: true
 
-- name: Remove the docker command's default host
+- name: Remove DOCKER_HOST from /etc/environment
   ansible.builtin.lineinfile:
     path: /etc/environment
     regexp: ^DOCKER_HOST=unix:///run/swarm-agent/docker\.sock$
@@ -140,7 +140,7 @@
         - ansible_facts.cluster_host.engine.pools_lost | default(false)
         - ansible_facts.cluster_host.engine.running == 0
 
-    - name: Show that the engine needs a restart
+    - name: Warn that the engine needs a restart
       ansible.builtin.debug:
         msg: >-
           Restart the engine on {{ inventory_hostname }} when its containers may stop. Until then it reports

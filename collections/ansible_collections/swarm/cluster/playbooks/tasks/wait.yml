@@ -1,6 +1,6 @@
 ---
 # Waits until a host is back in its swarm as the node that it was (cluster_node).
-- name: Wait until it is back in the swarm
+- name: Wait for the node to reconnect
   swarm.cluster.swarm_info:
   register: cluster_back
   # A manager also has to list itself as ready. Without a leader, the module fails and returns no state.
@@ -11,10 +11,10 @@
   retries: "{{ cluster_timeout | default(600) | int // 2 + 1 }}"
   delay: 2
 
-- name: Fail if it is not
+- name: Fail if the node did not reconnect
   ansible.builtin.fail:
     msg: >-
-      {{ inventory_hostname }} is not back as node {{ cluster_node.ID }}, which stays drained: its state is
+      {{ inventory_hostname }} did not reconnect as node {{ cluster_node.ID }}, which stays drained: its state is
       {{ cluster_back.state }}. {{ cluster_advice[cluster_back.state] | default('See docker info on it') }}
   vars:
     cluster_advice:

@@ -92,7 +92,7 @@ def agent_problems(host, min_free_mb, any_architecture):
         found.append("the kernel lacks %s: boot a kernel that has it, or install the kernel's extra modules" % ", ".join(lacking))
     for directory, free in sorted(host["free_mb"].items()):
         if free < min_free_mb:
-            found.append("only %d MB are free for %s, %d are needed: make room" % (free, directory, min_free_mb))
+            found.append("only %d MB are free for %s, %d are needed: free disk space" % (free, directory, min_free_mb))
     for user in host["ports"]:
         found.append(
             "port %d/%s is used by process %d (%s): stop it or choose another port"
@@ -152,5 +152,5 @@ class ActionModule(ActionBase):
             result.pop("ansible_facts")  # the facts would bury the problems
             result["failed"] = True
             result["problems"] = found
-            result["msg"] = "%s is not fit: %s" % (task_vars["inventory_hostname"], "; ".join(found))
+            result["msg"] = "%s failed preflight checks: %s" % (task_vars["inventory_hostname"], "; ".join(found))
         return result

@@ -81,7 +81,7 @@ def variable_problems(host_variables, known):
     found = []
     for name, hosts in sorted(unknown.items()):
         near = difflib.get_close_matches(name, sorted(known - set(DEPRECATED)), 1)
-        hint = ": did you mean %s?" % near[0] if near else ": the roles' README files list those that exist"
+        hint = ": did you mean %s?" % near[0] if near else ": see docs/reference/variables.md"
         shown = ", ".join(hosts[:3]) + (" and %d more" % (len(hosts) - 3) if len(hosts) > 3 else "")
         found.append("unknown variable %s (of %s)%s" % (name, shown, hint))
     return found
@@ -150,7 +150,7 @@ def unwanted(nodes, unnamed, names):
         elif found:
             ids.append(found[0]["ID"])
         elif called:
-            problems.append("%s is in the inventory, so the next run would add it again: take it out first" % name)
+            problems.append("%s is in the inventory, so the next run would add it again: remove it from the inventory first" % name)
         else:
             unknown.append(name)
     return ids, problems, unknown
@@ -240,7 +240,7 @@ class ActionModule(ActionBase):
             result["warnings"] = warnings
         result.update(changed=False, problems=found)
         if found:
-            result.update(failed=True, msg="the inventory needs a correction: " + "; ".join(found))
+            result.update(failed=True, msg="invalid inventory: " + "; ".join(found))
         return result
 
     def _confirm(self):

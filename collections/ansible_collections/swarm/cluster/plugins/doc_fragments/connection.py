@@ -15,7 +15,7 @@ options:
     default: /run/swarm-agent/docker.sock
   timeout:
     description:
-      - How many seconds one request may take.
+      - Request timeout in seconds.
     type: int
     default: 60
 requirements:

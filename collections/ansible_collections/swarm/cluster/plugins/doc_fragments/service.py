@@ -37,7 +37,7 @@ options:
   mode:
     description:
       - V(replicated) runs O(replicas) tasks, V(global) runs one on each suitable node. V(replicated-job) and V(global-job) do the same with tasks
-        that run to their end.
+        that run to completion.
       - The default for a new service is V(replicated). For an existing one, see O(recreate).
     type: str
     choices: [replicated, global, replicated-job, global-job]
@@ -83,7 +83,7 @@ options:
     type: list
     elements: raw
   secrets:
-    description: Secrets that the containers find as files in C(/run/secrets).
+    description: Secrets to mount as files in C(/run/secrets).
     type: list
     elements: dict
     suboptions:
@@ -107,7 +107,7 @@ options:
         description: The file's permissions, as an octal number in quotes such as V("0400"); V("0444") if omitted.
         type: raw
   configs:
-    description: Configs that the containers find as files.
+    description: Configs to mount as files.
     type: list
     elements: dict
     suboptions:
@@ -178,7 +178,7 @@ options:
         description: Permissions of a tmpfs, as an octal number in quotes such as V("0700").
         type: raw
   placement:
-    description: Where tasks run.
+    description: Placement constraints and preferences.
     type: dict
     suboptions:
       constraints:
@@ -194,7 +194,7 @@ options:
         description: Maximum number of tasks of this service on one node; 0 for no limit.
         type: int
   limits:
-    description: The most that a task may use.
+    description: Resource limits for each task.
     type: dict
     suboptions:
       cpus:
@@ -207,7 +207,7 @@ options:
         description: Number of processes; 0 removes the limit.
         type: int
   reservations:
-    description: Resources that a node must have free to get a task.
+    description: Resource reservations for each task.
     type: dict
     suboptions:
       cpus:
@@ -235,7 +235,7 @@ options:
         description: Time over which restarts are counted.
         type: str
   update_config:
-    description: How a change is rolled out.
+    description: Rolling update settings.
     type: dict
     suboptions:
       parallelism:
@@ -259,7 +259,7 @@ options:
         type: str
         choices: [stop-first, start-first]
   rollback_config:
-    description: How a change is rolled back.
+    description: Rollback settings.
     type: dict
     suboptions:
       parallelism:
@@ -318,7 +318,7 @@ options:
     description: Time a container has to stop before it is killed.
     type: str
   stop_signal:
-    description: Signal that asks a container to stop.
+    description: Signal that stops the container.
     type: str
   user:
     description: User, or user and group, in the container.
@@ -355,7 +355,7 @@ options:
     description: Whether the container's root file system is read-only.
     type: bool
   tty:
-    description: Whether the container has a terminal.
+    description: Allocate a pseudo-TTY.
     type: bool
   cap_add:
     description: Capabilities to add to Docker's default ones.

@@ -8,7 +8,7 @@ name: swarm
 short_description: The nodes of a swarm as hosts
 version_added: 0.1.0
 description:
-  - Asks a manager for the nodes of its swarm. The hosts are called as in C(docker node ls).
+  - Queries a manager for the swarm's nodes. Host names match C(docker node ls).
   - They are in the groups C(managers) and C(workers), so that C(swarm.cluster.site) and other playbooks of this collection can use them, and in groups for
     their state (C(state_ready), C(state_down)), availability (C(availability_drain)), engine (C(engine_26_1_5)) and labels (C(label_zone_a) for the label
     C(zone=a)).
@@ -25,7 +25,7 @@ options:
     choices: [swarm.cluster.swarm]
   managers:
     description:
-      - Managers, such as V(ssh://root@10.0.0.11). The first one that answers is asked.
+      - Managers, such as V(ssh://root@10.0.0.11). The first reachable one is used.
       - Other forms are V(unix:///run/swarm-agent/docker.sock), on a manager itself, and V(tcp://10.0.0.11:2376), with O(certificates).
     type: list
     elements: str
@@ -40,7 +40,7 @@ options:
       - Directory with C(ca.pem), C(cert.pem) and C(key.pem), for addresses with C(tcp).
     type: path
   timeout:
-    description: How many seconds a manager has to answer.
+    description: Timeout for each manager, in seconds.
     type: int
     default: 30
 requirements:
@@ -118,7 +118,7 @@ class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
             # Whatever goes wrong with one manager, there is the next one; Paramiko and requests have many exceptions.
             except Exception as error:
                 reasons.append("%s: %s" % (url, to_native(error) or type(error).__name__))
-        raise AnsibleParserError("no manager of the swarm answers. " + "; ".join(reasons))
+        raise AnsibleParserError("no manager of the swarm is reachable. " + "; ".join(reasons))
 
     def nodes_of(self, url):
         if url.startswith("ssh://") and not importlib.util.find_spec("paramiko"):

@@ -92,7 +92,7 @@ def judge(service, tasks, nodes, stale=None, scheduled=False):
             return Verdict("over", "%s, and the restart policy does not allow another task%s" % (count, problems))
         return Verdict("waiting", count + problems)
     if running > wanted:
-        return Verdict("waiting", "%d tasks run, but only %d are wanted" % (running, wanted))
+        return Verdict("waiting", "%d tasks run, but only %d are desired" % (running, wanted))
     if state == "rollback_completed" and stale is not None:
         return Verdict("failed", "rolled back: %s%s" % (status.get("Message"), problems))
     if moving:

@@ -81,7 +81,7 @@ def _asked(helper, registry):
     try:
         done = subprocess.run([command, "get"], input=registry.encode(), stdout=subprocess.PIPE, stderr=subprocess.PIPE, check=False, timeout=30)
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise Invalid("with_registry_auth", "cannot ask %s for the login to %s: %s" % (command, registry, error)) from error
+        raise Invalid("with_registry_auth", "cannot query %s for the credentials of %s: %s" % (command, registry, error)) from error
     if done.returncode:
         return None
     answer = json.loads(done.stdout)
@@ -113,7 +113,7 @@ def judge(services, changed):
     has changed; what was rolled back before has not failed now."""
     open_ = [s for s in services if s["State"] != "converged" and (s["State"] != "rolled back" or s["Name"] in changed)]
     if not open_:
-        return "done", "%d services are as declared" % len(services)
+        return "done", "%d services have converged" % len(services)
     text = "; ".join(
         "%s is %s, %d of %d tasks run%s" % (s["Name"], s["State"], s["Running"], s["Wanted"], ": " + s["Message"] if s["Message"] else "")
         for s in open_

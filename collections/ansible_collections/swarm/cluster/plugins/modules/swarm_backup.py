@@ -9,7 +9,7 @@ module: swarm_backup
 short_description: Write an encrypted backup of the whole swarm to a file
 version_added: 0.1.0
 description:
-  - The backup holds everything that the swarm's managers know, also its root key, secrets and tokens; see C(docs/recovery.md). It can only be restored with
+  - The backup contains the swarm's state, including the CA key, secrets and tokens, but no volume data. It can only be restored with
     the key.
   - Must run on a manager.
 extends_documentation_fragment:

@@ -6,12 +6,12 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_config
-short_description: Declare a config of the swarm
+short_description: Manage swarm configs
 version_added: 0.1.0
 description:
   - Creates, updates or removes a config.
   - Changed content is stored as a new version. Services with the label C(swarm-agent.configs=track) are updated with it at once. Others keep the
-    version that they have, also when they are updated, unless the label C(swarm-agent.config.NAME) states another.
+    version that they have, also when they are updated, unless the label C(swarm-agent.config.NAME) selects another version.
   - Must run on a manager.
 extends_documentation_fragment:
   - swarm.cluster.connection
@@ -42,7 +42,7 @@ EXAMPLES = r"""
     name: nginx
     data_src: /srv/nginx/nginx.conf
 
-- name: Store text in which each task finds the name of its host
+- name: Create a templated config
   swarm.cluster.swarm_config:
     name: motd
     data: This is {% raw %}{{ .Node.Hostname }}{% endraw %}
@@ -63,7 +63,7 @@ version:
   returned: success
   type: int
 changes:
-  description: What changed, or would change.
+  description: The changes, or the predicted changes in check mode.
   returned: success
   type: list
   elements: str

@@ -6,9 +6,10 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_containers
-short_description: Remove leftover task containers from a host
+short_description: (Internal) Remove leftover task containers from a host
 version_added: 0.1.0
 description:
+  - Internal to this collection's roles and playbooks.
   - Uses the host's own Docker Engine, so it needs neither C(swarm-agent) nor the docker command.
   - For a host that has left its swarm, or is about to.
 extends_documentation_fragment:

@@ -6,10 +6,10 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_doctor_info
-short_description: Examine all nodes of a swarm and say what is wrong
+short_description: Run diagnostics on all nodes
 version_added: 0.1.0
 description:
-  - Returns what C(swarmctl doctor) shows, such as a service's address that is missing on one node. What is muted there is left out.
+  - Returns the findings of C(swarmctl doctor), except muted ones.
   - Must run on a manager.
 extends_documentation_fragment:
   - swarm.cluster.connection
@@ -21,11 +21,11 @@ author:
 """
 
 EXAMPLES = r"""
-- name: Examine the swarm
+- name: Run swarm diagnostics
   swarm.cluster.swarm_doctor_info:
   register: doctor
 
-- name: Fail if anything is wrong
+- name: Fail if there are findings
   ansible.builtin.assert:
     that: doctor.findings == []
     fail_msg: "{{ doctor.findings }}"
@@ -33,7 +33,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 findings:
-  description: What is wrong, each with code, node, consequence (C(Means)) and remedy (C(Do)).
+  description: The findings, each with code, node, consequence (C(Means)) and remedy (C(Do)).
   returned: success
   type: list
   elements: dict

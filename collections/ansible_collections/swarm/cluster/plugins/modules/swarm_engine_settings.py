@@ -6,9 +6,10 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_engine_settings
-short_description: Apply settings of the Docker Engine, and restore the previous ones
+short_description: (Internal) Apply settings of the Docker Engine, and restore the previous ones
 version_added: 0.1.0
 description:
+  - Internal to this collection's roles and playbooks.
   - Sets keys of C(/etc/docker/daemon.json) and certificate authorities of registries. Other keys stay as they are.
   - The previous values are recorded on the host, so that V(absent) undoes this module's changes and nothing else. Settings that
     somebody else has changed since are kept.
@@ -90,7 +91,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 paths:
-  description: What changed, or would change.
+  description: The changes, or the predicted changes in check mode.
   returned: success
   type: list
   elements: str

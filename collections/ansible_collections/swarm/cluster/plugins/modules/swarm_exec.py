@@ -6,11 +6,11 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_exec
-short_description: Run a command in a task of a service, on whatever node it runs
+short_description: Run a command in a service's task on any node
 version_added: 0.1.0
 description:
   - Works like M(ansible.builtin.command), in a container that may be on another host.
-  - The swarm has to allow it first (C(swarmctl exec --allow)).
+  - Remote exec must be enabled (C(swarmctl exec --allow)).
   - Must run on a manager.
 extends_documentation_fragment:
   - swarm.cluster.connection
@@ -47,11 +47,11 @@ options:
     type: str
   chdir:
     description:
-      - The directory in the container to run it in.
+      - Working directory in the container.
     type: str
   stdin:
     description:
-      - What the command reads from its standard input.
+      - Standard input for the command.
     type: str
 author:
   - The swarm-agent authors (@swarm-agent)
@@ -94,7 +94,7 @@ def run(module):
     code, out, err = _swarmctl.run(module, [*words, params["task"], "--", *params["argv"]], data=params["stdin"] or "")
     result = {"changed": True, "rc": code, "stdout": out, "stderr": err}
     if code:
-        module.fail_json(msg="swarm_exec %s: the command ended with %d: %s" % (params["task"], code, err.strip() or out.strip()), **result)
+        module.fail_json(msg="swarm_exec %s: the command exited with %d: %s" % (params["task"], code, err.strip() or out.strip()), **result)
     return result
 
 

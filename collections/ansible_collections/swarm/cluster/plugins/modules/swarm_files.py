@@ -6,9 +6,10 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_files
-short_description: Create, update or remove a set of small files
+short_description: (Internal) Create, update or remove a set of small files
 version_added: 0.1.0
 description:
+  - Internal to this collection's roles and playbooks.
   - Handles files and links, with the directories that they need, in one call to the host.
   - Unlike M(ansible.builtin.copy), it also works in check mode on a host where the directories are missing.
 extends_documentation_fragment:
@@ -67,7 +68,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 paths:
-  description: What changed, or would change.
+  description: The changes, or the predicted changes in check mode.
   returned: success
   type: list
   elements: str

@@ -6,11 +6,11 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_host_info
-short_description: Report what a host has and lacks
+short_description: Gather host facts and run preflight checks
 version_added: 0.1.0
 description:
-  - Gathers all that the roles of this collection need to know about a host, in the fact C(cluster_host).
-  - With O(checks), the module fails if the host is not fit, and reports all problems at once, each with what to do about it.
+  - Sets the fact C(cluster_host), which this collection's roles use.
+  - With O(checks), fails if a requirement is not met, and reports all problems with their fixes.
 extends_documentation_fragment:
   - swarm.cluster.connection
   - swarm.cluster.attributes
@@ -18,7 +18,7 @@ extends_documentation_fragment:
 options:
   checks:
     description:
-      - What the host must be fit for.
+      - Preflight checks to run.
       - V(engine) stands for a Docker Engine, V(agent) for C(swarm-agent), V(member) for membership of a swarm.
     type: list
     elements: str
@@ -53,7 +53,7 @@ options:
     default: [4789]
   metrics_addr:
     description:
-      - Where C(swarm-agent) is to serve metrics. Not checked if empty.
+      - The agent's metrics address. Not checked if empty.
     type: str
     default: ""
   engine_settings:
@@ -68,7 +68,7 @@ options:
     default: false
   max_clock_skew:
     description:
-      - How many seconds the host's clock may differ from the controller's.
+      - Maximum clock skew between host and controller, in seconds.
     type: int
     default: 60
   guest:
@@ -78,7 +78,7 @@ options:
     default: false
   min_free_mb:
     description:
-      - How many megabytes must be free for state and program.
+      - Minimum free disk space in megabytes.
     type: int
     default: 500
 author:
@@ -86,7 +86,7 @@ author:
 """
 
 EXAMPLES = r"""
-- name: Refuse hosts that cannot run the agent
+- name: Run preflight checks
   swarm.cluster.swarm_host_info:
     checks: [engine, agent]
 """

@@ -9,7 +9,7 @@ module: swarm_info
 short_description: Get information about the swarm from one of its hosts
 version_added: 0.1.0
 description:
-  - Returns what the host knows about its swarm. This is its own membership and, on a manager, the nodes.
+  - Returns the host's membership and, on a manager, the swarm's nodes.
   - A host without a running C(swarm-agent) is not an error; RV(state) is C(absent) then.
 extends_documentation_fragment:
   - swarm.cluster.connection
@@ -63,7 +63,7 @@ managers:
   type: list
   elements: str
 nodes:
-  description: The nodes as the API shows them; empty on workers.
+  description: The nodes as the API returns them; empty on workers.
   returned: success
   type: list
   elements: dict

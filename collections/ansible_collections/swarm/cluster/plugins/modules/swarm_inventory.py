@@ -6,10 +6,11 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_inventory
-short_description: Check the inventory before anything is changed
+short_description: (Internal) Check the inventory before anything is changed
 version_added: 0.1.0
 description:
-  - Refuses variables that begin with C(swarm_) but belong to no role of this collection, and groups that cannot form a swarm.
+  - Internal to this collection's roles and playbooks.
+  - Rejects invalid role variables, variables that begin with C(swarm_) but belong to no role of this collection, and groups that cannot form a swarm.
   - Runs on the controller.
 extends_documentation_fragment:
   - swarm.cluster.attributes
@@ -71,7 +72,7 @@ problems:
   elements: str
 leaving:
   description: Ids of the nodes in O(remove).
-  returned: when O(remove) is stated
+  returned: when O(remove) is set
   type: list
   elements: str
 strangers:

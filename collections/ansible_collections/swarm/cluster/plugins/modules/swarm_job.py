@@ -6,10 +6,10 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_job
-short_description: Run a job of the swarm now, and wait until it has completed
+short_description: Run a job and wait for completion
 version_added: 0.1.0
 description:
-  - Runs a service with mode C(replicated-job) or C(global-job) again. Declare it with M(swarm.cluster.swarm_service).
+  - Runs a service with mode C(replicated-job) or C(global-job) again. Create it with M(swarm.cluster.swarm_service).
   - Fails if a task fails and the restart policy does not allow another one.
   - Must run on a manager.
 extends_documentation_fragment:
@@ -39,7 +39,7 @@ options:
     default: true
   wait_timeout:
     description:
-      - How many seconds to wait.
+      - Timeout in seconds.
     type: int
     default: 3600
 author:
@@ -72,7 +72,7 @@ def run(module):
     _client.require_manager(client)
     found = [s for s in client.get("/services", {"filters": {"name": {name: True}}}) or () if s["Spec"]["Name"] == name]
     if not found and module.check_mode:
-        module.warn("the swarm has no service %s yet: an earlier task has to declare it" % name)
+        module.warn("the swarm has no service %s yet: an earlier task must create it" % name)
         return {"changed": True}
     if not found:
         raise Invalid("name", "the swarm has no service %s" % name)

@@ -1,5 +1,6 @@
 #!/usr/bin/python
 # SPDX-License-Identifier: Apache-2.0
+# ruff: noqa: EXE001 - Ansible requires this shebang, and a file that is not executable
 """Protect a node's data during a drain, and return the node to service."""
 
 from __future__ import annotations
@@ -93,6 +94,7 @@ class MaintenanceModule:
         self.node = self.client.get(self.path)
         self.hostname = self.node["Description"]["Hostname"]
         self.deadline = time.monotonic() + module.params["wait_timeout"]
+        self.replicas = dict(module.params["replicas"])
         self.result: Json = {"changed": False}
 
     def run(self) -> Json:
@@ -108,7 +110,9 @@ class MaintenanceModule:
                     found += [f"volume {volume['Name']} ({name})" for name in copy["Services"]]
         for service in self.list_services_on_node():
             spec = service["Spec"]
-            found += [f"bind mount {path} ({spec['Name']})" for path in _maintenance.list_writable_binds(spec)]
+            found += [
+                f"bind mount {path} ({spec['Name']})" for path in _maintenance.list_writable_binds(spec)
+            ]
             if not tracked:
                 found += [f"volume {name} ({spec['Name']})" for name in _maintenance.list_local_volumes(spec)]
         if found:
@@ -120,7 +124,11 @@ class MaintenanceModule:
     def start(self) -> None:
         spec = self.node["Spec"]
         labels = spec.get("Labels") or {}
-        before = labels.get(AVAILABILITY_LABEL, "drain") if spec["Availability"] == "drain" else spec["Availability"]
+        before = (
+            labels.get(AVAILABILITY_LABEL, "drain")
+            if spec["Availability"] == "drain"
+            else spec["Availability"]
+        )
         services = [s for s in self.list_services_on_node() if _maintenance.is_stateful(s["Spec"])]
         self.result["replicas"] = {service["ID"]: self.count_running(service) for service in services}
         added = {AVAILABILITY_LABEL: before}
@@ -136,14 +144,14 @@ class MaintenanceModule:
             if _maintenance.count_replicas(service["Spec"]) > 1 or _maintenance.is_updating(service):
                 raise ApiError(
                     f"{self.hostname} was not drained: service {service['Spec']['Name']} could start on an "
-                    f"empty volume elsewhere. Preventing that needs feature level {VOLUME_TRACKING_LEVEL}: run "
-                    "upgrade.yml with cluster_engine=false and without swarm_agent_feature_level. If the data "
-                    f"is disposable, label the service {_maintenance.AFFINITY_LABEL}=ignore"
+                    "empty volume elsewhere. Preventing that needs feature level 4: run upgrade.yml with "
+                    "cluster_engine=false and without swarm_agent_feature_level. If the data is disposable, "
+                    f"label the service {_maintenance.AFFINITY_LABEL}=ignore"
                 )
         for service in services:
             self.set_pin(service, pinned=True)
             self.module.warn(
-                f"Service {service['Spec']['Name']} is constrained to {self.hostname} during its maintenance. "
+                f"Service {service['Spec']['Name']} is constrained to {self.hostname} during maintenance. "
                 "This replaces the spec that docker service rollback returns to."
             )
 
@@ -151,8 +159,10 @@ class MaintenanceModule:
         spec = self.node["Spec"]
         recorded = (spec.get("Labels") or {}).get(AVAILABILITY_LABEL, spec["Availability"])
         availability = self.module.params["availability"] or recorded
+        if spec["Availability"] == "drain" and MAINTENANCE_LABEL in (spec.get("Labels") or {}):
+            self.replicas = {**self.recover_replicas(), **self.replicas}
         # A paused node is active for a moment, to take back the tasks that wait for it.
-        if availability == "active" or (availability == "pause" and self.module.params["replicas"]):
+        if availability == "active" or (availability == "pause" and self.replicas):
             if not self.wait(lambda: self.client.get(self.path)["Status"]["State"] == "ready"):
                 raise ApiError(f"timed out waiting for {self.hostname} to be ready; see docker node ls")
             self.update(self.path, lambda now: {**now, "Availability": "active"})
@@ -163,10 +173,10 @@ class MaintenanceModule:
             labels = {key: value for key, value in (now.get("Labels") or {}).items() if key not in own}
             return {**now, "Availability": availability, "Labels": labels}
 
-        if availability != "drain" and (degraded := self.list_degraded()):
+        if availability != "drain" and not self.module.check_mode and (degraded := self.list_degraded()):
             raise ApiError(
                 f"{self.hostname} is active, but tasks of {', '.join(degraded)} did not start in time; see "
-                "docker service ps. Then run the playbook again, or drain.yml with cluster_availability=active"
+                "docker service ps. Rerun the playbook, or run drain.yml with cluster_availability=active"
             )
         for service in self.client.get("/services"):
             if (service["Spec"].get("Labels") or {}).get(_maintenance.PIN_LABEL) == self.node_id:
@@ -176,7 +186,9 @@ class MaintenanceModule:
             try:
                 self.rebalance()
             except ApiError as error:
-                self.module.warn(f"Could not rebalance onto {self.hostname}: {error}. Run swarmctl rebalance.")
+                self.module.warn(
+                    f"Could not rebalance onto {self.hostname}: {error}. Run swarmctl rebalance."
+                )
 
     def rebalance(self) -> None:
         names = [
@@ -195,13 +207,31 @@ class MaintenanceModule:
             return
         self.client.call("POST", "/swarm-agent/rebalance", body={"Services": names, "Apply": True})
         query = {"services": ",".join(names)}
-        if not self.wait(lambda: not any(s["Rebalancing"] for s in self.client.get("/swarm-agent/progress", query))):
+        if not self.wait(
+            lambda: not any(s["Rebalancing"] for s in self.client.get("/swarm-agent/progress", query))
+        ):
             raise ApiError("timed out")
 
     def list_services_on_node(self) -> list[Json]:
         tasks = self.client.get("/tasks", {"filters": {"node": {self.node_id: True}}})
         ids = {task["ServiceID"] for task in tasks if task["DesiredState"] in ("ready", "running")}
-        return [s for s in self.client.get("/services") if s["ID"] in ids and _maintenance.count_replicas(s["Spec"])]
+        return [
+            s
+            for s in self.client.get("/services")
+            if s["ID"] in ids and _maintenance.count_replicas(s["Spec"])
+        ]
+
+    def recover_replicas(self) -> dict[str, int]:
+        """What ``start`` returned in an interrupted run, from the slots that wait for this node."""
+        tasks = self.client.get("/tasks")
+        slots = {(t["ServiceID"], t.get("Slot")) for t in tasks if t.get("NodeID") == self.node_id}
+        pending = [t for t in tasks if not t.get("NodeID") and t["DesiredState"] in ("ready", "running")]
+        waiting = [t["ServiceID"] for t in pending if (t["ServiceID"], t.get("Slot")) in slots]
+        return {
+            service["ID"]: self.count_running(service) + waiting.count(service["ID"])
+            for service in self.client.get("/services")
+            if service["ID"] in waiting and _maintenance.is_stateful(service["Spec"])
+        }
 
     def count_running(self, service: Json) -> int:
         tasks = self.client.get("/tasks", {"filters": {"service": {service["ID"]: True}}})
@@ -209,12 +239,13 @@ class MaintenanceModule:
 
     def list_degraded(self) -> list[str]:
         """The services that run fewer tasks than before the drain."""
-        before = self.module.params["replicas"]
+        before = self.replicas
         return [
             service["Spec"]["Name"]
             for service in self.client.get("/services")
             if service["ID"] in before
-            and self.count_running(service) < min(before[service["ID"]], _maintenance.count_replicas(service["Spec"]))
+            and self.count_running(service)
+            < min(before[service["ID"]], _maintenance.count_replicas(service["Spec"]))
         ]
 
     def set_pin(self, service: Json, *, pinned: bool) -> None:

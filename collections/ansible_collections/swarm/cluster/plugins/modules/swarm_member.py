@@ -6,10 +6,10 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_member
-short_description: Make a host create, join or leave a swarm
+short_description: Initialize, join or leave a swarm
 version_added: 0.1.0
 description:
-  - Makes the host that it runs on create a swarm, join one, or leave it.
+  - Equivalent to C(docker swarm init), C(join), C(unlock) or C(leave) on the target host.
   - A host that is already a member is left unchanged. Change its role from a manager, with M(swarm.cluster.swarm_node).
 extends_documentation_fragment:
   - swarm.cluster.connection
@@ -39,7 +39,7 @@ options:
     type: str
   advertise_addr:
     description:
-      - The address at which the other hosts reach this one.
+      - Address advertised to other nodes.
     type: str
   listen_addr:
     description:
@@ -48,11 +48,11 @@ options:
     default: 0.0.0.0:2377
   data_path_addr:
     description:
-      - The address for traffic between containers, if it is not O(advertise_addr).
+      - Address for overlay traffic. Defaults to O(advertise_addr).
     type: str
   default_addr_pool:
     description:
-      - The address pools from which a new swarm takes the subnets of its networks.
+      - Default address pools for the networks of a new swarm.
     type: list
     elements: str
   subnet_size:
@@ -61,12 +61,12 @@ options:
     type: int
   node_network:
     description:
-      - The range that the nodes of a new swarm use between each other, with a prefix length of 8 to 20. A host takes a /22 of it.
+      - Internal node network of a new swarm, /8 to /20. Each node uses a /22.
       - If omitted, V(10.240.0.0/12), or another private range if this host uses addresses of that one itself.
     type: str
   data_path_port:
     description:
-      - The UDP port for traffic between the containers of a new swarm; 4789 if omitted.
+      - VXLAN port (UDP) of a new swarm; 4789 if omitted.
     type: int
   encrypt_networks:
     description:
@@ -75,7 +75,7 @@ options:
     default: false
   signing_ca_cert:
     description:
-      - The certificate of your own root CA, PEM, for a new swarm. If omitted, the swarm makes a root CA.
+      - The certificate of your own root CA, PEM, for a new swarm. If omitted, a root CA is generated.
     type: str
   signing_ca_key:
     description:
@@ -97,7 +97,7 @@ options:
     default: /var/lib/swarm-agent
   wait_timeout:
     description:
-      - How many seconds to wait until the host is an active member.
+      - Seconds to wait until the host is an active member.
     type: int
     default: 60
 author:
@@ -210,7 +210,7 @@ class MemberModule:
 
     def unlock(self, swarm):
         if not self.params["unlock_key"]:
-            raise ApiError("this manager is locked: state its unlock_key, or run docker swarm unlock")
+            raise ApiError("this manager is locked: set unlock_key, or run docker swarm unlock")
         if self.module.check_mode:
             return self.result("unlock", swarm)
         self.client.call("POST", "/swarm/unlock", body={"UnlockKey": self.params["unlock_key"]})

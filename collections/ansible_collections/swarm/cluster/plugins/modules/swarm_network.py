@@ -6,11 +6,11 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_network
-short_description: Declare a network of the swarm
+short_description: Manage swarm networks
 version_added: 0.1.0
 description:
   - Creates or removes a network that services on all hosts can use.
-  - A network's settings cannot be changed while it exists. If they differ from the options, the module fails and says which, unless
+  - A network's settings cannot be changed while it exists. If they differ from the options, the module fails and lists them, unless
     O(force=true).
   - Options that are omitted are not compared.
   - Must run on a manager.
@@ -48,15 +48,15 @@ options:
     type: dict
   attachable:
     description:
-      - Whether containers that belong to no service can be connected.
+      - Allow standalone containers to attach.
     type: bool
   internal:
     description:
-      - Whether the network has no way out.
+      - Restrict external access to and from the network.
     type: bool
   ingress:
     description:
-      - Whether it is the network of published ports. There is one; remove it first to replace it.
+      - Create the routing-mesh network. Remove the existing one first.
     type: bool
   enable_ipv6:
     description:
@@ -92,7 +92,7 @@ options:
   force:
     description:
       - Remove a network whose settings differ, and create it again. This is refused while it is in use.
-      - The new network has only the stated settings. The diff shows those that are lost.
+      - The new network has only the specified settings. The diff shows those that are lost.
     type: bool
     default: false
 seealso:
@@ -106,7 +106,7 @@ EXAMPLES = r"""
   swarm.cluster.swarm_network:
     name: front
 
-- name: Create one with a subnet of its own, for containers without a service, too
+- name: Create an attachable network with a fixed subnet
   swarm.cluster.swarm_network:
     name: back
     attachable: true
@@ -116,7 +116,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 network:
-  description: The network as the API shows it; empty if it is absent, or would be created.
+  description: The network as the API returns it; empty if it is absent, or would be created.
   returned: success
   type: dict
   sample: {"Name": "front", "Driver": "overlay"}

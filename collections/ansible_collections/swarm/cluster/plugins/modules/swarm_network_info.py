@@ -9,8 +9,8 @@ module: swarm_network_info
 short_description: Get information about networks of the swarm
 version_added: 0.1.0
 description:
-  - Returns the swarm's networks as its API shows them, with the nodes that take part and the services and addresses on each.
-  - Networks that only one host has are not among them.
+  - Returns the swarm's networks as its API returns them, with the attached nodes and the services and addresses on each.
+  - Local-scope networks are not included.
   - Must run on a manager.
 extends_documentation_fragment:
   - swarm.cluster.connection

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_node
-short_description: Declare a node's role, availability and labels
+short_description: Manage a node's role, availability and labels
 version_added: 0.1.0
 description:
   - Changes a node's availability and labels, promotes, demotes or removes it, and waits until this has taken effect.
@@ -40,7 +40,7 @@ options:
     choices: [manager, worker]
   availability:
     description:
-      - An V(active) node takes tasks, with V(pause) it takes no new ones, and with V(drain) its tasks are moved to other nodes.
+      - V(active) accepts new tasks, V(pause) accepts none, and V(drain) also moves existing tasks to other nodes.
     type: str
     choices: [active, pause, drain]
   labels:
@@ -72,7 +72,7 @@ options:
     default: true
   wait_timeout:
     description:
-      - How many seconds to wait.
+      - Timeout in seconds.
     type: int
     default: 120
 author:
@@ -80,14 +80,14 @@ author:
 """
 
 EXAMPLES = r"""
-- name: Label a node and let it take tasks
+- name: Label and activate a node
   swarm.cluster.swarm_node:
     node: node-3
     availability: active
     labels:
       disk: ssd
 
-- name: Empty a node before maintenance
+- name: Drain a node
   swarm.cluster.swarm_node:
     node: node-3
     availability: drain
@@ -95,20 +95,20 @@ EXAMPLES = r"""
 
 RETURN = r"""
 node:
-  description: The node as the API shows it, after the change; empty when it is absent.
+  description: The node as the API returns it, after the change; empty when it is absent.
   returned: success
   type: dict
 changes:
-  description: What changed, or would change.
+  description: The changes, or the predicted changes in check mode.
   returned: success
   type: list
   elements: str
   sample: ["Availability", "Labels.disk"]
 awaited:
-  description: What had not happened yet when the time ran out.
-  returned: when the time ran out
+  description: The condition that was still pending at the timeout.
+  returned: on timeout
   type: str
-  sample: its last 3 tasks have moved away
+  sample: its last 3 tasks have stopped
 """
 
 import time
@@ -185,7 +185,7 @@ class NodeModule:
         if self.params["wait"] and not self.module.check_mode:
             result["node"], awaited = self.settle(node["ID"], changed)
             if awaited:
-                said = "swarm_node: node %s: the time ran out (wait_timeout), waiting until %s" % (node["Description"]["Hostname"], awaited)
+                said = "swarm_node: node %s: timed out (wait_timeout) waiting until %s" % (node["Description"]["Hostname"], awaited)
                 self.module.fail_json(**dict(result, msg=said, awaited=awaited))
         return result
 
@@ -216,7 +216,7 @@ class NodeModule:
         left = [t for t in tasks if t["Status"]["State"] in LIVE]
         if not left:
             return None
-        return "its last task has moved away" if len(left) == 1 else "its last %d tasks have moved away" % len(left)
+        return "its last task has stopped" if len(left) == 1 else "its last %d tasks have stopped" % len(left)
 
 
 def main():

@@ -6,9 +6,10 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_packages
-short_description: Install missing commands from Debian packages, and upgrade packages
+short_description: (Internal) Install missing commands from Debian packages, and upgrade packages
 version_added: 0.1.0
 description:
+  - Internal to this collection's roles and playbooks.
   - Installs packages for the commands that a host lacks. A host that has them all is left unchanged, whatever its packages are called.
   - The host's package lists are updated only if they lack a package, or the mirror no longer has the version that they name, or if
     there is something to upgrade, in check mode, too.
@@ -55,12 +56,12 @@ options:
     default: []
   patience:
     description:
-      - How many seconds a mirror may be silent.
+      - Timeout for an unresponsive mirror, in seconds.
     type: int
     default: 15
   timeout:
     description:
-      - How many seconds the download may take, and then the installation.
+      - Timeout in seconds for the download, and again for the installation.
     type: int
     default: 900
 author:

@@ -6,9 +6,10 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_program
-short_description: Install swarm-agent on a host that cannot reach a package index
+short_description: (Internal) Install swarm-agent on a host that cannot reach a package index
 version_added: 0.1.0
 description:
+  - Internal to this collection's roles and playbooks.
   - The controller builds C(swarm-agent), downloads the packages that it needs for the host's Python and processor, checks their
     digests and copies one archive to the host. The host unpacks it into a virtual environment, with Python's standard library alone.
   - Versions are installed side by side; a link named C(current) points to the active one.
@@ -42,7 +43,7 @@ options:
     default: /opt/swarm-agent
   keep:
     description:
-      - How many versions to keep, including the new one; at least 2, so that there is one to go back to.
+      - How many versions to keep, including the new one; at least 2, to allow a rollback.
     type: int
     default: 2
   archive:

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_prune
-short_description: Remove from a host what no container uses
+short_description: Prune unused containers, images and volumes
 version_added: 0.1.0
 description:
   - Frees disk space on the host that it runs on. Containers of running tasks are never touched.
@@ -25,18 +25,18 @@ attributes:
 options:
   containers:
     description:
-      - Remove stopped containers, also those of ended tasks. Their logs go with them.
+      - Remove stopped containers, including those of terminated tasks, with their logs.
     type: bool
     default: false
   images:
     description:
-      - V(dangling) removes images without a name, V(unused) all that no container uses.
+      - V(dangling) removes untagged images, V(unused) all that no container uses.
     type: str
     choices: [none, dangling, unused]
     default: none
   volumes:
     description:
-      - Remove volumes without a name that no container uses, with their data.
+      - Remove unused anonymous volumes, with their data.
     type: bool
     default: false
 author:
@@ -57,7 +57,7 @@ removed:
   type: list
   elements: str
 reclaimed:
-  description: Bytes that are free now, not counting volumes.
+  description: Reclaimed bytes, not counting volumes.
   returned: success
   type: int
 """

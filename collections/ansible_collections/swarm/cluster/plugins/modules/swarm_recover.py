@@ -6,7 +6,7 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_recover
-short_description: Restore a swarm from a backup, on a host that is in no swarm
+short_description: Restore a swarm from a backup
 version_added: 0.1.0
 description:
   - The host becomes the only manager of the swarm that was backed up, whatever its address. Let others join it afterwards, for example with
@@ -38,7 +38,7 @@ options:
     required: true
   advertise_addr:
     description:
-      - The address at which other hosts reach this one.
+      - Address advertised to other nodes.
     type: str
   listen_addr:
     description:
@@ -46,7 +46,7 @@ options:
     type: str
   data_path_addr:
     description:
-      - The address for traffic between containers, if it is not O(advertise_addr).
+      - Address for overlay traffic. Defaults to O(advertise_addr).
     type: str
 author:
   - The swarm-agent authors (@swarm-agent)

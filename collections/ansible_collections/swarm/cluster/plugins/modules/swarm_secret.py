@@ -6,12 +6,12 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_secret
-short_description: Declare a secret of the swarm
+short_description: Manage swarm secrets
 version_added: 0.1.0
 description:
   - Creates, updates or removes a secret.
   - Changed content is stored as a new version. Services with the label C(swarm-agent.secrets=track) are updated with it at once. Others keep the
-    version that they have, also when they are updated, unless the label C(swarm-agent.secret.NAME) states another.
+    version that they have, also when they are updated, unless the label C(swarm-agent.secret.NAME) selects another version.
   - Must run on a manager.
 extends_documentation_fragment:
   - swarm.cluster.connection
@@ -64,7 +64,7 @@ version:
   returned: success
   type: int
 changes:
-  description: What changed, or would change.
+  description: The changes, or the predicted changes in check mode.
   returned: success
   type: list
   elements: str

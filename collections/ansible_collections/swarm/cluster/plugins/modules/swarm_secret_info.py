@@ -9,7 +9,7 @@ module: swarm_secret_info
 short_description: Get information about secrets of the swarm
 version_added: 0.1.0
 description:
-  - Returns secrets as the swarm's API shows them, each with the versions of its content and the services that use them.
+  - Returns secrets as the swarm's API returns them, each with the versions of its content and the services that use them.
   - Must run on a manager.
 extends_documentation_fragment:
   - swarm.cluster.connection

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_service
-short_description: Declare a service of the swarm
+short_description: Manage swarm services
 version_added: 0.1.0
 description:
   - Creates, updates or removes a service, and waits until it has converged.
@@ -46,7 +46,7 @@ options:
     default: false
   resolve_image:
     description:
-      - When to ask the image's registry which digest a tag stands for, so that all nodes run the same image.
+      - When to resolve the image tag to a digest, so that all nodes run the same image.
       - V(changed) asks if O(image) differs from the service's image. V(always) or V(true) asks every time, V(never) or V(false) leaves it to the
         nodes.
     type: raw
@@ -77,12 +77,12 @@ options:
     type: bool
     default: true
   wait_timeout:
-    description: How many seconds to wait.
+    description: Timeout in seconds.
     type: int
     default: 300
   resume:
     description:
-      - What an earlier run returned as RV(resume) when its time ran out. Then nothing is changed, and this run only goes on waiting.
+      - The RV(resume) value of a run that timed out. The module then only waits and changes nothing.
     type: dict
   constraints:
     description: Deprecated. Use O(placement.constraints).
@@ -100,7 +100,7 @@ author:
 """
 
 EXAMPLES = r"""
-- name: Run three copies of a web server
+- name: Run a web server with three replicas
   swarm.cluster.swarm_service:
     name: web
     image: registry.example.org/web:1.4
@@ -112,7 +112,7 @@ EXAMPLES = r"""
       order: start-first
       failure_action: rollback
 
-- name: Change nothing but the number of copies
+- name: Scale the service
   swarm.cluster.swarm_service:
     name: web
     replicas: 5
@@ -125,7 +125,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 service:
-  description: The service as the swarm shows it, after the change; empty when it is absent.
+  description: The service as the API returns it, after the change; empty when it is absent.
   returned: success
   type: dict
   sample: {"ID": "k55byvyv9qp3vxxh3m1tlyhdz", "Spec": {"Name": "web"}}
@@ -136,13 +136,13 @@ changes:
   elements: str
   sample: ["TaskTemplate.ContainerSpec.Image", "Mode.Replicated.Replicas"]
 awaited:
-  description: What had not happened yet when the time ran out.
-  returned: when the time ran out
+  description: The condition that was still pending at the timeout.
+  returned: on timeout
   type: str
   sample: "service web has converged: 2 of 3 tasks run"
 resume:
-  description: What to give as O(resume) to go on waiting.
-  returned: when the time ran out
+  description: Pass this as O(resume) to continue waiting.
+  returned: on timeout
   type: dict
   sample: {"id": "k55byvyv9qp3vxxh3m1tlyhdz", "stale": {}}
 state_text:
@@ -329,7 +329,7 @@ class ServiceModule:
         result["msg"] = "service %s cannot converge: %s" % (self.name, verdict.text)
         if verdict.state == "waiting":
             result["awaited"] = "service %s has converged: %s" % (self.name, verdict.text)
-            result["msg"] = "the time ran out (wait_timeout), waiting until " + result["awaited"]
+            result["msg"] = "timed out (wait_timeout) waiting until " + result["awaited"]
             result["resume"] = {"id": service_id, "stale": stale}
         self.module.fail_json(**result)
         raise AssertionError("fail_json does not return")

@@ -9,7 +9,7 @@ module: swarm_service_info
 short_description: Get information about services of the swarm and their tasks
 version_added: 0.1.0
 description:
-  - Returns services as the swarm's API shows them, each with its tasks and its progress in one sentence.
+  - Returns services as the swarm's API returns them, each with its tasks and its progress in one sentence.
   - Must run on a manager.
 extends_documentation_fragment:
   - swarm.cluster.connection

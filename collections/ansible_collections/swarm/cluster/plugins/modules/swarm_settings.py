@@ -6,10 +6,10 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_settings
-short_description: Declare the settings of the whole swarm, renew its join tokens, and change its root CA
+short_description: Manage swarm settings, and rotate join tokens and the root CA
 version_added: 0.1.0
 description:
-  - Changes what C(docker swarm update) changes. Options that are omitted are left unchanged.
+  - Equivalent to C(docker swarm update). Options that are omitted are left unchanged.
   - Must run on a manager.
 extends_documentation_fragment:
   - swarm.cluster.connection
@@ -22,7 +22,7 @@ attributes:
   idempotent:
     support: partial
     details:
-      - Tokens and keys are renewed every time.
+      - The rotate options act on every run.
 options:
   autolock_managers:
     description:
@@ -30,7 +30,7 @@ options:
     type: bool
   dispatcher_heartbeat_period:
     description:
-      - How often nodes report to a manager, such as V(5s). A node that misses three reports is down.
+      - Heartbeat period, such as V(5s). A node is marked down after 0.7 periods without a heartbeat.
     type: str
   encrypt_networks:
     description:
@@ -47,49 +47,49 @@ options:
     type: str
   task_history_retention_limit:
     description:
-      - How many ended tasks are kept for each slot of a service.
+      - Number of terminated tasks to keep for each slot.
     type: int
   rotate_worker_token:
     description:
-      - Replace the join token for workers. The old one is refused from then on.
+      - Rotate the worker join token.
     type: bool
     default: false
   rotate_manager_token:
     description:
-      - Replace the join token for managers. The old one is refused from then on.
+      - Rotate the manager join token.
     type: bool
     default: false
   rotate_unlock_key:
     description:
-      - Replace the key that unlocks managers.
+      - Rotate the manager unlock key.
     type: bool
     default: false
   rotate_ca:
     description:
-      - Replace the swarm's root CA by a new one that the swarm makes. All nodes get new certificates, and join tokens change. Tasks are not affected.
+      - Rotate to a newly generated root CA. All nodes get new certificates, and join tokens change. Tasks are not affected.
     type: bool
     default: false
   signing_ca_cert:
     description:
-      - The certificate of your own root CA, PEM. Replaces the swarm's root CA if that is another one.
+      - The certificate of your own root CA, PEM. Starts a rotation if it differs from the current one.
     type: str
   signing_ca_key:
     description:
-      - Its private key, PEM, not encrypted. Leave it out if it stays with O(external_cas).
+      - Its private key, PEM, not encrypted. Omit it with O(external_cas).
     type: str
   external_cas:
     description:
-      - URLs of servers that keep the key of O(signing_ca_cert) and sign with it, as C(https://ca.example.org:8888). They have to speak cfssl's protocol.
+      - URLs of servers that keep the key of O(signing_ca_cert) and sign with it, as C(https://ca.example.org:8888). They must support the CFSSL protocol.
     type: list
     elements: str
   wait_timeout:
     description:
-      - How many seconds to wait until all nodes have certificates of the new root CA. With V(0), do not wait.
+      - Seconds to wait until all nodes have certificates of the new root CA. With V(0), do not wait.
     type: int
     default: 300
   resume:
     description:
-      - What an earlier run returned as RV(resume) when its time ran out. Then nothing is changed, and this run only goes on waiting.
+      - The RV(resume) value of a run that timed out. The module then only waits and changes nothing.
     type: dict
 seealso:
   - module: swarm.cluster.swarm_info
@@ -98,11 +98,11 @@ author:
 """
 
 EXAMPLES = r"""
-- name: Keep two ended tasks for each slot
+- name: Set the task history limit
   swarm.cluster.swarm_settings:
     task_history_retention_limit: 2
 
-- name: Make known join tokens worthless
+- name: Rotate the join tokens
   swarm.cluster.swarm_settings:
     rotate_worker_token: true
     rotate_manager_token: true
@@ -119,23 +119,23 @@ EXAMPLES = r"""
 
 RETURN = r"""
 changes:
-  description: What changed, or would change.
+  description: The changes, or the predicted changes in check mode.
   returned: success
   type: list
   elements: str
   sample: ["Orchestration.TaskHistoryRetentionLimit"]
 awaited:
-  description: What had not happened yet when the time ran out.
-  returned: when the time ran out
+  description: The condition that was still pending at the timeout.
+  returned: on timeout
   type: str
   sample: all nodes have certificates of the new root CA
 resume:
-  description: What to give as O(resume) to go on waiting.
-  returned: when the time ran out
+  description: Pass this as O(resume) to continue waiting.
+  returned: on timeout
   type: dict
   sample: {"root": true}
 settings:
-  description: The settings after the change, as the API shows them.
+  description: The settings after the change, as the API returns them.
   returned: success
   type: dict
   sample: {"Orchestration": {"TaskHistoryRetentionLimit": 2}}
@@ -158,14 +158,14 @@ def wanted(params, labels=None):
     """``labels``: those that the swarm has."""
     found = []
     if params["rotate_ca"] and params["signing_ca_cert"]:
-        raise Invalid("rotate_ca", "makes a new root CA, signing_ca_cert states one: leave one of them out")
+        raise Invalid("rotate_ca", "cannot be combined with signing_ca_cert")
     if params["external_cas"]:
         if not params["signing_ca_cert"]:
             raise Invalid("external_cas", "needs signing_ca_cert, the certificate of the root CA that these servers sign with")
         if params["signing_ca_key"]:
-            raise Invalid("external_cas", "keep the root CA's key: leave signing_ca_key out")
+            raise Invalid("external_cas", "cannot be combined with signing_ca_key")
     elif bool(params["signing_ca_cert"]) != bool(params["signing_ca_key"]):
-        raise Invalid("signing_ca_key", "signing_ca_cert and signing_ca_key belong together")
+        raise Invalid("signing_ca_key", "signing_ca_cert and signing_ca_key are required together")
     if params["autolock_managers"] is not None:
         found.append(_compare.Assignment(("EncryptionConfig", "AutoLockManagers"), params["autolock_managers"]))
     if params["labels"] is not None:
@@ -231,8 +231,8 @@ def settle(module, client, result):
         return result
     awaited = "all nodes have certificates of the new root CA"
     why = (
-        "the time ran out (wait_timeout), waiting until %s: docker swarm ca shows how many have one, swarmctl doctor what is wrong with the others. "
-        "A manager that is gone for good has to be demoted and removed"
+        "timed out (wait_timeout) waiting until %s: docker swarm ca shows how many have one, swarmctl doctor what is wrong with the others. "
+        "A manager that is permanently lost must be demoted and removed"
     )
     module.fail_json(**dict(result, msg="swarm_settings: " + why % awaited, awaited=awaited, resume={"root": True}))
     raise AssertionError("fail_json does not return")

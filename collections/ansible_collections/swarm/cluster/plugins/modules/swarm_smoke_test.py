@@ -32,7 +32,7 @@ options:
     required: true
   wait_timeout:
     description:
-      - How many seconds the host may take to reach a manager, and then to resolve the name.
+      - Timeout in seconds for reaching a manager, and again for the DNS lookup.
     type: int
     default: 30
 author:

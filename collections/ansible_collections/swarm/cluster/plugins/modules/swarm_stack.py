@@ -6,10 +6,10 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_stack
-short_description: Declare a stack of services from Compose files
+short_description: Deploy or remove a stack from Compose files
 version_added: 0.1.0
 description:
-  - Deploys or removes a stack, all at once or not at all, and waits until its services have converged.
+  - Deploys or removes a stack, atomically, and waits until its services have converged.
   - What it deploys is the same as with C(docker stack deploy) and C(swarmctl stack deploy), so all three can be used on one stack.
   - Variables in the files come from O(secret_variables) and the task's C(environment).
   - Must run on a manager.
@@ -39,7 +39,7 @@ options:
     default: present
   compose:
     description:
-      - Compose files on the host, or mappings with the same contents. A later one changes the earlier ones.
+      - Compose files on the host, or mappings with the same contents. Later entries override earlier ones.
       - Relative paths in a file begin at the first file's directory, those in a first mapping at C(/).
     type: list
     elements: raw
@@ -62,18 +62,18 @@ options:
     default: false
   resolve_image:
     description:
-      - Whether registries are asked for the digests of images, so that all hosts run the same.
+      - Whether to resolve image tags to digests, so that all nodes run the same image.
     type: str
     choices: [always, never]
     default: always
   with_registry_auth:
     description:
-      - Give the hosts the logins that C(docker login) has stored on this one.
+      - Send this host's C(docker login) credentials to the nodes.
     type: bool
     default: false
   strict:
     description:
-      - Fail if the files ask for something that a swarm does not do, instead of warning.
+      - Fail instead of warning about unsupported Compose options.
     type: bool
     default: false
   detach:
@@ -83,12 +83,12 @@ options:
     default: false
   wait_timeout:
     description:
-      - How many seconds to wait.
+      - Timeout in seconds.
     type: int
     default: 600
   resume:
     description:
-      - What an earlier run returned as RV(resume) when its time ran out. Then nothing is changed, and this run only goes on waiting.
+      - The RV(resume) value of a run that timed out. The module then only waits and changes nothing.
     type: dict
 seealso:
   - module: swarm.cluster.swarm_stack_info
@@ -108,7 +108,7 @@ EXAMPLES = r"""
   environment:
     TAG: "1.4"
 
-- name: Deploy one that is written in the playbook
+- name: Deploy an inline Compose definition
   swarm.cluster.swarm_stack:
     name: cache
     compose:
@@ -124,19 +124,19 @@ EXAMPLES = r"""
 
 RETURN = r"""
 changes:
-  description: What changed, or would change.
+  description: The changes, or the predicted changes in check mode.
   returned: success
   type: list
   elements: str
   sample: ["create service shop_web", "update service shop_db"]
 awaited:
-  description: What had not happened yet when the time ran out.
-  returned: when the time ran out
+  description: The condition that was still pending at the timeout.
+  returned: on timeout
   type: str
   sample: "stack shop has converged: shop_web is updating, 1 of 2 tasks run"
 resume:
-  description: What to give as O(resume) to go on waiting.
-  returned: when the time ran out
+  description: Pass this as O(resume) to continue waiting.
+  returned: on timeout
   type: dict
   sample: {"changed": ["shop_web"]}
 services:
@@ -253,7 +253,7 @@ class StackModule:
                 self.module.fail_json(**dict(result, msg="swarm_stack %s: the stack cannot converge: %s" % (name, text)))
             if late:
                 awaited = "stack %s has converged: %s" % (name, text)
-                said = "swarm_stack %s: the time ran out (wait_timeout), waiting until %s" % (name, awaited)
+                said = "swarm_stack %s: timed out (wait_timeout) waiting until %s" % (name, awaited)
                 self.module.fail_json(**dict(result, msg=said, awaited=awaited, resume={"changed": sorted(changed)}))
             time.sleep(0.5)
 

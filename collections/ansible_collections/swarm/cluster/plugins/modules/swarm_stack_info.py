@@ -9,7 +9,7 @@ module: swarm_stack_info
 short_description: Get information about stacks of the swarm
 version_added: 0.1.0
 description:
-  - Returns stacks with the progress of their services, their latest deployments, and what was changed since by other means.
+  - Returns stacks with the progress of their services, their latest deployments, and any drift since.
   - Must run on a manager.
 extends_documentation_fragment:
   - swarm.cluster.connection

@@ -6,9 +6,10 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_unit
-short_description: Start, restart, reload or stop systemd units
+short_description: (Internal) Start, restart, reload or stop systemd units
 version_added: 0.1.0
 description:
+  - Internal to this collection's roles and playbooks.
   - Handles several units in the given order, in one call to the host. If a unit fails, the message has its last log lines.
   - Unlike M(ansible.builtin.systemd_service), it also works in check mode for units that are not installed yet.
   - Before any change, it reloads systemd's unit files. Before a start, it resets the unit's count of recent starts.
@@ -66,7 +67,7 @@ options:
     description:
       - The directory in which M(swarm.cluster.swarm_program) has installed the program that the units run.
       - While they run, the version and the O(files) that belong to it are recorded there. If a unit does not start later, or the host
-        does not return to its swarm within a minute, what was recorded is put back and started, and the task fails.
+        does not return to its swarm within a minute, the recorded version is restored, and the task fails.
     type: path
   files:
     description:
@@ -76,7 +77,7 @@ options:
     default: []
   timeout:
     description:
-      - How many seconds one unit may take.
+      - Timeout for each unit, in seconds.
     type: int
     default: 180
 author:

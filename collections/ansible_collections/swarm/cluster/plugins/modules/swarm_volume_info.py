@@ -29,7 +29,7 @@ EXAMPLES = r"""
     name: db-data
   register: volume
 
-- name: Say so
+- name: Show the result
   ansible.builtin.debug:
     msg: "{{ inventory_hostname }} has it"
   when: volume.exists

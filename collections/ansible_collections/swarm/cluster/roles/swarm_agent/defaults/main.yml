@@ -1,9 +1,9 @@
 ---
-# On the controller: a checkout of the project, or a directory with its wheel and requirements.lock. Empty: the checkout that contains
-# this collection, or the wheel that came with it.
+# Path on the controller to a checkout, or to a directory with the wheel and requirements.lock. Defaults to
+# the agent shipped with the collection.
 swarm_agent_source: ""
 
-# On the controller: a directory with wheels downloaded earlier, for a controller that cannot reach a package index.
+# Directory on the controller with pre-downloaded wheels, for offline installation.
 swarm_agent_wheels: ""
 
 # How people on the host reach the swarm with the docker command:
@@ -14,8 +14,8 @@ swarm_agent_wheels: ""
 # With own, tasks that mount /var/run/docker.sock get the engine, except with swarm_engine_guest.
 swarm_agent_socket: context
 
-# An IP address and a port, usually 0.0.0.0:2376, at which the Docker API is also served over TLS; empty for the socket alone. Whoever has a
-# certificate of the CA below is root on the host and in the swarm.
+# Address for the Docker API over TLS, usually 0.0.0.0:2376. Empty disables it. A client certificate grants
+# root access to the host and the swarm.
 swarm_agent_api_addr: ""
 
 # On the controller, with swarm_agent_api_addr: a directory with ca.pem, which signs the clients' certificates, and server-cert.pem and
@@ -27,30 +27,31 @@ swarm_agent_join_port: "{{ swarm_agent_front_door_port | default(2377) }}"
 swarm_agent_rpc_port: 2378
 swarm_agent_raft_port: 7946
 
-# The UDP port for encrypted networks.
+# UDP port for encrypted overlay networks (WireGuard).
 swarm_agent_wireguard_port: 7947
 
-# lan, or wan for managers that are tens of milliseconds apart; the same on all hosts.
+# Raft election timeout profile. Use wan for high latency between managers. Must match on all hosts.
 swarm_agent_timing: lan
 
-# The address at which others reach this host, if it has changed since it joined. Change one manager at a time.
+# New advertise address of a host whose address changed after it joined. readdress.yml sets it.
 swarm_agent_advertise_addr: ""
 
-# The highest feature level that managers accept, so that a downgrade remains possible; 0 for the highest that the release knows.
+# Maximum feature level, to keep a downgrade possible. 0 selects the latest.
 swarm_agent_feature_level: 0
 
-# Entries of the Raft log that managers do without, as the log of one that stopped at an entry says; the same on all managers.
+# Raft log entries to skip, as INDEX:DIGEST from the agent's log. Only for recovery when all managers fail on
+# one entry. Must match on all managers.
 swarm_agent_skip_entries: []
 
 # Resources of the host that tasks can reserve besides CPU and memory, by kind: a count, or a list of names. A name that is a path is a
 # device of the host: {gpu: [/dev/nvidia0, /dev/nvidia1], license: 3}
 swarm_agent_generic_resources: {}
 
-# Whether published ports may be reached at the host's IPv6 addresses, and tasks reach others by IPv6. The host then forwards IPv6
-# packets, for the swarm alone.
+# Enable IPv6 for published ports and outbound traffic. Turns on IPv6 forwarding for swarm traffic only.
 swarm_agent_forward_ipv6: true
 
-# Where metrics and health are served. If the engine's metrics-addr takes this default, port 9324 is used.
+# Listen address for metrics and health checks. If the engine's metrics-addr uses the default port, the agent
+# uses 9324.
 swarm_agent_metrics_addr: 127.0.0.1:9323
 
 # debug, info, warning or error.
@@ -59,7 +60,7 @@ swarm_agent_log_level: info
 # journal (one JSON object per line, with node, task and cause) or text.
 swarm_agent_log_format: journal
 
-# How many megabytes must be free for state, program and the engine.
+# Minimum free disk space for the agent and the engine, in megabytes.
 swarm_agent_min_free_mb: 500
 
 # Whether site.yml and upgrade.yml test each new or changed host with a container on an overlay network.

@@ -8,25 +8,28 @@ argument_specs:
       - The swarm-agent authors
     options:
       swarm_agent_source:
-        description: On the controller, a checkout of the project, or a directory with its wheel and requirements.lock.
+        description: >-
+          Path on the controller to a checkout, or to a directory with the wheel and requirements.lock.
+          Defaults to the agent shipped with the collection.
         type: str
         default: ""
       swarm_agent_wheels:
-        description: On the controller, a directory with wheels downloaded earlier.
+        description: Directory on the controller with pre-downloaded wheels, for offline installation.
         type: str
         default: ""
       swarm_agent_socket:
         description: >-
-          How the docker command on the host reaches the swarm: context, by DOCKER_HOST; replace, as the agent answers at
-          /var/run/docker.sock; own, not at all.
-          With own, tasks that mount /var/run/docker.sock get the engine, except with swarm_engine_guest.
+          How the Docker CLI on the host connects to the agent. V(context) sets DOCKER_HOST and a Docker
+          context. V(replace) takes over /var/run/docker.sock, which restarts the engine once. V(own) changes
+          neither; tasks that mount /var/run/docker.sock then get the engine, except with
+          C(swarm_engine_guest).
         type: str
         choices: [own, context, replace]
         default: context
       swarm_agent_api_addr:
         description: >-
-          An IP address and a port, usually 0.0.0.0:2376, at which the Docker API is also served over TLS. Empty for the
-          socket alone.
+          Address for the Docker API over TLS, usually 0.0.0.0:2376. Empty disables it. A client certificate
+          grants root access to the host and the swarm.
         type: str
         default: ""
       swarm_agent_api_certificates:
@@ -36,64 +39,63 @@ argument_specs:
         type: str
         default: ""
       swarm_agent_join_port:
-        description: TCP port for joining, also shown in Docker's own fields.
+        description: TCP port for joining the swarm. Must match on all hosts.
         type: int
         default: 2377
       swarm_agent_front_door_port:
         description: Deprecated. Use C(swarm_agent_join_port).
         type: int
       swarm_agent_rpc_port:
-        description: TCP port between the agents.
+        description: TCP port for RPC between agents. Must match on all hosts.
         type: int
         default: 2378
       swarm_agent_raft_port:
-        description: TCP port between the managers, for Raft; the same on all of them.
+        description: TCP port for Raft. Must match on all managers.
         type: int
         default: 7946
       swarm_agent_skip_entries:
         description: >-
-          Entries of the Raft log that managers do without, as INDEX:DIGEST. Only needed if all managers stop at an entry, and their log
-          names it. The same on all of them.
+          Raft log entries to skip, as INDEX:DIGEST from the agent's log. Only for recovery when all managers
+          fail on one entry. Must match on all managers.
         type: list
         elements: str
         default: []
       swarm_agent_wireguard_port:
-        description: UDP port where the other hosts send the packets of encrypted networks.
+        description: UDP port for encrypted overlay networks (WireGuard).
         type: int
         default: 7947
       swarm_agent_timing:
-        description: How long managers wait for a silent leader; the same on all of them. Use wan for managers far apart.
+        description: >-
+          Raft election timeout profile. Use V(wan) for high latency between managers. Must match on all
+          hosts.
         type: str
         choices: [lan, wan]
         default: lan
       swarm_agent_advertise_addr:
         description: >-
-          The address at which others reach this host, if it has changed since it joined. The playbook readdress.yml finds and sets it,
-          one host at a time.
+          New advertise address of a host whose address changed after it joined. C(readdress.yml) sets it.
         type: str
         default: ""
       swarm_agent_feature_level:
-        description: >-
-          The highest feature level that managers accept, so that a downgrade remains possible; 0 for the highest that
-          the release knows.
+        description: Maximum feature level, to keep a downgrade possible. 0 selects the latest.
         type: int
         default: 0
       swarm_agent_generic_resources:
         description: >-
-          Resources of the host that tasks can reserve besides CPU and memory, by kind. A count, or a list of names; a
-          name that is a path is a device of the host.
+          Generic resources that tasks can reserve, such as GPUs. Maps each kind to a count or a list of
+          names. A name that is a path is a host device.
         type: dict
         default: {}
       swarm_agent_forward_ipv6:
         description: >-
-          Whether published ports may be reached at the host's IPv6 addresses, and tasks reach others by IPv6. The host
-          then forwards IPv6 packets, for the swarm alone.
+          Enable IPv6 for published ports and outbound traffic. Turns on IPv6 forwarding for swarm traffic
+          only.
         type: bool
         default: true
       swarm_agent_metrics_addr:
         description: >-
-          Where metrics and health are served. If the engine's metrics-addr takes this default, port 9324 is
-          used.
+          Listen address for metrics and health checks. If the engine's metrics-addr uses the default port,
+          the agent uses 9324.
         type: str
         default: 127.0.0.1:9323
       swarm_agent_log_level:
@@ -107,7 +109,7 @@ argument_specs:
         choices: [journal, text]
         default: journal
       swarm_agent_min_free_mb:
-        description: Free disk space required for state, program and the engine, in megabytes.
+        description: Minimum free disk space for the agent and the engine, in megabytes.
         type: int
         default: 500
       swarm_agent_smoke_test:

@@ -1,27 +1,27 @@
 ---
-# Install docker.io and other missing packages. false: install nothing, and fail with a list of what is missing.
+# Install docker.io and other missing packages. If false, the role fails when any is missing.
 swarm_engine_install: true
 
-# Leave an engine as it is, settings and packages, because it is a member of a Docker Swarm, which goes on beside this one. The swarms need
-# different ports: set swarm_agent_join_port, swarm_agent_raft_port and swarm_data_path_port, and swarm_agent_socket to own. Without
-# live-restore, which Docker Swarm rules out, a restart of the engine ends the containers of both.
+# Run alongside Docker Swarm mode, without changing the engine's settings or packages. Requires other values
+# for swarm_agent_join_port, swarm_agent_raft_port and swarm_data_path_port, and swarm_agent_socket=own. Swarm
+# mode excludes live-restore, so an engine restart stops all containers.
 swarm_engine_guest: false
 
-# Upgrade the engine's packages to the newest versions, and restart it. The playbook upgrade.yml does this, one host at a time and
-# without its tasks.
+# Upgrade the engine's packages and restart it. upgrade.yml does this with a drain, one host at a time.
 swarm_engine_upgrade: false
 
-# A directory on the controller with .deb files, for hosts that cannot reach a mirror. Empty: the host's own mirror.
+# Directory on the controller with .deb files, for offline hosts.
 swarm_engine_packages_dir: ""
 
-# Further settings for /etc/docker/daemon.json. Keys set neither here nor by the role stay as they are.
+# Additional settings for /etc/docker/daemon.json. A key that is removed from here is reverted, except for
+# storage settings such as data-root. Other keys in the file are preserved.
 swarm_engine_settings: {}
 
 # Certificate authorities of image registries: [{name: "registry.example.org:5000", ca: "path on the controller"}]
 swarm_engine_registries: []
 
-# The engine's own socket. Empty: detected automatically.
+# Path of the Docker Engine's socket. Detected if empty.
 swarm_engine_socket: ""
 
-# How many seconds a host's clock may differ from the controller's.
+# Maximum clock skew between a host and the controller, in seconds.
 swarm_engine_max_clock_skew: 60

@@ -8,29 +8,32 @@ argument_specs:
       - The swarm-agent authors
     options:
       swarm_engine_install:
-        description: Install docker.io and other missing packages. If false, the role names what is missing and fails.
+        description: >-
+          Install docker.io and other missing packages. If false, the role fails when any is missing.
         type: bool
         default: true
       swarm_engine_guest:
-        description:
-          - Leave an engine as it is, settings and packages, because it is a member of a Docker Swarm, which goes on beside this one.
-          - The swarms need different ports. Set C(swarm_agent_join_port), C(swarm_agent_raft_port) and C(swarm_data_path_port), and
-            C(swarm_agent_socket) to V(own).
-          - Without C(live-restore), which Docker Swarm rules out, a restart of the engine ends the containers of both swarms.
+        description: >-
+          Run alongside Docker Swarm mode, without changing the engine's settings or packages. Requires other
+          values for C(swarm_agent_join_port), C(swarm_agent_raft_port) and C(swarm_data_path_port), and
+          C(swarm_agent_socket=own). Swarm mode excludes live-restore, so an engine restart stops all
+          containers.
         type: bool
         default: false
       swarm_engine_upgrade:
-        description:
-          - Upgrade the engine's packages to the newest versions, and restart it. The playbook C(upgrade.yml) does this, one host at a time
-            and without its tasks.
+        description: >-
+          Upgrade the engine's packages and restart it. C(upgrade.yml) does this with a drain, one host at a
+          time.
         type: bool
         default: false
       swarm_engine_packages_dir:
-        description: A directory on the controller with .deb files, for hosts that reach no mirror.
+        description: Directory on the controller with .deb files, for offline hosts.
         type: str
         default: ""
       swarm_engine_settings:
-        description: Further settings for /etc/docker/daemon.json. Keys set neither here nor by the role stay as they are.
+        description: >-
+          Additional settings for /etc/docker/daemon.json. A key that is removed from here is reverted, except
+          for storage settings such as data-root. Other keys in the file are preserved.
         type: dict
         default: {}
       swarm_engine_registries:
@@ -48,10 +51,10 @@ argument_specs:
             type: path
             required: true
       swarm_engine_socket:
-        description: The engine's own socket. Detected automatically if empty.
+        description: Path of the Docker Engine's socket. Detected if empty.
         type: str
         default: ""
       swarm_engine_max_clock_skew:
-        description: How many seconds a host's clock may differ from the controller's.
+        description: Maximum clock skew between a host and the controller, in seconds.
         type: int
         default: 60

@@ -9,14 +9,14 @@
   when: ansible_facts.cluster_host.metrics.blocks_engine
 
 # This comes before the engine is installed, so that they apply from its first start.
-- name: Write the engine's settings and the registries' certificates
+- name: Configure daemon.json and registry certificates
   swarm.cluster.swarm_engine_settings:
     settings: "{{ swarm_engine_wanted }}"
     certificates: "{{ swarm_engine_certificates }}"
     purge: "{{ not swarm_engine_guest | bool }}"
   register: swarm_engine_written
 
-- name: Install missing commands
+- name: Install required packages
   swarm.cluster.swarm_packages:
     commands: >-
       {{ swarm_engine_commands | combine(swarm_engine_lacking if swarm_engine_from_mirror else {}) }}
@@ -66,7 +66,7 @@
     # The package starts it.
     - not ansible_check_mode or 'dockerd' not in ansible_facts.cluster_host.missing
 
-- name: Show what is not changed for now
+- name: Show settings deferred in guest mode
   ansible.builtin.debug:
     msg: >-
       swarm_engine_guest: the engine stays as it is. Once it has left the Docker Swarm and swarm_engine_guest is false, this role sets

@@ -1,7 +1,7 @@
 ---
 # Sets swarm_engine_outdated: whether there are newer packages of the engine, or it runs an older program than is installed. Changes
 # nothing but the host's package lists.
-- name: Look for newer packages of the engine
+- name: Check for engine updates
   swarm.cluster.swarm_packages:
     commands: {}
     latest: "{{ [] if swarm_engine_guest | bool else swarm_engine_packages }}"
@@ -10,7 +10,7 @@
   register: swarm_engine_compared
   changed_when: false
 
-- name: Store whether there are any
+- name: Record whether the engine is outdated
   ansible.builtin.set_fact:
     swarm_engine_outdated: >-
       {{ swarm_engine_compared.packages | length > 0

@@ -9,16 +9,16 @@
     engine_settings: "{{ swarm_engine_settings }}"
     guest: "{{ swarm_engine_guest | bool }}"
 
-- name: Fail if there is no engine to leave as it is
+- name: Require a running engine in guest mode
   ansible.builtin.fail:
     msg: >-
-      {{ inventory_hostname }}: swarm_engine_guest leaves the Docker Engine as it is, but there is none that responds
+      {{ inventory_hostname }}: swarm_engine_guest requires a running Docker Engine, but none responds
       ({{ ansible_facts.cluster_host.engine.reason }}): start it, or set swarm_engine_guest to false
   when:
     - swarm_engine_guest | bool
     - not ansible_facts.cluster_host.engine.answers
 
-- name: Fail if commands are missing and may not be installed
+- name: Fail if commands are missing and installation is disabled
   ansible.builtin.fail:
     msg: >-
       {{ inventory_hostname }} lacks the commands {{ ansible_facts.cluster_host.missing | join(', ') }}:

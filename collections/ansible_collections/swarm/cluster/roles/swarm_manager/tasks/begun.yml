@@ -1,5 +1,5 @@
 ---
-- name: Get its nodes and join tokens
+- name: Get the new swarm's nodes and join tokens
   swarm.cluster.swarm_info:
     join_tokens: true
   delegate_to: "{{ ansible_play_hosts | first }}"

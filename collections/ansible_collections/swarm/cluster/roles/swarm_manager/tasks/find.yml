@@ -2,7 +2,7 @@
 # Sets, for all hosts of the play: swarm_manager_seed, a manager that responds ('' if there is none);
 # swarm_manager_swarm, its nodes and join tokens; swarm_manager_unreached, managers that could not be reached.
 
-- name: Look for managers among the hosts of this run
+- name: List the managers in this run
   ansible.builtin.set_fact:
     swarm_manager_outside: "{{ groups.managers | reject('in', swarm_manager_seen) }}"
     # A swarm that the managers' own play found or created takes precedence over facts that were gathered earlier.
@@ -21,7 +21,7 @@
          | map(attribute='inventory_hostname') }}
 
 # With --limit, or when some managers are down, the others have to be asked.
-- name: Ask the managers outside this run
+- name: Query managers outside this run
   swarm.cluster.swarm_info:
   delegate_to: "{{ item }}"
   loop: "{{ swarm_manager_outside }}"
@@ -31,7 +31,7 @@
   register: swarm_manager_asked
   when: swarm_manager_candidates | length == 0
 
-- name: Store those that respond
+- name: Record reachable managers
   ansible.builtin.set_fact:
     swarm_manager_candidates: >-
       {{ swarm_manager_candidates
@@ -47,7 +47,7 @@
          | selectattr('ansible_facts.cluster_host.swarm.manager') | map(attribute='inventory_hostname') | list }}
 
 # If one of them has stopped since it was seen, ask the next.
-- name: Get the nodes and join tokens from the first manager that responds
+- name: Get the nodes and join tokens
   swarm.cluster.swarm_info:
     join_tokens: true
   delegate_to: "{{ item }}"
@@ -72,10 +72,10 @@
          | selectattr('nodes') | first | default({}) }}
   no_log: true
 
-- name: Fail if no manager responds any more
+- name: Fail if no manager is reachable
   ansible.builtin.fail:
     msg: >-
-      no manager responds any more, so {{ inventory_hostname }} is left unchanged. {{ swarm_manager_silent }}.
+      no manager is reachable, so {{ inventory_hostname }} is left unchanged. {{ swarm_manager_silent }}.
       Get more than half of them running (systemctl status swarm-agent), then run the playbook again
   vars:
     swarm_manager_silent: >-

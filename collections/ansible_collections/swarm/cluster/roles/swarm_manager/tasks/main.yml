@@ -5,12 +5,12 @@
 - name: Find the swarm
   ansible.builtin.import_tasks: find.yml
 
-- name: Refuse to create a second swarm if there may be one already
+- name: Fail if a swarm may already exist
   ansible.builtin.fail:
     msg: >-
       no manager responds, but {{ (swarm_manager_unreached + swarm_manager_members) | join(', ') }}
       {{ 'cannot be reached' if swarm_manager_members | length == 0 else 'may be members of a swarm' }}:
-      start the managers or remove them from the inventory; to create a new swarm nevertheless, set swarm_begin_without_all to true
+      start the managers or remove them from the inventory; to create a new swarm anyway, set swarm_force_init to true
   vars:
     swarm_manager_members: >-
       {{ (groups.managers + groups.workers | default([])) | map('extract', hostvars) | selectattr('ansible_facts.cluster_host', 'defined')
@@ -18,6 +18,7 @@
   when:
     - swarm_manager_seed == ''
     - not ansible_check_mode
+    - not swarm_force_init | default(false) | bool
     - not swarm_begin_without_all | default(false) | bool
     - (swarm_manager_unreached + swarm_manager_members) | length > 0
 
@@ -63,7 +64,7 @@
     swarm_manager_node: "{{ swarm_manager_joined if swarm_manager_begun is skipped else swarm_manager_begun }}"
 
 # The one that was asked so far may be about to become a worker.
-- name: Store that the host is a manager
+- name: Record the host as a manager
   ansible.builtin.set_fact:
     swarm_manager_seed: "{{ inventory_hostname }}"
   when: not ansible_check_mode

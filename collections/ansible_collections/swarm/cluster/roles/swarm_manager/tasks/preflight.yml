@@ -5,7 +5,7 @@
     max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
     checks: [member]
 
-- name: Check that the agent runs
+- name: Check that the agent is running
   ansible.builtin.fail:
     msg: >-
       swarm-agent on {{ inventory_hostname }} does not respond ({{ ansible_facts.cluster_host.swarm.reason }})

@@ -8,19 +8,17 @@ argument_specs:
       - The swarm-agent authors
     options:
       swarm_advertise_addr:
-        description: >-
-          The address at which the other hosts reach this one. Default: the address of its default route.
+        description: Address advertised to other nodes. Defaults to the address of the default route.
         type: str
       swarm_allowed_variables:
         description: Your own variables that begin with C(swarm_). The inventory check rejects other unknown names.
         type: list
         elements: str
       swarm_data_path_addr:
-        description: The address for traffic between containers, if it is not the advertised one.
+        description: Address for overlay traffic. Defaults to the advertise address.
         type: str
       swarm_node_availability:
-        description: >-
-          Whether the node takes tasks. Default: it does.
+        description: Node availability. If unset, new nodes are active and existing nodes are unchanged.
         type: str
         choices: [active, pause, drain]
       swarm_node_labels:

@@ -302,7 +302,7 @@ def test_a_locked_manager_may_leave_by_force_and_takes_its_containers_along() ->
             lambda: (
                 ""
                 if all(m.node_id != left.id for _, x in c.managers() for m in x.status.members)
-                else "ignoring its backup copy"
+                else "it counts"
             ),
         )
         await c.api("DELETE", f"/nodes/{left.id}", query="force=1")

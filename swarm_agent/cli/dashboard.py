@@ -124,9 +124,9 @@ class Visit(BaseHTTPRequestHandler):
         if not own or not self._is_known():
             self._say(403, "Only the dashboard's own pages may do this.", _CLOSE)
         elif self.server.only_reads:
-            self._say(403, "This dashboard only shows: it was opened with --read-only.", _CLOSE)
+            self._say(403, "Actions are disabled: the dashboard was started with --read-only.", _CLOSE)
         elif self.path != DO or not length.isdigit() or int(length) > _FORM:
-            self._say(400, "This is no form of the dashboard.", _CLOSE)
+            self._say(400, "Invalid form submission.", _CLOSE)
         else:
             self._pass_on(self.rfile.read(int(length)))
 
@@ -135,7 +135,7 @@ class Visit(BaseHTTPRequestHandler):
             return
         if self.path.startswith("/login/"):
             if not self.server.opens(self.path.removeprefix("/login/")):
-                self._say(403, "This link was used already, or is too old. Run swarmctl dashboard again.")
+                self._say(403, "This link has expired or was already used. Run swarmctl dashboard again.")
                 return
             # a strict one would not come with the first page after a link from elsewhere; forms need the right origin, too
             cookie = f"session={self.server.session}; HttpOnly; SameSite=Lax; Path=/"

@@ -41,10 +41,9 @@ def show_stats(path: str, arguments: argparse.Namespace) -> None:
         for row in rows
     ]
     print_table(tuple(table[0]), (tuple(row.values()) for row in table))
-    for row in rows:
-        if kind == "Services" and row["TasksSampled"] < row["Tasks"]:
-            sampled = f"{row['TasksSampled']} of {row['Tasks']}"
-            print(f"note: {row['Name']} has samples from {sampled} tasks", file=sys.stderr)
+    partial = [row["Name"] for row in rows if kind == "Services" and 0 < row["TasksSampled"] < row["Tasks"]]
+    if partial:
+        print(f"note: not all tasks have reported for {', '.join(partial)}", file=sys.stderr)
 
 
 def fetch_history(path: str, ids: list[str]) -> dict[str, list[Json]]:

@@ -1,5 +1,5 @@
-"""What people see at a glance: facts of the swarm (``facts``) as web pages (``pages``) and as the terminal screen of ``swarmctl top``.
+"""The web dashboard: Jinja2 templates, and the functions that prepare their data.
 
-Pure: it takes the state and the time, and gives structs and text. ``api.dashboard.serving`` serves it. It has no rights of its own, changes nothing, and shows neither
-secrets nor values of environment variables.
+``api.dashboard`` serves it, and imports it on first use. It shows neither secrets nor values of environment
+variables.
 """

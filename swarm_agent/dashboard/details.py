@@ -12,7 +12,9 @@ from swarm_agent.control.diagnostics.explain import history, standing
 from swarm_agent.control.revisions import up_to_date
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import live
+from swarm_agent.dashboard.configuration import describe_service
 from swarm_agent.dashboard.plots import Bar
+from swarm_agent.dashboard.status import get_task_state
 from swarm_agent.manager.overview import (
     Fact,
     ServiceFact,
@@ -27,7 +29,7 @@ from swarm_agent.manager.overview import (
 from swarm_agent.objects import encryption
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import TaskState
-from swarm_agent.objects.records import Service, Task
+from swarm_agent.objects.records import Node, Service, Task
 from swarm_agent.rpc.messages import ManagerHealth
 from swarm_agent.store import Store
 
@@ -50,6 +52,7 @@ class ServiceStory(Fact, frozen=True):
     revisions: tuple[RevisionFact, ...]
     has_previous: bool
     course: tuple[Bar, ...]
+    configuration: dict[str, list[str]]
 
 
 class PastTaskFact(Fact, frozen=True):
@@ -104,14 +107,14 @@ def service(store: Store, usage: ClusterUsage, found: Service, now: int) -> Serv
     told = standing(store, usage, found, now)
     why = {one.task.id: "; ".join((*map(reason_text, one.reasons), *one.notes)) for one in told.tasks}
     rows = [
-        msgspec.structs.replace(task_fact(store, task), why=why.get(task.id) or task.status.err)
+        msgspec.structs.replace(task_fact(store, task, now), why=why.get(task.id) or task.status.err)
         for task in sorted(tasks, key=lambda task: (task.slot, task.preset, task.created_at))
     ]
     running = [task for task in tasks if not task.status.state.terminal]
     kept = sorted(store.revisions.by("service", found.id), key=lambda one: -one.number)
     present = store.revisions.get(found.revision_id)
     return ServiceStory(
-        service=service_fact(store, found, running),
+        service=service_fact(store, found, running, now),
         notes=told.notes,
         tasks=tuple(rows),
         updated=sum(task.status.state == TaskState.RUNNING and up_to_date(store, task) for task in tasks),
@@ -119,6 +122,7 @@ def service(store: Store, usage: ClusterUsage, found: Service, now: int) -> Serv
         revisions=tuple(RevisionFact(one.number, one.created_at, image_name(one.template)) for one in kept),
         has_previous=found.previous_spec is not None,
         course=tuple(_course(store, found, now)),
+        configuration=describe_service(store, found),
     )
 
 
@@ -146,17 +150,28 @@ def _course(store: Store, service: Service, now: int) -> Iterator[Bar]:
         yield Bar(name, tuple(((a - since) / SECOND, (b - since) / SECOND, state) for a, b, state in periods))
 
 
-def task(store: Store, found: Task) -> TaskStory:
+def task(store: Store, found: Task, now: int) -> TaskStory:
     """One task, and those that had its place before."""
     status = found.status
-    moments = (("made", found.created_at), ("started", status.started_at), ("ended", status.finished_at))
+    moments = (
+        ("Created", found.created_at),
+        ("Started", status.started_at),
+        ("Finished", status.finished_at),
+    )
     past = tuple(
-        PastTaskFact(one.task.id, one.task.created_at, host_name(store, one.task.node_id), one.task.status.state.word, one.revision, one.text)
+        PastTaskFact(
+            one.task.id,
+            one.task.created_at,
+            host_name(store, one.task.node_id),
+            get_task_state(task_fact(store, one.task, now)),
+            one.revision,
+            one.text,
+        )
         for one in reversed(history(store, found))
-    )  # fmt: skip
+    )
     revision = store.revisions.get(found.revision_id)
     return TaskStory(
-        task=task_fact(store, found),
+        task=task_fact(store, found, now),
         image=image_name(revision.template) if revision is not None else "",
         addresses=tuple(one.address for one in found.networks if one.address),
         moments=tuple((what, at) for what, at in moments if at),
@@ -165,6 +180,19 @@ def task(store: Store, found: Task) -> TaskStory:
         else None,
         slot=past,
     )
+
+
+def describe_node(node: Node) -> dict[str, list[str]]:
+    host = node.description
+    return {
+        "ID": [node.id],
+        "Address": [node.status.addr],
+        "Availability": [node.spec.availability],
+        "Platform": [host.os and f"{host.os}/{host.architecture}"],
+        "Engine": [host.engine_version],
+        "Agent": [host.agent_version],
+        "Labels": [f"{key}={value}" for key, value in sorted(node.spec.labels.items())],
+    }
 
 
 def managers(store: Store, health: Mapping[str, ManagerHealth]) -> tuple[ManagerFact, ...]:

@@ -1,324 +1,136 @@
-"""The pages of what runs: overview, nodes, services, tasks and their logs, and what the loss of a host would mean. They work without scripts, with a keyboard and on paper. Pure.
-
-``assets/dashboard.js`` keeps an open page live: it fetches the page again when the state has changed, and replaces the elements with an id that differ. So each row has one.
-"""
+"""Prepares the pages about workloads: the overview, nodes and services. Pure."""
 
 from __future__ import annotations
 
-import hashlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
-from swarm_agent.control.diagnostics.what_if import Outcome
-from swarm_agent.dashboard import plans, plots
-from swarm_agent.dashboard.details import ServiceStory, TaskStory
-from swarm_agent.dashboard.layout import PATH, age, link, moment, page, row, size, slot, some_of, state, table
-from swarm_agent.dashboard.markup import Markup, element
-from swarm_agent.manager.overview import (
-    NodeFact,
-    ServiceFact,
-    SwarmFacts,
-    TaskFact,
-    TroubleFact,
-)
+from swarm_agent.dashboard import plots
+from swarm_agent.dashboard.details import ServiceStory
+from swarm_agent.dashboard.events import RecentEvent
+from swarm_agent.dashboard.layout import count, filter_rows, render
+from swarm_agent.dashboard.status import get_service_state, get_task_state, is_healthy
+from swarm_agent.manager.overview import NodeFact, ServiceFact, SwarmFacts, TaskFact
+from swarm_agent.manager.stats import ResourceStats
+from swarm_agent.objects.samples import UsagePoint
 
-_COLOURS = 12  # classes c0 to c11 of the style sheet
-_SHOWN = 200  # tasks in a node's column: above that, only their number
+OVERVIEW_ROWS = 7
+LogRow = tuple[str, str, str, str]  # time, task, node, text
 
 
-def overview(facts: SwarmFacts) -> bytes:
-    """How the swarm is, the worst first."""
-    running = sum(service.running for service in facts.services)
-    wanted = sum(service.wanted for service in facts.services)
-    free = sum(
-        node.memory_of - node.memory
-        for node in facts.nodes
-        if node.state == "ready" and node.availability == "active"
+class PageUsage(NamedTuple):
+    """``stats``: by id; ``history``: of the page's subject; ``error``: why there are no samples."""
+
+    stats: Mapping[str, ResourceStats] = {}
+    history: Sequence[UsagePoint] = ()
+    error: str = ""
+
+    def get_value(self, id_: str, field: str) -> float | None:
+        return getattr(self.stats.get(id_), field, None)
+
+
+def render_overview(facts: SwarmFacts, usage: PageUsage, events: Sequence[RecentEvent]) -> bytes:
+    totals = {}
+    for field in ("cpu", "memory", "cpu_reserved", "memory_reserved"):
+        known = [value for one in facts.services if (value := usage.get_value(one.id, field)) is not None]
+        totals[field] = sum(known) if known else None
+    ready = [node for node in facts.nodes if node.state == "ready"]
+    totals |= {"cpu_total": sum(n.cpus for n in ready), "memory_total": sum(n.memory_of for n in ready)}
+    return render(
+        "overview",
+        facts,
+        headline=_summarize(facts),
+        usage=usage,
+        totals=totals,
+        events=events,
+        ready=len(ready),
+        healthy=sum(map(is_healthy, facts.services)),
+        causes={one.name: one.cause for one in facts.services},
+        node_ids={node.name: node.id for node in facts.nodes},
+        services=sorted(_sort_services(facts, usage, "memory"), key=is_healthy)[:OVERVIEW_ROWS],
+        nodes=sorted(facts.nodes, key=lambda node: node.state == "ready")[:OVERVIEW_ROWS],
     )
-    numbers = (
-        ("Nodes ready", f"{ready(facts.nodes)} of {len(facts.nodes)}"),
-        ("Services as declared", f"{sum(one.is_good for one in facts.services)} of {len(facts.services)}"),
-        ("Tasks running", f"{running} of {wanted}"),
-        ("Memory not reserved", size(free)),
-        ("Managers working", f"{facts.managers} of {facts.managers_of}"),
+
+
+def render_nodes(facts: SwarmFacts, usage: PageUsage, query: str = "") -> bytes:
+    def list_texts(node: NodeFact) -> tuple[str, ...]:
+        labels = (f"{key}={value}" for key, value in node.labels.items())
+        return node.name, node.state, node.role, node.availability, *labels, *(t.service for t in node.tasks)
+
+    nodes, notice = filter_rows(facts.nodes, query, list_texts, lambda node: node.state == "ready")
+    return render("nodes", facts, usage=usage, nodes=nodes, notice=notice, query=query)
+
+
+def render_node(
+    facts: SwarmFacts, usage: PageUsage, node: NodeFact, details: Mapping[str, list[str]]
+) -> bytes:
+    tasks, notice = _limit_tasks(node.tasks)
+    return render("node", facts, usage=usage, node=node, details=details, tasks=tasks, notice=notice)
+
+
+def render_services(facts: SwarmFacts, usage: PageUsage, query: str, sort: str) -> bytes:
+    services, notice = filter_rows(
+        _sort_services(facts, usage, sort),
+        query,
+        lambda one: (one.name, get_service_state(one), one.word, one.image),
+        is_healthy,
     )
-    busy = [one for one in facts.services if one.word in ("updating", "paused")]
-    boxes = (
-        element("div", element("dt", name), element("dd", value), id=f"n-{n}")
-        for n, (name, value) in enumerate(numbers)
+    return render(
+        "services",
+        facts,
+        headline=_count_healthy(facts),
+        usage=usage,
+        services=services,
+        notice=notice,
+        query=query,
+        sort=sort,
     )
-    return page(
-        "", sentence(facts), facts,
-        _no_leader() if facts.leaderless else None,
-        _troubles(facts.troubles),
-        element("dl", *boxes, cls="numbers"),
-        element("h2", "Updates") if busy else None,
-        _services(busy, "Services that are being updated") if busy else None,
-        _start(facts),
-    )  # fmt: skip
 
 
-def nodes(facts: SwarmFacts, wanted: str = "") -> bytes:
-    """Each node as a column of its tasks, and a table of the same. ``wanted``: in names, labels, states or services."""
-    shown, more = some_of(
-        facts.nodes,
-        wanted,
-        lambda one: (
-            one.name, one.state, one.role, one.availability, *(f"{key}={value}" for key, value in one.labels.items()), *(task.service for task in one.tasks),
-        ),
-        lambda one: one.state == "ready",
-    )  # fmt: skip
-    rows = (
-        row(
-            one.name, one.role, state(one.state, _words(one.state, one.availability)), f"{one.cpu:g} of {one.cpus:g}", f"{size(one.memory)} of {size(one.memory_of)}",
-            len(one.tasks), ", ".join(f"{key}={value}" for key, value in sorted(one.labels.items())), one.trouble, id_=f"r-{one.id}",
-        )
-        for one in shown
-    )  # fmt: skip
-    return page(
-        "nodes", f"{ready(facts.nodes)} of {len(facts.nodes)} nodes are ready", facts,
-        columns((one.id, one.name, one.role, one.state, one.availability, one.tasks) for one in shown),
-        more,
-        _waiting(facts),
-        table("Nodes, with what tasks have reserved there", ("Node", "Role", "State", "Cores", "Memory", "Tasks", "Labels", "Trouble"), rows),
-        actions=plans.of_nodes(facts.nodes), wanted=wanted,
-    )  # fmt: skip
-
-
-def services(facts: SwarmFacts, wanted: str = "") -> bytes:
-    """All services, or those with ``wanted`` in their name, state or image."""
-    shown, more = some_of(
-        facts.services, wanted, lambda one: (one.name, one.word, one.image), lambda one: one.is_good
+def render_service(
+    facts: SwarmFacts, usage: PageUsage, story: ServiceStory, lines: Sequence[LogRow]
+) -> bytes:
+    tasks, notice = _limit_tasks(story.tasks)
+    return render(
+        "service",
+        facts,
+        usage=usage,
+        story=story,
+        tasks=tasks,
+        notice=notice,
+        lines=lines,
+        plot=update_course(story),
     )
-    good = sum(one.is_good for one in facts.services)
-    said = (
-        f"{good} of {len(facts.services)} services are as declared"
-        if facts.services
-        else "There are no services yet"
-    )
-    table_ = _services(shown, "Services") if facts.services else _start(facts)
-    return page("services", said, facts, more, table_, wanted=wanted)
 
 
-def service(story: ServiceStory, facts: SwarmFacts) -> bytes:
-    """One service: what it is doing, why, its tasks, and what it was before."""
-    one = story.service
-    shown, more = some_of(story.tasks, "", lambda _: (), lambda task: task.state == "running")
-    tasks = (
-        row(
-            link("tasks", task.id, slot(task.service, task.slot)), task.node or "-", state(task.state), age(task.since, facts.at), task.revision or "-", task.why,
-            id_=f"t-{task.id}",
-        )
-        for task in shown
-    )  # fmt: skip
-    revisions = (
-        row(f"{kept.number}{', now' if kept.number == story.revision else ''}", moment(kept.at), kept.image, id_=f"v-{kept.number}")
-        for kept in story.revisions
-    )  # fmt: skip
-    said = f"{one.name} is {one.word}: {one.running} of {one.wanted} tasks run"
-    if one.word in ("updating", "paused"):
-        said = f"{one.name} is {one.word}: {one.running} of {one.wanted} tasks run, {story.updated} as declared now"
-    return page(
-        "services", said, facts,
-        element("progress", value=story.updated, max=one.wanted or 1, aria_label="Updated tasks", id="bar") if one.word in ("updating", "paused") else None,
-        element("ul", *(element("li", note) for note in story.notes), id="notes") if story.notes else None,
-        element("p", f"{one.image}, {one.mode}", f", published at {one.ports}" if one.ports else "", ". ", link("logs", one.name, "Logs"), id="about"),
-        more,
-        table("Tasks", ("Task", "Node", "State", "For", "Revision", "Why"), tasks),
-        element("section", element("h2", "The last update"), update_course(story), id="course") if story.course else None,
-        table("Revisions that are kept", ("Revision", "Since", "Image"), revisions),
-        element("p", "Back to any of them: ", element("code", f"swarmctl rollback {one.name} --to NUMBER")),
-        title=one.name, actions=plans.of_service(story),
-    )  # fmt: skip
-
-
-def update_course(story: ServiceStory) -> Markup:
+def update_course(story: ServiceStory) -> str:
     """A plot of the last update, with a bar for each slot that it reached."""
     return plots.bars(story.course, f"The last update of {story.service.name}")
 
 
-def task(story: TaskStory, facts: SwarmFacts) -> bytes:
-    """One task: its life, and those of its slot before it."""
-    one = story.task
-    name = slot(one.service, one.slot)
-    ended = f" with exit code {story.exit_code}" if story.exit_code is not None else ""
-    where = f" on {one.node}" if one.node else ""
-    life = (row(what, moment(at), f"{age(at, facts.at)} ago", id_=f"m-{what}") for what, at in story.moments)
-    past = (
-        row(
-            moment(was.at),
-            was.node or "-",
-            state(was.state),
-            was.revision or "-",
-            was.text,
-            id_=f"t-{was.id}",
-        )
-        for was in story.slot
-    )
-    return page(
-        "services", f"{name} is {one.state}{where}{ended}", facts,
-        element("p", one.why, id="why") if one.why else None,
-        element("p", link("services", one.service), f", {story.image}", f", {', '.join(story.addresses)}" if story.addresses else "", ". ", link("logs", one.id, "Logs"), id="about"),
-        table("Its life", ("What", "When", "Age"), life),
-        table("All tasks of its slot that are kept", ("Made", "Node", "State", "Revision", "What happened"), past),
-        title=name,
-    )  # fmt: skip
+def _limit_tasks(tasks: Sequence[TaskFact]) -> tuple[list[TaskFact], str]:
+    return filter_rows(tasks, "", lambda _: (), lambda task: get_task_state(task) == "running")
 
 
-def logs(name: str, lines: Sequence[tuple[str, str, str, str]], facts: SwarmFacts) -> bytes:
-    """``lines``: time, task, node and text of the last ones. ``assets/logs.js`` follows what comes."""
-    rows = (row(at, who, where, text) for at, who, where, text in lines)
-    tools = element(
-        "form",
-        element("label", "Only lines with ", element("input", type="search", id="filter")),
-        element("button", "Pause", type="button", id="pause"),
-        cls="tools", hidden=True, id="tools",
-    )  # fmt: skip
-    return page(
-        "services", f"Logs of {name}", facts,
-        tools,
-        element("div", table("The last lines", ("Time", "Task", "Node", "Line"), rows), cls="log"),
-        element("p", "All of them: ", element("code", f"docker service logs {name}"), id="hint"),
-        title=f"Logs of {name}", script="logs.js",
-    )  # fmt: skip
+def _sort_services(facts: SwarmFacts, usage: PageUsage, field: str) -> Sequence[ServiceFact]:
+    if field == "name":
+        return facts.services
+    return sorted(facts.services, key=lambda one: -(usage.get_value(one.id, field) or 0))
 
 
-def what_if(outcomes: list[Outcome], facts: SwarmFacts) -> bytes:
-    """What the loss of each host would mean."""
-    harmless = [one for one in outcomes if not one.harm]
-    rows = (
-        row(
-            ", ".join(one.lost),
-            len([placed for placed in one.placed if placed.before]),
-            "; ".join(f"{slot(lost.service, lost.slot)}: {', '.join(lost.reasons) or 'no node takes it'}" for lost in one.stranded) or "-",
-            ", ".join(f"{down.service} ({f'about {down.seconds:g} s' if down.seconds is not None else 'until it is back'})" for down in one.interrupted) or "-",
-            "yes" if one.quorum else "no",
-        )
-        for one in outcomes
-    )  # fmt: skip
-    said = f"The loss of {len(harmless)} of these {len(outcomes)} hosts would be made up for"
-    return page(
-        "what-if", said, facts,
-        table("If this host alone were lost", ("Host", "Tasks that move", "Tasks without a place", "Services down", "Changes possible"), rows),
-        element("p", "The same for several hosts or a label: ", element("code", "swarmctl whatif lose rack=a")),
-        script="",
-    )  # fmt: skip
-
-
-# --- parts of pages ----------------------------------------------------------------------------------------------------
-def _no_leader() -> Markup:
-    managers = element("a", "Managers", href=f"{PATH}/managers")
-    return element(
-        "p", "Most managers are away, or do not reach each other. ", managers, " says which. On these hosts: ", element("code", "systemctl status swarm-agent"),
-        ". If they are gone for good, on this one: ", element("code", "docker swarm init --force-new-cluster"), id="leaderless",
-    )  # fmt: skip
-
-
-def _troubles(troubles: tuple[TroubleFact, ...]) -> Markup | None:
-    if not troubles:
-        return None
-    rows = (
-        element(
-            "li",
-            element("strong", _linked(one), ": ", one.what),
-            element("p", one.do),
-            id=f"f-{hashlib.sha256(f'{one.code} {one.node} {one.what}'.encode(errors='replace')).hexdigest()[:12]}",
-        )
-        for one in troubles
-    )
-    return element("ol", *rows, cls="troubles")
-
-
-def _linked(one: TroubleFact) -> Markup | str:
-    if one.service:
-        return link("services", one.service)
-    return element("a", one.node, href=f"{PATH}/nodes") if one.node else "swarm"
-
-
-def _start(facts: SwarmFacts) -> Markup | None:
-    if facts.services:
-        return None
-    command = "docker service create --name web --publish 8080:80 nginx"
-    return element(
-        "p", "To begin with one: ", element("code", command), ", or swarm_service in a playbook.", id="start"
-    )
-
-
-def _services(found: Iterable[ServiceFact], caption: str) -> Markup:
-    rows = (
-        row(link("services", one.name), state(one.word), f"{one.running} of {one.wanted}", one.image, one.ports, one.why, id_=f"s-{one.id}")
-        for one in found
-    )  # fmt: skip
-    return table(caption, ("Service", "State", "Tasks", "Image", "Ports", "Why"), rows)
-
-
-def columns(nodes: Iterable[tuple[str, str, str, str, str, Sequence[TaskFact]]]) -> Markup:
-    """``nodes``: id, name, role, state, availability and tasks of each."""
-    return element("div", *(_column(*one) for one in nodes), cls="columns")
-
-
-def _column(
-    id_: str, name: str, role: str, word: str, availability: str, tasks: Sequence[TaskFact]
-) -> Markup:
-    boxes = [_box(task) for task in tasks[:_SHOWN]]
-    if len(tasks) > _SHOWN:
-        boxes.append(element("li", f"and {len(tasks) - _SHOWN} more"))
-    return element(
-        "section",
-        element("h2", name, " ", element("small", f"{role}, {_words(word, availability)}")),
-        element("ul", *boxes) if boxes else element("p", "no tasks"),
-        id=f"c-{id_}",
-        cls=f"node w-{word}",
-    )
-
-
-def _box(task: TaskFact) -> Markup:
-    colour = (
-        int.from_bytes(hashlib.sha256(task.service.encode(errors="replace")).digest()[:2], "big") % _COLOURS
-    )
-    said = "" if task.state == "running" else f" {task.state}"
-    return element(
-        "li",
-        f"{slot(task.service, task.slot)}{said}",
-        cls=f"c{colour} w-{task.state}",
-        title=task.why or None,
-    )
-
-
-def _waiting(facts: SwarmFacts) -> Markup | None:
-    waiting = [one for one in facts.services if one.why]
-    if not waiting:
-        return None
-    rows = (element("li", link("services", one.name), f": {one.why}") for one in waiting)
-    return element("div", element("h2", "Without a place or in trouble"), element("ul", *rows), id="waiting")
-
-
-def _words(word: str, availability: str) -> str:
-    return word if availability == "active" else f"{word}, {availability}"
-
-
-def sentence(facts: SwarmFacts) -> str:
-    """How the swarm is, in one sentence."""
-    if facts.leaderless:
-        return f"No manager leads since {facts.leaderless:.0f} s: tasks run on, and nothing can be changed"
-    if facts.troubles:
-        return f"{_count(len(facts.troubles), 'thing')} {'needs' if len(facts.troubles) == 1 else 'need'} attention"
-    if not facts.services:
+def _count_healthy(facts: SwarmFacts) -> str:
+    healthy, total = sum(map(is_healthy, facts.services)), len(facts.services)
+    if not total:
         return "There are no services yet"
-    good = sum(service.is_good for service in facts.services)
-    updating = sum(service.word == "updating" for service in facts.services)
-    if good + updating < len(facts.services):
-        return f"{good} of {len(facts.services)} services are as declared"
-    more = f", {_count(updating, 'update')} under way" if updating else ""
-    return (
-        f"All {_count(len(facts.services), 'service')} are as declared{more}"
-        if len(facts.services) > 1
-        else f"The service is as declared{more}"
-    )
+    if healthy == total:
+        return "All services are healthy"
+    updating = sum(one.word == "updating" for one in facts.services)
+    return f"{healthy} of {total} services are healthy" + (f", {updating} updating" if updating else "")
 
 
-def _count(number: int, what: str) -> str:
-    return f"{number} {what}{'' if number == 1 else 's'}"
-
-
-def ready(nodes: Iterable[NodeFact]) -> int:
-    return sum(node.state == "ready" for node in nodes)
+def _summarize(facts: SwarmFacts) -> str:
+    if facts.leaderless:
+        return f"No leader for {facts.leaderless:.0f} s: tasks keep running, but changes are blocked"
+    if problems := len(facts.troubles):
+        return f"{count(problems, 'problem')} {'needs' if problems == 1 else 'need'} attention"
+    return _count_healthy(facts)

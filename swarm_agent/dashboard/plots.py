@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
-from swarm_agent.dashboard.markup import Markup, element, join
+from markupsafe import Markup
+
+from swarm_agent.dashboard.svg import element, join
 
 WIDTH: Final = 800
 _LEFT, _RIGHT, _TOP = 110, 10, 28
@@ -13,10 +15,11 @@ _ROW: Final = 22  # pixels of a bar, with the space below it
 _MOST_BARS: Final = 60
 COLOURS: Final = {
     "running": "#2da44e",
-    "starting": "#bf8700",
-    "pending": "#8c959f",
+    "starting": "#3b6cf0",
+    "pending": "#e39a12",
     "failed": "#cf222e",
     "lost": "#8250df",
+    "unknown": "#8c959f",
 }
 
 _PLAIN: Final = "#0969da"  # of what has no state

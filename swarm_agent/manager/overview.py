@@ -11,6 +11,7 @@ import msgspec
 
 from swarm_agent.control.diagnostics import doctor, mutes, resource_pressure
 from swarm_agent.control.diagnostics.findings import Finding
+from swarm_agent.control.orchestrator.restart import ended_at, ran_long
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import live, lost_node
 from swarm_agent.objects import defaults
@@ -29,6 +30,7 @@ WORST: Final = (
     "NODE_FULL",
 )
 """Codes of findings that come first, in this order."""
+CRASH_LOOP_FAILURES: Final = 2
 _SLICE: Final = 100  # tasks between two pauses
 
 
@@ -49,6 +51,8 @@ class TaskFact(Fact, frozen=True):
     since: int
     why: str = ""
     revision: int = 0
+    failures: int = 0  # early exits in a row before it; 0 once it has run for a while
+    warning: str = ""  # such as that it runs on an empty or older copy of its volume
 
 
 class NodeFact(Fact, frozen=True):
@@ -81,6 +85,9 @@ class ServiceFact(Fact, frozen=True):
     word: str
     ports: str
     why: str = ""
+    crash_looping: int = 0  # tasks
+    cause: str = ""  # of missing or crashing tasks, with details that ``why`` lacks
+    warning: str = ""
 
     @property
     def is_good(self) -> bool:
@@ -143,7 +150,7 @@ def taken(
         for number, task in enumerate(tuple(store.tasks.all())):
             if live(task) and not task.status.state.terminal:
                 by_service[task.service_id].append(task)
-                by_node[task.node_id].append(task_fact(store, task))
+                by_node[task.node_id].append(task_fact(store, task, now))
             if not number % _SLICE:
                 yield
         nodes = sorted(store.nodes.all(), key=lambda node: (node.role != "manager", node_name(node), node.id))
@@ -154,7 +161,7 @@ def taken(
             yield
         services = []
         for service in sorted(store.services.all(), key=lambda one: one.spec.name or ""):
-            services.append(service_fact(store, service, by_service[service.id]))
+            services.append(service_fact(store, service, by_service[service.id], now))
             yield
         troubles = []
         for found in chain(
@@ -203,7 +210,7 @@ def reason_text(reason: Reason) -> str:
     return f"{reason.text} (nearest: {reason.best})" if reason.best else reason.text
 
 
-def task_fact(store: Store, task: Task) -> TaskFact:
+def task_fact(store: Store, task: Task, now: int = 0) -> TaskFact:
     node = store.nodes.get(task.node_id)
     status, revision = task.status, store.revisions.get(task.revision_id)
     return TaskFact(
@@ -216,7 +223,41 @@ def task_fact(store: Store, task: Task) -> TaskFact:
         status.timestamp or task.created_at,
         status.err or "; ".join(map(reason_text, task.reasons)) if not task.node_id or status.err else "",
         revision.number if revision is not None else 0,
+        _count_failures(task, now or store.now),
+        _get_warning(task),
     )
+
+
+def _count_failures(task: Task, now: int) -> int:
+    return task.failures if task.failures and not ran_long(task, now) else 0
+
+
+def _get_warning(task: Task) -> str:
+    return "; ".join(reason.text for reason in task.reasons if reason.code == "volume-moved")
+
+
+def _find_cause(store: Store, service: Service, tasks: list[Task], now: int) -> str:
+    """``tasks``: those that should run. Failures count only in slots that have not recovered."""
+    for task in tasks:
+        if not task.node_id and task.reasons:
+            return "; ".join(map(reason_text, task.reasons))
+        if task.status.err:
+            return task.status.err
+    recovered = {task.slot_key for task in tasks if task.ready and not _count_failures(task, now)}
+    if service.update_status is not None and service.update_status.state.endswith("paused"):
+        recovered = set()  # with start-first, the old task still runs in the slot
+    ended = (
+        task
+        for task in store.tasks.by("service", service.id)
+        if task.status.state in (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
+        and task.revision_id == service.revision_id
+        and task.slot_key not in recovered
+    )
+    if last := max(ended, key=ended_at, default=None):
+        return (
+            f"{last.status.err or 'exited with code 0'} (on {host_name(store, last.node_id) or last.node_id})"
+        )
+    return ""
 
 
 def _node(node: Node, usage: ClusterUsage, tasks: list[TaskFact]) -> NodeFact:
@@ -237,7 +278,7 @@ def _node(node: Node, usage: ClusterUsage, tasks: list[TaskFact]) -> NodeFact:
     )
 
 
-def service_fact(store: Store, service: Service, tasks: list[Task]) -> ServiceFact:
+def service_fact(store: Store, service: Service, tasks: list[Task], now: int) -> ServiceFact:
     spec, job = service.spec, defaults.is_job(service.spec)
     works = [
         task
@@ -265,6 +306,8 @@ def service_fact(store: Store, service: Service, tasks: list[Task]) -> ServiceFa
         f"{port.published_port or '?'}:{port.target_port}/{port.protocol or 'tcp'}"
         for port in (service.endpoint.ports if service.endpoint is not None else ())
     )
+    crash_looping = sum(_count_failures(task, now) >= CRASH_LOOP_FAILURES for task in tasks)
+    unhealthy = crash_looping or word == "paused" or (len(slots) < wanted and (why or not job))
     return ServiceFact(
         service.id,
         spec.name or "",
@@ -275,6 +318,9 @@ def service_fact(store: Store, service: Service, tasks: list[Task]) -> ServiceFa
         word,
         ", ".join(ports),
         why,
+        crash_looping,
+        _find_cause(store, service, tasks, now) if unhealthy else "",
+        next((_get_warning(task) for task in works if task.reasons), ""),
     )
 
 

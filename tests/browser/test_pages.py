@@ -31,7 +31,7 @@ expect.set_options(timeout=30_000)
 HOSTILE = "<img src=x onerror=alert(1)>\u202e\x1b[31m" + "x" * 300
 HOUSE_PAGES = (
     "", "nodes", "services", "services/web", "logs/web", "stacks", "network", "managers", "what-if", "time",
-    "plan?do=scale&service=web&replicas=5", "plan?do=drain&node=host2",
+    "plan?do=scale&service=web&replicas=5", "plan?do=drain&node=host2", "nodes?node=host2",
 )  # fmt: skip
 Change = Callable[[Callable[[BackendDouble], Any]], Any]
 
@@ -153,10 +153,8 @@ def test_a_page_follows_the_swarm(tmp_path: Path) -> None:
 
         change(lose)
         expect(visitor.page.locator("h1")).to_have_text("2 of 4 nodes are ready")
-        columns = visitor.page.locator(".node h2")
-        expect(columns).to_have_text(
-            ["host1 manager, ready", "host2 worker, ready", "host2 worker, down", "host3 worker, down"]
-        )
+        columns = visitor.page.locator(".node .title")
+        expect(columns).to_have_text(["host1 ready", "host2 ready", "host2 down", "host3 down"])
         expect(visitor.page.get_by_role("link", name="db", exact=True)).to_be_focused()
         assert not visitor.wrong
 
@@ -172,7 +170,7 @@ def test_the_browser_is_let_in_by_the_file_that_opens_it(
         page = found.new_context().new_page()
         monkeypatch.setattr(webbrowser, "open", page.goto)
         with opened(link):
-            expect(page.locator("h1")).to_have_text("1 of 2 services are as declared")
+            expect(page.locator("h1")).to_have_text("1 of 2 services are healthy")
 
     see(tmp_path, look, a_swarm)
 
@@ -187,7 +185,7 @@ def test_the_keyboard_is_enough(tmp_path: Path) -> None:
             keyboard.press("Tab")
         expect(visitor.page.get_by_role("link", name="Services", exact=True)).to_be_focused()
         keyboard.press("Enter")
-        expect(visitor.page.locator("h1")).to_have_text("1 of 2 services are as declared")
+        expect(visitor.page.locator("h1")).to_have_text("1 of 2 services are healthy")
         assert not visitor.wrong
 
     see(tmp_path, look, a_swarm)
@@ -212,12 +210,12 @@ def test_each_action_by_keyboard(tmp_path: Path) -> None:
             raise AssertionError(f"the tab key does not lead to {button}")
 
         for page, button, action in (
-            ("services/web", "Pause the update…", "Pause the update of web"),
-            ("services/web", "Continue the update…", "Continue the update of web"),
+            ("services/web", "Pause update…", "Pause the update of web"),
+            ("services/web", "Resume update…", "Resume the update of web"),
             ("services/web", "Restart…", "Restart web"),
             ("services/web", "Scale…", "Scale web"),
             ("services/web", "Roll back…", "Roll back web"),
-            ("nodes", "Show the plan", "Drain host1"),
+            ("nodes?node=host1", "Drain…", "Drain host1"),
             ("nodes", "Rebalance…", "Rebalance"),
         ):
             before = change(lambda backend: backend.store.index)
@@ -225,7 +223,7 @@ def test_each_action_by_keyboard(tmp_path: Path) -> None:
             press(button)
             expect(visitor.page.get_by_role("button", name=action, exact=True)).to_be_visible()
             press(action)
-            expect(visitor.page).to_have_url(f"{visitor.base}{PAGES}/{page}")
+            expect(visitor.page).to_have_url(f"{visitor.base}{PAGES}/{page.partition('?')[0]}")
             if action != "Rebalance":  # there may be nothing to move
                 assert change(lambda backend: backend.store.index) > before, action
         assert not visitor.wrong
@@ -266,10 +264,27 @@ def test_a_button_does_what_its_plan_says(tmp_path: Path) -> None:
         replicas.press("Enter")
         expect(visitor.page.locator("h1")).to_have_text("Scale web: 2 created, 3 kept")
         visitor.page.get_by_role("button", name="Scale web").press("Enter")
-        expect(visitor.page.locator("h1")).to_have_text("web is degraded: 3 of 5 tasks run")
+        expect(visitor.page.locator("h1")).to_have_text("web is degraded: 3 of 5 tasks running")
         change(BackendDouble.settle)
-        expect(visitor.page.locator("h1")).to_have_text("web is healthy: 5 of 5 tasks run")
+        expect(visitor.page.locator("h1")).to_have_text("web is healthy: 5 of 5 tasks running")
         assert not visitor.wrong
+
+    see(tmp_path, look, a_swarm)
+
+
+def test_live_update_equals_a_reload(tmp_path):
+    def look(found, link, change):
+        page = Visitor(found.new_context(), link).page
+        # Every page is morphed into the next, which adds, removes and reorders all kinds of nodes.
+        script = """async (url) => {
+            const request = Object.assign(new XMLHttpRequest(), {responseType: "document"});
+            request.open("GET", url);
+            await new Promise((done) => { request.onload = done; request.send(); });
+            patch(request.response);
+            return document.getElementById("main").isEqualNode(request.response.getElementById("main"));
+        }"""
+        for path in ("nodes", "services/web", "services/db", "services", ""):
+            assert page.evaluate(script, f"{PAGES}/{path}"), path
 
     see(tmp_path, look, a_swarm)
 
@@ -289,7 +304,7 @@ def test_logs_are_followed(tmp_path: Path) -> None:
         visitor.go("logs/web")
         lines = visitor.page.locator("tbody tr:visible td:last-child")
         expect(lines).to_have_text(["<b>hello</b>", "red alert"])
-        visitor.page.get_by_label("Only lines with").fill("alert")
+        visitor.page.get_by_label("Filter").fill("alert")
         expect(lines).to_have_text(["red alert"])
         assert not visitor.wrong
 
@@ -316,7 +331,7 @@ def test_names_are_text(tmp_path: Path) -> None:
 def test_a_manager_that_is_none_any_more_shows_no_quiet_picture(tmp_path: Path) -> None:
     def look(found: Browser, link: str, change: Change) -> None:
         visitor = Visitor(found.new_context(), link)
-        expect(visitor.page.locator("h1")).to_have_text("1 of 2 services are as declared")
+        expect(visitor.page.locator("h1")).to_have_text("1 of 2 services are healthy")
         expect(visitor.page.locator("#lost")).to_be_hidden()
         change(lambda backend: setattr(backend, "is_manager", False))
         expect(visitor.page.locator("#lost")).to_be_visible()

@@ -1,11 +1,13 @@
-"""The day of a small shop, as the dashboard shows it. ``SWARM_PICTURES=docs/pictures`` makes the pictures of the docs from it: look at them before you commit them."""
+"""Every page with a busy swarm's data. ``SWARM_PICTURES=DIRECTORY`` saves screenshots for design work."""
 
 from __future__ import annotations
 
+import math
 import os
 from pathlib import Path
 from typing import Any
 
+from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, expect
 
 from swarm_agent.manager.doctor import Diagnosis
@@ -14,23 +16,27 @@ from swarm_agent.manager.past import Past
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.examination import Examination, PathReport
+from swarm_agent.objects.samples import ALL_TASKS, NodeSample, UsagePoint, UsageSample
 from swarm_agent.objects.specs import STACK_LABEL
 from tests.browser.test_pages import Change, Visitor, see
 from tests.unit.api.backend_double import House, replace
+from tests.unit.api.test_dashboard_content import crash
 from tests.unit.api.test_swarmctl_calls import create, update, with_nodes
 
 PICTURES = os.environ.get("SWARM_PICTURES", "")
 BEGIN = 1_797_000_000 * SECOND
 PAGES = {
-    "overview": ("", "2 things need attention"),
+    "overview": ("", "4 problems need attention"),
     "nodes": ("nodes", "3 of 4 nodes are ready"),
-    "services": ("services", "3 of 5 services are as declared"),
-    "service": ("services/shop_web", "shop_web is updating: 4 of 4 tasks run, 2 as declared now"),
+    "services": ("services", "2 of 5 services are healthy, 1 updating"),
+    "service": ("services/shop_web", "shop_web is updating: 4 of 4 tasks running, 2 updated"),
+    "crashing": ("services/shop_mail", "shop_mail is crash-looping: 0 of 1 tasks running"),
+    "node": ("nodes?node=host2", "host2 is ready"),
     "task": ("", ""),
     "logs": ("logs/shop_web", "Logs of shop_web"),
     "stacks": ("stacks", "1 stack"),
-    "network": ("network", "6 of 6 paths between hosts are fine"),
-    "managers": ("managers", "1 of 1 managers work: none may be lost"),
+    "network": ("network", "6 of 6 paths between nodes are healthy"),
+    "managers": ("managers", "1 of 1 managers are available: no fault tolerance"),
     "what-if": ("what-if", ""),
     "time": ("time?minutes=5", ""),
     "plan": ("plan?do=drain&node=host2", ""),
@@ -48,6 +54,22 @@ def a_service(name: str, replicas: int, image: str, **more: Any) -> dict[str, An
     }
 
 
+def add_usage(backend):
+    def add(id_, size):
+        backend.usage.history[id_] = tuple(
+            UsagePoint(60 * n - 30, size * (0.12 + math.sin(n / 4) / 25), size * (150 - n) << 20)
+            for n in range(60, 0, -1)
+        )
+        return UsageSample(size * 12 * 10**7, 0, size * 150 << 20, size * 9000, size * 70_000)
+
+    add(ALL_TASKS, 9)
+    for service in backend.store.services.all():
+        add(service.id, service.spec.mode.replicated.replicas)
+    for node in backend.store.nodes.all():
+        tasks = {task.id: add(task.id, 1) for task in backend.store.tasks.by("node", node.id) if task.ready}
+        backend.usage.nodes[node.id] = NodeSample(add(node.id, len(tasks) + 2), tasks, 61 << 30, 100 << 30)
+
+
 async def a_day(home: House) -> None:
     backend, clock = home.backend, [BEGIN]
     backend.now = lambda: clock[0] + backend.store.index  # type: ignore[method-assign]
@@ -58,6 +80,7 @@ async def a_day(home: House) -> None:
         clock[0] += int(minutes * 60 * SECOND)
 
     web = {"EndpointSpec": {"Ports": [{"Protocol": "tcp", "PublishedPort": 80, "TargetPort": 8080}]}}
+    web["template"] = {"Resources": {"Limits": {"NanoCPUs": 10**9 // 4, "MemoryBytes": 1 << 28}}}
     slow = {"UpdateConfig": {"Parallelism": 2, "Delay": 600 * SECOND, "Order": "start-first"}}
     with_nodes(home, "host2", "host3", "host4")
     for name, replicas, image in (
@@ -78,7 +101,8 @@ async def a_day(home: House) -> None:
     wait(2)
     await update(home, a_service("web", 4, "shop:1.9", **web, **slow))
     wait(1.5)
-    backend.put()
+    crash(backend, "shop_mail", "task: non-zero exit (137): out of memory")
+    add_usage(backend)
     ids = [one.id for one in backend.store.nodes.all() if one.id != lost.id]
     examined = {
         a: Examination(
@@ -109,8 +133,8 @@ def test_a_day(tmp_path: Path) -> None:
             for one in change(lambda backend: list(backend.store.tasks.all()))
             if one.service_name == "shop_web" and one.ready
         )
-        for scheme in ("light", "dark"):
-            context = found.new_context(color_scheme=scheme, viewport={"width": 1000, "height": 600})
+        for scheme, width in (("light", 1360), ("dark", 390)):
+            context = found.new_context(color_scheme=scheme, viewport={"width": width, "height": 800})
             context.add_cookies(first.cookies())  # type: ignore[arg-type]
             one = Visitor(context, f"{base}/")
             for name, (path, said) in PAGES.items():
@@ -119,6 +143,10 @@ def test_a_day(tmp_path: Path) -> None:
                     expect(one.page.locator("h1")).to_have_text(said)
                 if PICTURES:
                     one.page.screenshot(path=Path(PICTURES, f"{name}-{scheme}.png"), full_page=True)
+                if name in ("overview", "crashing", "task"):
+                    assert [rule["nodes"][0] for rule in Axe().run(one.page).response["violations"]] == [], (
+                        name
+                    )
             assert not one.wrong
 
     see(tmp_path, look, a_day)

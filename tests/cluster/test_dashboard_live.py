@@ -38,7 +38,7 @@ def test_what_happens_is_seen(tmp_path: Path) -> None:
             ):
                 visitor = Visitor(found.new_context(), door.link)
                 headline, lost = visitor.page.locator("h1"), visitor.page.locator("#lost")
-                expect(headline).to_have_text("The service is as declared")
+                expect(headline).to_have_text("All services are healthy")
 
                 killed = time.monotonic()
                 lab[first].kill_agent()
@@ -54,13 +54,13 @@ def test_what_happens_is_seen(tmp_path: Path) -> None:
                 bar = visitor.page.locator("#bar")
                 for updated in ("1", "2"):
                     expect(bar).to_have_attribute("value", updated)
-                expect(headline).to_have_text("web is healthy: 3 of 3 tasks run")
+                expect(headline).to_have_text("web is healthy: 3 of 3 tasks running")
 
                 visitor.page.get_by_role("button", name="Roll back").click()
                 expect(headline).to_contain_text("Roll back web")
                 visitor.page.get_by_role("button", name="Roll back web").click()
-                expect(headline).to_contain_text("as declared now")
-                expect(headline).to_have_text("web is healthy: 3 of 3 tasks run")
+                expect(headline).to_contain_text("updated")
+                expect(headline).to_have_text("web is healthy: 3 of 3 tasks running")
                 last = [
                     one for one in lab[others[0]].get("/swarm-agent/audit") if "ContainerSpec.Env" in str(one)
                 ][-1]

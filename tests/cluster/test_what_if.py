@@ -57,8 +57,8 @@ def test_a_host_is_lost_as_foretold(tmp_path: Path) -> None:
 
             _, cookie = page(door.link.partition(str(door.server_port))[2])
             assert "3 of 3 nodes are ready" in page(f"{PAGES}/nodes", cookie)[0]
-            assert "6 of 6 paths between hosts are fine" in page(f"{PAGES}/network", cookie)[0]
-            assert "1 of 1 managers work: none may be lost" in page(f"{PAGES}/managers", cookie)[0]
+            assert "6 of 6 paths between nodes are healthy" in page(f"{PAGES}/network", cookie)[0]
+            assert "1 of 1 managers are available: no fault tolerance" in page(f"{PAGES}/managers", cookie)[0]
             assert "is up" in page(f"{PAGES}/logs/web", cookie)[0]
             plan = page(f"{PAGES}/plan?do=restart&service=web", cookie)[0]
             assert "Restart web: " in plan

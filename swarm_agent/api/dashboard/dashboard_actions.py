@@ -6,6 +6,7 @@ version that its plan was made for, so that a plan which is no longer true is re
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 from collections.abc import Mapping
 from typing import Any
@@ -14,13 +15,11 @@ from urllib.parse import parse_qsl, quote
 import msgspec
 
 from swarm_agent.api.backend import Backend
-from swarm_agent.api.dashboard.serving import answered_with_a_page, headed
+from swarm_agent.api.dashboard.serving import answered_with_a_page, headed, respond_with_error
 from swarm_agent.api.extensions import what_if
 from swarm_agent.api.leader.execute import at_leader
 from swarm_agent.api.resolve import resolve
-from swarm_agent.dashboard.layout import PATH, count, refusal, slot
-from swarm_agent.dashboard.markup import element
-from swarm_agent.dashboard.plans import ActionPlan, PlannedStep, plan
+from swarm_agent.dashboard.layout import PATH, count, render, slot
 from swarm_agent.http.server import HttpError, Request, Response
 from swarm_agent.manager.overview import SwarmFacts, node_name
 from swarm_agent.objects.commands import (
@@ -44,17 +43,38 @@ _ON_SERVICES = {
     "scale": "Scale",
     "rollback": "Roll back",
     "pause": "Pause the update of",
-    "continue": "Continue the update of",
+    "continue": "Resume the update of",
 }
 _COUNTED = {
     "create": "created",
     "replace": "replaced",
     "move": "moved",
     "remove": "removed",
-    "wait": "without a place",
+    "wait": "pending",
     "keep": "kept",
 }  # tasks, by what happens to them
 _ON_NODES = {"drain": "drain", "activate": "active"}
+
+
+class PlannedStep(msgspec.Struct, frozen=True):
+    """What would happen to one task. ``before``, ``after``: host names, or ""."""
+
+    task: str
+    action: str
+    before: str
+    after: str
+    why: str = ""
+
+
+class ActionPlan(msgspec.Struct, frozen=True):
+    summary: str
+    button: str
+    fields: dict[str, str]  # what the form sends
+    back: str  # the page to return to
+    steps: tuple[PlannedStep, ...] = ()
+    docker: str = ""  # the equivalent command
+    ansible: str = ""
+    warnings: tuple[str, ...] = ()
 
 
 @answered_with_a_page
@@ -69,7 +89,7 @@ async def show_plan(backend: Backend, request: Request, facts: SwarmFacts) -> Re
         found = await _of_rebalancing(backend, request)
     else:
         raise _unknown(do)
-    return headed(plan(found, facts))
+    return headed(await asyncio.to_thread(render, "plan", facts, plan=found))
 
 
 @answered_with_a_page
@@ -81,10 +101,9 @@ async def carry_out(backend: Backend, request: Request, facts: SwarmFacts) -> Re
             await _must_be_as_planned(backend, request, form)
         await _asked(backend, request, command)
     except SwarmError as err:
-        again = element("a", "See how things are now", href=f"{PATH}/{back}")
         refused = err.http_status < 500 or str(OutOfSequence()) in str(err)
-        said = "Nothing was changed" if refused else "It is not known whether this was done"
-        return headed(refusal(f"{said}: {err}", element("p", again)), err.http_status)
+        said = "Nothing was changed" if refused else "The outcome is unknown"
+        return await respond_with_error(f"{said}: {err}", err.http_status, back)
     return Response(303, b"", (("Location", f"{PATH}/{back}"),))
 
 
@@ -121,7 +140,7 @@ def _changed(service: Service, form: Form) -> ServiceSpec:
         return msgspec.structs.replace(spec, mode=mode)
     if do == "rollback":
         if service.previous_spec is None:
-            raise HttpError(400, f"service {spec.name} was never changed: there is nothing to go back to")
+            raise HttpError(400, f"service {spec.name} has no previous spec to roll back to")
         return service.previous_spec
     return spec
 
@@ -137,7 +156,7 @@ async def _of_service(backend: Backend, request: Request, form: Form) -> ActionP
     back = f"services/{quote(name, safe='')}"
     if do == "pause":
         return ActionPlan(
-            f"The update of {name} replaces no more tasks",
+            f"Pause the rolling update of {name}",
             button,
             fields,
             back,
@@ -183,10 +202,11 @@ async def _of_node(backend: Backend, request: Request, form: Form) -> ActionPlan
     moving, staying = count(len(outcome.placed), "task"), len(outcome.stranded)
     said = f"{do.capitalize()} {name}: {moving} {'moves' if len(outcome.placed) == 1 else 'move'}"
     if staying:
-        said += f", {staying} {'finds' if staying == 1 else 'find'} no other place"
+        said += f", {staying} cannot be rescheduled"
     return ActionPlan(
         said, f"{do.capitalize()} {name}", {"do": do, "node": node.id, "version": str(node.version)}, "nodes", steps,
         f"docker node update --availability {availability} {name}", f"- swarm.cluster.swarm_node:\n    node: {name}\n    availability: {availability}",
+        tuple(volume.text for volume in outcome.volumes),
     )  # fmt: skip
 
 
@@ -204,7 +224,7 @@ async def _of_rebalancing(backend: Backend, request: Request) -> ActionPlan:
 async def _must_be_as_planned(backend: Backend, request: Request, form: Form) -> None:
     told = await _asked(backend, request, Rebalance())
     if form.get("moves") != _digest(told["Moves"]):
-        raise HttpError(409, "other tasks would move by now: look at the plan again")
+        raise HttpError(409, "the plan is out of date: review it again")
 
 
 def _digest(moves: list[Json]) -> str:

@@ -4,63 +4,108 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Iterable
+from contextlib import aclosing, suppress
 from typing import Any
+from weakref import WeakKeyDictionary
 
 import msgspec
 
 from swarm_agent.api.backend import Backend
-from swarm_agent.api.dashboard.serving import answered_with_a_page, headed, kept_alive, stream, usage_of
+from swarm_agent.api.dashboard.serving import (
+    answered_with_a_page,
+    fetch_resources,
+    headed,
+    kept_alive,
+    stream,
+    usage_of,
+)
 from swarm_agent.api.extensions import stacks, what_if
 from swarm_agent.api.leader.execute import at_leader
 from swarm_agent.api.readiness import must_be_manager
 from swarm_agent.api.resolve import resolve
+from swarm_agent.control.tasks import lost_node
 from swarm_agent.dashboard import details, operations, pages
-from swarm_agent.dashboard.layout import slot
-from swarm_agent.dashboard.markup import Markup
+from swarm_agent.dashboard.events import summarize_events
+from swarm_agent.dashboard.layout import render, slot
 from swarm_agent.http.server import HttpError, Request, Response, Streamed
 from swarm_agent.manager.log_reading import LogLine, LogQuery
 from swarm_agent.manager.overview import SwarmFacts, host_name
 from swarm_agent.objects.commands import Examine
-from swarm_agent.objects.records import Service, Task
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.errors import SwarmError
+from swarm_agent.objects.records import Node, Service, Task
+from swarm_agent.objects.samples import ALL_TASKS
+from swarm_agent.store import Store
 
 LINES = 200  # of a log, on the page at first
 PATIENCE_S = 5.0  # for them: a node that is away says nothing
+RECENT_LINES = 15  # on the page of a service or task
+RECENT_TASKS = 4
+RECENT_FRESH_S = 5.0
+RECENT_TIMEOUT_S = 1.0
+RECENT_CHANGES = 1000  # summarized as the overview's events
+_recent: WeakKeyDictionary[Store, dict[str, tuple[float, list[pages.LogRow]]]] = WeakKeyDictionary()
 _UNSEEN = re.compile(r"\x1b\[[0-9;?]*[ -/]*[@-~]|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 """Colours and other commands for terminals."""
 
 
 @answered_with_a_page
 async def overview(backend: Backend, request: Request, facts: SwarmFacts) -> Response:  # noqa: ARG001
-    return headed(await asyncio.to_thread(pages.overview, facts))
+    changes = backend.past().view().until(backend.now(), RECENT_CHANGES)
+    hosts = {node.id: node.name for node in facts.nodes}
+    events = summarize_events(changes, backend.audited(), hosts, pages.OVERVIEW_ROWS)
+    usage = await fetch_resources(backend, ALL_TASKS)
+    return headed(await asyncio.to_thread(pages.render_overview, facts, usage, events))
 
 
 @answered_with_a_page
-async def nodes(backend: Backend, request: Request, facts: SwarmFacts) -> Response:  # noqa: ARG001
-    return headed(await asyncio.to_thread(pages.nodes, facts, request.query.get("q", "")))
+async def nodes(backend: Backend, request: Request, facts: SwarmFacts) -> Response:
+    if name := request.query.get("node"):
+        node = resolve(backend.store, Node, name)
+        fact = next((one for one in facts.nodes if one.id == node.id), None)
+        if fact is None:
+            raise HttpError(503, f"node {name} has only just joined: reload the page")
+        usage = await fetch_resources(backend, node.id)
+        return headed(
+            await asyncio.to_thread(pages.render_node, facts, usage, fact, details.describe_node(node))
+        )
+    usage = await fetch_resources(backend)
+    return headed(await asyncio.to_thread(pages.render_nodes, facts, usage, request.query.get("q", "")))
 
 
 @answered_with_a_page
-async def services(backend: Backend, request: Request, facts: SwarmFacts) -> Response:  # noqa: ARG001
-    return headed(await asyncio.to_thread(pages.services, facts, request.query.get("q", "")))
+async def services(backend: Backend, request: Request, facts: SwarmFacts) -> Response:
+    query, sort = request.query.get("q", ""), request.query.get("sort", "name")
+    if sort not in ("name", "cpu", "memory"):
+        raise HttpError(400, f"cannot sort by {sort[:40]!r}: use name, cpu or memory")
+    usage = await fetch_resources(backend)
+    return headed(await asyncio.to_thread(pages.render_services, facts, usage, query, sort))
 
 
 @answered_with_a_page
 async def service(backend: Backend, request: Request, facts: SwarmFacts, wanted: str) -> Response:  # noqa: ARG001
     found = resolve(backend.store, Service, wanted)
     story = details.service(backend.store, await usage_of(backend), found, backend.now())
-    return headed(pages.service(story, facts))
+    lines = await _fetch_recent_logs(backend, found.id, backend.store.tasks.by("service", found.id))
+    usage = await fetch_resources(backend, found.id)
+    return headed(await asyncio.to_thread(pages.render_service, facts, usage, story, lines))
 
 
 @answered_with_a_page
 async def task(backend: Backend, request: Request, facts: SwarmFacts, wanted: str) -> Response:  # noqa: ARG001
-    return headed(pages.task(details.task(backend.store, resolve(backend.store, Task, wanted)), facts))
+    found = resolve(backend.store, Task, wanted)
+    story = details.task(backend.store, found, backend.now())
+    lines = await _fetch_recent_logs(backend, found.id, (found,))
+    usage = await fetch_resources(backend, found.id)
+    return headed(await asyncio.to_thread(render, "task", facts, story=story, usage=usage, lines=lines))
 
 
 @answered_with_a_page
 async def losses(backend: Backend, request: Request, facts: SwarmFacts) -> Response:
     answer = await what_if.outcomes(backend, request)
-    return headed(pages.what_if(msgspec.json.decode(answer, type=list[what_if.Outcome]), facts))
+    outcomes = msgspec.json.decode(answer, type=list[what_if.Outcome])
+    return headed(await asyncio.to_thread(render, "what_if", facts, outcomes=outcomes))
 
 
 @answered_with_a_page
@@ -69,7 +114,7 @@ async def all_stacks(backend: Backend, request: Request, facts: SwarmFacts) -> R
     for name in stacks.known(backend.store):
         found.append(stacks.described(backend.store, name))
         await asyncio.sleep(0)  # a large one takes long
-    return headed(operations.stacks(found, facts))
+    return headed(await asyncio.to_thread(operations.stacks, found, facts))
 
 
 @answered_with_a_page
@@ -83,7 +128,7 @@ async def network(backend: Backend, request: Request, facts: SwarmFacts) -> Resp
 async def managers(backend: Backend, request: Request, facts: SwarmFacts) -> Response:  # noqa: ARG001
     found = details.managers(backend.store, await backend.manager_health())
     made = ((one.at, one.by) for one in reversed(backend.audited()) if one.did.startswith("made a backup"))
-    return headed(operations.managers(found, next(made, None), facts))
+    return headed(await asyncio.to_thread(operations.managers, found, next(made, None), facts))
 
 
 @answered_with_a_page
@@ -128,7 +173,7 @@ async def plot_of_update(backend: Backend, request: Request, wanted: str) -> Res
     return _picture(pages.update_course(story))
 
 
-def _picture(drawn: Markup) -> Response:
+def _picture(drawn: str) -> Response:
     return Response(200, drawn.encode(errors="replace"), (("Content-Type", "image/svg+xml"),))
 
 
@@ -144,7 +189,41 @@ async def logs(backend: Backend, request: Request, facts: SwarmFacts, wanted: st
                 lines += (_shown(backend, line) for line in some)
     except TimeoutError:
         pass  # the others' lines are worth seeing
-    return headed(pages.logs(name, sorted(lines)[-LINES:], facts))
+    subject = {"name": name, "page": "tasks" if query.task_id else "services", "id": query.task_id or name}
+    return headed(await asyncio.to_thread(render, "logs", facts, lines=_keep_last(lines, LINES), **subject))
+
+
+async def _fetch_recent_logs(backend: Backend, key: str, tasks: Iterable[Task]) -> list[pages.LogRow]:
+    """The last lines of the newest tasks. Cached, because a live page is fetched up to twice a second."""
+    store, now = backend.store, asyncio.get_running_loop().time()
+    cache = _recent[store] = {id_: entry for id_, entry in _recent.get(store, {}).items() if entry[0] > now}
+    if key in cache:
+        return cache[key][1]
+    lines: list[pages.LogRow] = []
+    options = {"stdout": "1", "stderr": "1", "timestamps": "1", "tail": str(RECENT_LINES)}
+
+    async def read(task: Task) -> None:
+        with suppress(TimeoutError, SwarmError):  # the rest of the page is still useful
+            batches = backend.logs(LogQuery(task.service_id, task.id, engine=options))
+            async with asyncio.timeout(RECENT_TIMEOUT_S), aclosing(batches):
+                async for batch in batches:
+                    lines.extend(_shown(backend, line) for line in batch)
+
+    started = [
+        task
+        for task in tasks
+        if TaskState.STARTING <= task.status.state <= TaskState.FAILED
+        and not lost_node(store.nodes.get(task.node_id))
+    ]
+    await asyncio.gather(*map(read, sorted(started, key=lambda task: task.created_at)[-RECENT_TASKS:]))
+    last = [(at[5:19], name, host, text[:500]) for at, name, host, text in _keep_last(lines, RECENT_LINES)]
+    _recent[store][key] = now + RECENT_FRESH_S, last
+    return last
+
+
+def _keep_last(lines: list[pages.LogRow], count: int) -> list[pages.LogRow]:
+    """By time alone: the lines of a stack trace share a millisecond, and must keep their order."""
+    return sorted(lines, key=lambda line: line[0])[-count:]
 
 
 async def log_lines(backend: Backend, request: Request, wanted: str) -> Streamed:  # noqa: ARG001

@@ -16,18 +16,25 @@ from typing import Final
 from weakref import WeakKeyDictionary
 
 from swarm_agent.api.backend import Backend
+from swarm_agent.api.extensions.stats import run_in_slices
 from swarm_agent.api.readiness import current, must_be_manager, without_leader
 from swarm_agent.control.scheduler.usage import ClusterUsage
-from swarm_agent.dashboard.layout import refusal
+from swarm_agent.dashboard.layout import render
+from swarm_agent.dashboard.pages import PageUsage
 from swarm_agent.http.server import HttpError, Request, Response, Streamed, json_response
 from swarm_agent.manager import overview
 from swarm_agent.manager.overview import SwarmFacts
+from swarm_agent.manager.stats import collect_stats
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.limits import DASHBOARD_VIEWERS
+from swarm_agent.objects.samples import NodeSample
+from swarm_agent.rpc.messages import UsageQuery, UsageResponse
 from swarm_agent.store import Store
 
 PAUSE_S: Final = 0.25  # between two messages of the stream
 FRESH_S: Final = 0.5
+STATS_FRESH_S: Final = 3.0
+USAGE_TIMEOUT_S: Final = 1.0
 BUSY_S: Final = 0.005  # without a pause, in which the manager does other work
 LOOK_S: Final = 2.0  # how often to see whether there still is a leader
 _TYPES: Final = {"dashboard.css": "text/css", "dashboard.js": "text/javascript", "logs.js": "text/javascript"}
@@ -59,6 +66,9 @@ class _Shared:
         self._found: SwarmFacts | None = None
         self.usage: ClusterUsage | None = None  # as of then
         self._next = -math.inf  # when they may be taken again
+        self.resources = PageUsage()
+        self._samples: dict[str, NodeSample] = {}
+        self._next_stats = -math.inf
         self._coming: asyncio.Task[SwarmFacts] | None = None
 
     async def get(self, backend: Backend) -> SwarmFacts:
@@ -72,8 +82,15 @@ class _Shared:
     async def _take(self, backend: Backend) -> SwarmFacts:
         clock = asyncio.get_running_loop().time
         await asyncio.sleep(max(0.0, self._next - clock()))
+        if clock() >= self._next_stats:
+            response, error = await _query_usage(backend, UsageQuery())
+            began = clock()
+            stats = await run_in_slices(collect_stats(backend.store, response.nodes, backend.now()))
+            by_id = {row.id: row for row in (*stats.nodes, *stats.services, *stats.tasks)}
+            self._samples, self.resources = response.nodes, PageUsage(by_id, error=error)
+            self._next_stats = clock() + max(STATS_FRESH_S, 20 * (clock() - began))
         usage = ClusterUsage(backend.store, at_once=False)
-        taking = overview.taken(backend.store, usage, backend.now(), backend.leaderless_s(), {})
+        taking = overview.taken(backend.store, usage, backend.now(), backend.leaderless_s(), self._samples)
         busy = 0.0
         while True:
             began = clock()
@@ -87,6 +104,26 @@ class _Shared:
                 return found
             busy += clock() - began
             await asyncio.sleep(0)
+
+
+async def _query_usage(backend: Backend, query: UsageQuery) -> tuple[UsageResponse, str]:
+    """With the error, if any: pages matter most when the leader is unavailable."""
+    try:
+        async with asyncio.timeout(USAGE_TIMEOUT_S):
+            return await backend.query_usage(query), ""
+    except TimeoutError:
+        return UsageResponse(), "resource usage is unavailable: the leader did not respond in time"
+    except SwarmError as err:
+        return UsageResponse(), str(err)
+
+
+async def fetch_resources(backend: Backend, history_of: str = "") -> PageUsage:
+    """Resource usage as of the facts, with the history of one id."""
+    resources = _shared.setdefault(backend.store, _Shared()).resources
+    if not history_of or resources.error:
+        return resources
+    response, error = await _query_usage(backend, UsageQuery((history_of,)))
+    return PageUsage(resources.stats, response.history.get(history_of, ()), error)
 
 
 async def of_swarm(backend: Backend) -> SwarmFacts:
@@ -125,6 +162,10 @@ def headed(page: bytes, status: int = 200) -> Response:
     return Response(status, page, (("Content-Type", "text/html; charset=utf-8"), *_HEADERS))
 
 
+async def respond_with_error(message: str, status: int, back: str = "") -> Response:
+    return headed(await asyncio.to_thread(render, "error", None, headline=message, back=back), status)
+
+
 def answered_with_a_page(write: Callable[..., Awaitable[Response]]) -> Callable[..., Awaitable[Response]]:
     """A handler whose errors are pages, too. ``write`` is called with the swarm's facts after the request."""
 
@@ -136,7 +177,7 @@ def answered_with_a_page(write: Callable[..., Awaitable[Response]]) -> Callable[
             return await write(backend, request, await of_swarm(backend), **wanted)
         except SwarmError as err:
             said = without_leader(err) if stale else err
-            return headed(refusal(str(said)), said.http_status)
+            return await respond_with_error(str(said), said.http_status)
 
     return serve
 
@@ -152,7 +193,7 @@ def stream(messages: AsyncGenerator[str, None]) -> Streamed:
     """Server-sent events, for one of so many viewers."""
     if len(_viewers) >= DASHBOARD_VIEWERS:
         raise HttpError(
-            503, f"{DASHBOARD_VIEWERS} pages are open already: close some, or look at another manager"
+            503, f"{DASHBOARD_VIEWERS} pages are open already: close some, or use another manager"
         )
 
     async def sent() -> AsyncGenerator[bytes, None]:

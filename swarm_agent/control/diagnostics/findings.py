@@ -189,7 +189,7 @@ CODES: Final[dict[str, Code]] = {
     ),
     "OOM_KILLED": Code(
         "the kernel kills processes of its tasks when they exceed their limit or the host's memory",
-        "swarmctl stats {service}; to raise the limit: docker service update --limit-memory SIZE {service}",
+        "reduce its memory use, or set a limit that fits: docker service update --limit-memory SIZE {service}",
     ),
     "CPU_THROTTLED": Code(
         "its tasks wait for CPU time and respond slowly",

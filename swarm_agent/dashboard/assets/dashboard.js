@@ -3,6 +3,7 @@
 
 const PAUSE_MS = 500; // between two fetches, at least
 const AGAIN_MS = 1000; // after a failure
+const USAGE_MS = 10000; // usage and logs change without an event
 let stream = null;
 let due = false;
 let fetching = false;
@@ -23,10 +24,10 @@ function refresh() {
   request.responseType = "document";
   request.onloadend = () => {
     const page = request.response;
-    if (request.status === 200 && page && page.getElementById("main")) {
+    const failed = ![200, 404].includes(request.status); // 404: the page's subject was removed
+    if (!failed && page && page.getElementById("main")) {
       patch(page);
     }
-    const failed = request.status !== 200;
     lost(failed);
     setTimeout(() => {
       fetching = false;
@@ -36,31 +37,41 @@ function refresh() {
   request.send();
 }
 
-const named = (root) => [...root.querySelectorAll("[id]")];
+// Changes `old` in place, so that focus, selections, scroll positions and typed text survive.
+function morph(old, fresh) {
+  if (old.isEqualNode(fresh)) return;
+  if (old.nodeType !== Node.ELEMENT_NODE) {
+    old.nodeValue = fresh.nodeValue;
+    return;
+  }
+  for (const name of old.getAttributeNames()) {
+    if (name !== "open" && !fresh.hasAttribute(name)) old.removeAttribute(name);
+  }
+  for (const { name, value } of fresh.attributes) {
+    if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+  }
+  const key = (node) => `${node.nodeName}#${node.id || ""}`;
+  const unused = new Map([...old.childNodes].map((node) => [key(node), []]));
+  for (const node of old.childNodes) unused.get(key(node)).push(node);
+  const children = [...fresh.childNodes].map((node) => {
+    const match = unused.get(key(node))?.shift();
+    if (match) morph(match, node);
+    return match || document.importNode(node, true);
+  });
+  for (const node of [...unused.values()].flat()) node.remove();
+  let next = old.firstChild;
+  for (const node of children) {
+    // Moving an element resets its scroll position, so text is skipped here and moved in its turn.
+    while (next && next !== node && next.nodeType === Node.TEXT_NODE) next = next.nextSibling;
+    if (node === next) next = next.nextSibling;
+    else old.insertBefore(node, next);
+  }
+}
 
 function patch(page) {
-  const old = document.getElementById("main");
-  const fresh = page.getElementById("main");
-  const same = named(old).map((one) => one.id).join() === named(fresh).map((one) => one.id).join();
-  const focused = document.activeElement && old.contains(document.activeElement) ? document.activeElement : null;
-  const link = focused && focused.getAttribute("href");
-  if (!same) {
-    old.replaceChildren(...document.importNode(fresh, true).childNodes);
-  } else {
-    const before = named(old);
-    named(fresh).forEach((one, place) => {
-      if (!before[place].isEqualNode(one) && !one.querySelector("[id]")) before[place].replaceWith(document.importNode(one, true));
-    });
-  }
-  if (link && !focused.isConnected) {
-    const again = [...old.querySelectorAll("a")].find((one) => one.getAttribute("href") === link);
-    if (again) again.focus();
-  }
-  const actions = document.getElementById("actions");
-  const offered = page.getElementById("actions");
-  if (actions && offered && !actions.isEqualNode(offered) && !actions.contains(document.activeElement)) {
-    actions.replaceWith(document.importNode(offered, true));
-  }
+  const focused = document.activeElement;
+  morph(document.getElementById("main"), page.getElementById("main"));
+  if (focused && focused !== document.activeElement) focused.focus({ preventScroll: true });
   for (const id of ["live", "at"]) {
     const text = page.getElementById(id).textContent;
     if (document.getElementById(id).textContent !== text) document.getElementById(id).textContent = text;
@@ -86,4 +97,5 @@ document.addEventListener("visibilitychange", () => {
   }
   listen();
 });
+setInterval(() => document.hidden || refresh(), USAGE_MS);
 listen();

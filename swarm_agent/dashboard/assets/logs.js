@@ -64,7 +64,7 @@ filter.addEventListener("input", () => {
 });
 pause.addEventListener("click", () => {
   paused = !paused;
-  pause.textContent = paused ? "Continue" : "Pause";
+  pause.textContent = paused ? "Resume" : "Pause";
   show();
 });
 document.getElementById("tools").addEventListener("submit", (event) => event.preventDefault());

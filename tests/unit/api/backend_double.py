@@ -214,7 +214,7 @@ class BackendDouble:
 
     async def logs(self, query: LogQuery) -> AsyncGenerator[list[LogLine], None]:
         self.asked_logs = query
-        yield self.lines
+        yield [line for line in self.lines if query.task_id in ("", line.task.id)]
         if self.logs_go_on and query.follow:
             await asyncio.Event().wait()
 

@@ -23,7 +23,7 @@ from swarm_agent.cli.dashboard import KNOWN, PAGES, Door
 from swarm_agent.cli.manager_choice import ManagerChoice
 from swarm_agent.dashboard import operations, pages
 from swarm_agent.dashboard.layout import MOST_ROWS
-from swarm_agent.dashboard.markup import element
+from swarm_agent.dashboard.svg import element
 from swarm_agent.manager import overview
 from swarm_agent.manager.doctor import Diagnosis
 from swarm_agent.objects.enums import NodeState
@@ -100,15 +100,15 @@ def test_every_page_says_how_things_are(tmp_path: Path) -> None:
             assert "default-src 'none'" in headers["content-security-policy"]
             said[page] = re.findall(r"<h1[^>]*>([^<]*)", text)[0]
         assert said == {
-            "": "1 of 2 services are as declared",
+            "": "1 of 2 services are healthy",
             "nodes": "2 of 2 nodes are ready",
-            "services": "1 of 2 services are as declared",
-            "services/web": "web is healthy: 3 of 3 tasks run",
+            "services": "1 of 2 services are healthy",
+            "services/web": "web is healthy: 3 of 3 tasks running",
             "logs/web": "Logs of web",
             "stacks": "There are no stacks yet",
-            "network": "No paths between hosts were measured",
-            "managers": "1 of 1 managers work: none may be lost",
-            "what-if": "The loss of 1 of these 2 hosts would be made up for",
+            "network": "No paths between nodes were measured",
+            "managers": "1 of 1 managers are available: no fault tolerance",
+            "what-if": "1 of 2 nodes could fail without lasting impact",
             "time": said["time"],
         }
         assert said["time"].endswith("2 of 2 nodes were ready")
@@ -117,7 +117,7 @@ def test_every_page_says_how_things_are(tmp_path: Path) -> None:
         assert "web.1 is running on host" in text
         assert "created with the service" in text
         _, _, text = await raw(home, f"{PAGES}/services/db")
-        assert "db is down: 0 of 3 tasks run" in text
+        assert "db is down: 0 of 3 tasks running" in text
         assert "insufficient resources on 2 nodes" in text
         assert (await raw(home, f"{PAGES}/services/gone"))[0] == 404
 
@@ -142,12 +142,14 @@ def test_a_large_swarm_shows_its_troubles_first() -> None:
     cluster.settle()
     cluster.set_node("n249", state=NodeState.DOWN)
     found = overview.swarm(cluster.store, cluster.now, 0.0)
-    text = pages.nodes(found).decode()
-    assert f"These are {MOST_ROWS} of 250" in text
+    text = pages.render_nodes(found, pages.PageUsage()).decode()
+    assert f"Showing {MOST_ROWS} of 250" in text
     assert text.count('class="node ') == MOST_ROWS
     assert "n249" in text
-    assert pages.nodes(found, "N24").decode().count('class="node ') == 11, "n24, and n240 to n249"
-    assert pages.nodes(found, "web").decode().count('class="node ') == 3
+    assert pages.render_nodes(found, pages.PageUsage(), "N24").decode().count('class="node ') == 11, (
+        "n24, and n240 to n249"
+    )
+    assert pages.render_nodes(found, pages.PageUsage(), "web").decode().count('class="node ') == 3
 
 
 def test_of_many_hosts_only_bad_paths_are_shown() -> None:
@@ -163,7 +165,7 @@ def test_of_many_hosts_only_bad_paths_are_shown() -> None:
     text = operations.network(
         (), {"Nodes": names, "Paths": paths, "Findings": [], "Measured": 1560, "Fine": 1521}, found
     ).decode()
-    assert "1521 of 1560 paths between hosts are fine" in text
+    assert "1521 of 1560 paths between nodes are healthy" in text
     assert text.count("lost</span>") == 39
 
 

@@ -52,7 +52,7 @@ def test_actions_on_a_service(tmp_path: Path) -> None:
         with_nodes(home, "host2")
         await create(home, {**SPEC, **slow})
         _, text, _ = await asyncio.to_thread(send, home, "GET", f"{PAGES}/plan?do=rollback&service=web")
-        assert "service web was never changed: there is nothing to go back to" in text
+        assert "service web has no previous spec to roll back to" in text
         said, form = await planned(home, do="scale", service="web", replicas="5")
         assert said == "Scale web: 2 created, 3 kept"
         assert len(list(home.backend.store.tasks.all())) == 3, "nothing was changed"
@@ -67,7 +67,7 @@ def test_actions_on_a_service(tmp_path: Path) -> None:
         await done(home, form)
         assert (await home.get("/services/web"))["UpdateStatus"]["State"] == "paused"
         said, form = await planned(home, do="continue", service="web")
-        assert said == "Continue the update of web: 4 replaced, 1 kept"
+        assert said == "Resume the update of web: 4 replaced, 1 kept"
         await done(home, form)
         assert (await home.get("/services/web"))["UpdateStatus"]["State"] == "updating"
 
@@ -97,14 +97,14 @@ def test_actions_on_nodes(tmp_path: Path) -> None:
         assert (await home.get("/nodes/host1"))["Spec"]["Availability"] == "drain"
         assert {t.node_id for t in home.backend.store.tasks.all() if t.ready} == {"0" * 25}
         said, form = await planned(home, do="drain", node="host2")
-        assert said == "Drain host2: 0 tasks move, 3 find no other place"
+        assert said == "Drain host2: 0 tasks move, 3 cannot be rescheduled"
         said, form = await planned(home, do="activate", node="host1")
         await done(home, form)
         said, form = await planned(home, do="rebalance")
         assert said == "Rebalance: 1 of 3 tasks would move"
         status, text, _ = await asyncio.to_thread(send, home, "POST", DO, **{**form, "moves": "others"})
         assert status == 409
-        assert "Nothing was changed: other tasks would move by now" in text
+        assert "Nothing was changed: the plan is out of date" in text
         await done(home, form)
         assert {t.node_id for t in home.backend.store.tasks.all() if t.ready} == {"0" * 25, NODE_ID}
 

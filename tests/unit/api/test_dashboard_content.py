@@ -1,0 +1,110 @@
+"""What the overview and a service's page show: states, causes, settings, usage and logs."""
+
+import re
+from html import unescape
+
+from swarm_agent.cli.dashboard import PAGES
+from swarm_agent.dashboard.charts import build_chart
+from swarm_agent.manager.log_reading import LogLine
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.errors import Unavailable
+from swarm_agent.objects.records import Reason
+from swarm_agent.objects.samples import UsagePoint, UsageSample
+from tests.unit.api.backend_double import play, replace
+from tests.unit.api.test_dashboard import raw
+from tests.unit.api.test_stats import RESOURCES, report
+from tests.unit.api.test_swarmctl_calls import SPEC, create
+
+
+def crash(backend, service, error):
+    """Each task fails for the third time, and its successor waits out the restart delay."""
+    for task in [one for one in backend.store.tasks.all() if one.service_name == service and one.ready]:
+        now = backend.now()
+        status = replace(task.status, state=TaskState.FAILED, err=error, started_at=now, finished_at=now)
+        backend.put(replace(task, status=status, failures=2))
+    backend.settle()
+
+
+async def read(home, page):
+    status, _, html = await raw(home, f"{PAGES}/{page}")
+    assert status == 200
+    return " ".join(unescape(re.sub(r"<[^>]+>", " ", html)).split())
+
+
+def test_crash_loop_is_red_and_the_overview_has_its_cause(tmp_path):
+    async def scenario(home):
+        await create(home)
+        crash(home.backend, "web", "task: non-zero exit (3)")
+        _, _, html = await raw(home, f"{PAGES}/services/web")
+        assert re.findall(r'class="badge (good|bad)">([^<]+)', html) == [("bad", "crash loop")] * 4
+        overview = await read(home, "")
+        assert "task: non-zero exit (3) (on host1)" in overview
+        assert "failed on host1: task: non-zero exit (3) +2 similar" in overview
+
+    play(tmp_path, scenario)
+
+
+def test_service_page_has_settings_usage_and_logs_but_no_secrets(tmp_path):
+    async def scenario(home):
+        await home.ask("POST", "/networks/create", {"Name": "backend", "Driver": "overlay"})
+        mounts = [{"Type": "volume", "Source": "data", "Target": "/data"}]
+        template = {
+            "ContainerSpec": {
+                "Image": "web:1",
+                "Env": ["KEY=hunter2"],
+                "Args": ["hunter2"],
+                "Mounts": mounts,
+            },
+            "Networks": [{"Target": "backend"}],
+            "Placement": {"Constraints": ["node.role==manager"]},
+            "Resources": RESOURCES,
+        }
+        await create(home, {**SPEC, "TaskTemplate": template})
+        report(home, web=UsageSample(memory=10 << 20))
+        task = next(iter(home.backend.store.tasks.all()))
+        home.backend.lines = [
+            LogLine(task, 1, b"2026-01-01T00:00:00Z", b"", text) for text in (b"<z>", b"<a>")
+        ]
+        page = await read(home, "services/web")
+        for text in (
+            "Networks backend",
+            "data → /data",
+            "node.role==manager",
+            "0.5 CPU, 64 MiB",
+            "30 MiB",
+            "KEY",
+        ):
+            assert text in page
+        assert page.index("<z>") < page.index("<a>")
+        assert "hunter2" not in page
+
+    play(tmp_path, scenario)
+
+
+def test_moved_volume_is_shown_on_the_task_and_its_service(tmp_path):
+    async def scenario(home):
+        await create(home)
+        task = next(iter(home.backend.store.tasks.all()))
+        home.backend.put(replace(task, reasons=(Reason(code="volume-moved", nodes=1, text="an empty copy"),)))
+        for page in ("", "services", "services/web", f"tasks/{task.id}", "nodes?node=host1"):
+            assert "an empty copy" in await read(home, page), page
+
+    play(tmp_path, scenario)
+
+
+def test_pages_work_without_usage(tmp_path):
+    async def fail(query):
+        raise Unavailable("the leader is too old")
+
+    async def scenario(home):
+        await create(home)
+        home.backend.query_usage = fail
+        for page in ("", "nodes", "services?sort=cpu", "services/web"):
+            assert "the leader is too old" in await read(home, page)
+
+    play(tmp_path, scenario)
+
+
+def test_chart_leaves_gaps_for_missing_samples():
+    chart = build_chart([UsagePoint(600, 1, 0), UsagePoint(540, 1, 0)], "cpu", 0.5, 2)
+    assert (chart.line, chart.minutes) == ("M0.0,50.0L10.0,50.0h0M100.0,75.0h0", 10)

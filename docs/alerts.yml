@@ -54,6 +54,17 @@ groups:
         annotations:
           summary: "{{ $value }} services have fewer running tasks than declared"
           description: swarmctl why SERVICE says the reason.
+      - alert: SwarmOomKilled
+        expr: swarm_doctor_findings{code="OOM_KILLED"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} services ran out of memory in the last hour"
+      - alert: SwarmCpuThrottled
+        expr: swarm_doctor_findings{code="CPU_THROTTLED"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} services are heavily throttled by their CPU limit"
       - alert: SwarmUpdatePaused
         expr: swarm_doctor_findings{code="UPDATE_PAUSED"} > 0
         for: 1m

@@ -106,7 +106,7 @@ Neither row includes gRPC's transport of one message per node every ten seconds.
 | work | share of a core | memory |
 |---|---|---|
 | a node samples {TASKS} real containers and encodes the report | {100 * node:.2f} % | |
-| the leader records made-up reports: 1,000 nodes, 30,000 tasks | {100 * leader:.2f} % | {megabytes:.0f} MB |
+| the leader stores generated reports: 1,000 nodes, 30,000 tasks | {100 * leader:.2f} % | {megabytes:.0f} MB |
 """
     print(text)
     write_section(ROOT / "docs" / "benchmarks.md", BEGIN, text)

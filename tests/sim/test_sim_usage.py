@@ -2,11 +2,14 @@
 
 import asyncio
 
+import pytest
+
 from swarm_agent.agent.cgroups import UsageCounters
 from swarm_agent.agent.usage_sampler import UsageReading
 from swarm_agent.dispatcher import dispatcher
 from swarm_agent.rpc.messages import Welcome
 from tests.lib.sim_cluster import simulation
+from tests.lib.sim_host import ApiError
 
 
 def read_throttled(containers):
@@ -52,6 +55,17 @@ def test_older_leader_gets_no_reports(monkeypatch):
         assert [node["Cpu"] for node in (await cluster.api("GET", "/swarm-agent/stats"))["Nodes"]] == [
             None
         ] * 2
+
+    with simulation(1) as sim:
+        sim.run(scenario(sim.cluster))
+
+
+def test_follower_does_not_query_an_older_leader():
+    async def scenario(cluster):
+        cluster.feature_level = 1
+        await cluster.start(2, 0)
+        with pytest.raises(ApiError, match="the leader is below feature level 4"):
+            await cluster["m2"].api("GET", "/swarm-agent/stats")
 
     with simulation(1) as sim:
         sim.run(scenario(sim.cluster))

@@ -5,13 +5,14 @@ from __future__ import annotations
 import re
 from typing import Any
 
+from swarm_agent.objects.driver_options import SYSCTLS_OPTION
+
 Json = dict[str, Any]
 
 # Before raising this, check every request and response of the agent against moby's api/docs/CHANGELOG.md.
 NEWEST_KNOWN = (1, 56)
 
 _ETH0_SYSCTL = re.compile(r"(net\.[^.]+\.[^.]+)\.eth0\.(.+)")
-_ENDPOINT_SYSCTLS = "com.docker.network.endpoint.sysctls"
 _MOUNT_OPTIONS = {"VolumeOptions": "volume", "TmpfsOptions": "tmpfs"}
 
 
@@ -23,6 +24,22 @@ def adapt_container(body: Json, connect: Json, version: tuple[int, ...]) -> tupl
     if version >= (1, 42):
         body = _drop_unused_mount_options(body)
     return _move_eth0_sysctls(body, connect) if version >= (1, 46) else (body, connect)
+
+
+def add_endpoint_sysctls(connect: Json, sysctls: dict[str, str]) -> Json:
+    """``sysctls``: by network id, with which the engine's name of a network ends."""
+    return connect | {
+        name: _add_sysctls(endpoint, text)
+        for name, endpoint in connect.items()
+        for network_id, text in sysctls.items()
+        if name.endswith(network_id)
+    }
+
+
+def _add_sysctls(endpoint: Json, sysctls: str) -> Json:
+    options = endpoint.get("DriverOpts", {})
+    joined = ",".join(filter(None, (sysctls, options.get(SYSCTLS_OPTION))))
+    return {**endpoint, "DriverOpts": {**options, SYSCTLS_OPTION: joined}}
 
 
 def _drop_unused_mount_options(body: Json) -> Json:
@@ -48,9 +65,7 @@ def _move_eth0_sysctls(body: Json, connect: Json) -> tuple[Json, Json]:
         return body, connect
 
     def add_to(endpoints: Json, name: str) -> Json:
-        endpoint = endpoints.get(name) or {}
-        options = {**endpoint.get("DriverOpts", {}), _ENDPOINT_SYSCTLS: ",".join(moved)}
-        return {**endpoints, name: {**endpoint, "DriverOpts": options}}
+        return {**endpoints, name: _add_sysctls(endpoints.get(name) or {}, ",".join(moved))}
 
     body = {**body, "HostConfig": {**host, "Sysctls": kept}}
     if connect:  # the container is created on the node network, which is eth0 only if it is alone

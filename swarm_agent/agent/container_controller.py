@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from swarm_agent.agent.api_changes import adapt_container
+from swarm_agent.agent.api_changes import adapt_container, add_endpoint_sysctls
 from swarm_agent.agent.container import container_name, create_body, needed_api
 from swarm_agent.agent.container_words import end_of, health_of
 from swarm_agent.agent.content_store import ContentStore
@@ -27,6 +27,7 @@ from swarm_agent.network.host.engine_networks import name_of
 from swarm_agent.network.model import gateway_networks
 from swarm_agent.network.model.contract import NODE_NETWORK_ID, ContainerNetwork, NodeNetwork
 from swarm_agent.objects import defaults, ports
+from swarm_agent.objects.driver_options import get_sysctls
 from swarm_agent.objects.errors import FailedPrecondition, SwarmError, Unavailable
 from swarm_agent.objects.records import ContainerStatus, Revision, Task
 
@@ -174,7 +175,8 @@ class ContainerController:
             host_config = body["HostConfig"]
             host_config["Mounts"] = self._socket.redirect(host_config["Mounts"], self.task.service_labels)
             version = (await self._engine.versions()).negotiate()
-            body, connect = adapt_container(shape(body), dict(wiring.connect), version)
+            connect = add_endpoint_sysctls(dict(wiring.connect), get_sysctls(revision.template))
+            body, connect = adapt_container(shape(body), connect, version)
             await self._create(name, body)
             for network, endpoint in connect.items():
                 await self._engine.call(

@@ -15,6 +15,7 @@ import msgspec
 from swarm_agent.ca.ca import Issuer, as_issuer
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.objects import defaults, encryption, go_types, name_servers
+from swarm_agent.objects.driver_options import VNI_OPTION
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.ipv6 import ipv6_of, subnet_for
 from swarm_agent.objects.local_networks import config_of, is_local
@@ -42,7 +43,6 @@ from swarm_agent.store.uniqueness import ingress_network
 
 Json = dict[str, Any]
 ROUTED_OPTION = "swarm-agent.routed"  # of the ingress network: what really carries published ports
-VNI_OPTION = "com.docker.network.driver.overlay.vxlanid_list"
 
 
 def time_text(ns: int) -> str:

@@ -20,7 +20,7 @@ from swarm_agent.control.controller import Controller, Wanted
 from swarm_agent.control.scheduler.usage import ClusterUsage, bare
 from swarm_agent.control.subnets import Exhausted
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
-from swarm_agent.objects import defaults, ipv6, local_networks
+from swarm_agent.objects import defaults, driver_options, ipv6, local_networks
 from swarm_agent.objects.ports import port_identity
 from swarm_agent.objects.records import (
     Network,
@@ -80,11 +80,13 @@ def allocate_network(p: Transaction, network: Network) -> None:
         except Exhausted:
             return
         configs = (IPAMConfig(subnet=str(chosen)),)
-    vni = next(n for n in _serial(p.usage, "vni", FIRST_VNI, LAST_VNI) if n not in p.usage.vnis)
-    p.usage.cursors["vni"] = vni
+    vni = driver_options.parse_vni(network.spec)
+    if not vni or vni in p.usage.vnis:  # two concurrent requests for one id must not share a tunnel
+        vni = next(n for n in _serial(p.usage, "vni", FIRST_VNI, LAST_VNI) if n not in p.usage.vnis)
+        p.usage.cursors["vni"] = vni
     found = [_subnet(config) for config in configs]
     if network.spec.enable_ipv6:
-        found = _with_ipv6(p, network, found, vni - FIRST_VNI)
+        found = _with_ipv6(p, network, found, vni % FIRST_VNI)
     p.put(msgspec.structs.replace(network, subnets=tuple(found), vni=vni))
 
 

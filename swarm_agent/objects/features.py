@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
+from swarm_agent.objects.driver_options import get_sysctls
 from swarm_agent.objects.records import Revision
 from swarm_agent.objects.specs import ServiceSpec
 
@@ -40,8 +41,11 @@ LEVELS: dict[int, Level] = {
             "replacing only the registry credentials of a service",
             "volume claims, and the details of each node's volumes",
             "resource usage reports from nodes",
+            "endpoint sysctls of a service's networks",
             # one line for each addition
-        )
+        ),
+        in_spec=lambda spec: "an endpoint sysctl" if get_sysctls(spec.task_template) else "",
+        in_task=lambda revision: bool(get_sysctls(revision.template)),
     ),
 }
 

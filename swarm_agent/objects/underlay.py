@@ -15,6 +15,7 @@ NODE_NETWORK = "10.240.0.0/12"
 """The default range of the node network."""
 DEFAULT_ADDR_POOL = ("10.0.0.0/8",)
 """From which overlays take their subnets, as in Docker Swarm."""
+NODE_VNI = 4095  # VXLAN id of the node network; automatic ones of overlays start at 2**23
 VXLAN_PORT = 4789
 """The default UDP port of the tunnels, as in Docker Swarm."""
 WIREGUARD_PORT = 7947

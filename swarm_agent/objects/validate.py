@@ -15,6 +15,7 @@ from swarm_agent.objects import (
     container_checks,
     contents,
     defaults,
+    driver_options,
     encryption,
     go_types,
     ipv6,
@@ -215,6 +216,7 @@ def task(template: TaskTemplate) -> None:
     for text in defaults.constraints(template):
         parse_constraint(text)
     placement(template)
+    driver_options.check_sysctls(template)
 
 
 def placement(template: TaskTemplate) -> None:
@@ -407,16 +409,9 @@ def cluster(spec: ClusterSpec) -> None:
     if spec.dispatcher.heartbeat_period is not None and spec.dispatcher.heartbeat_period < 0:
         raise InvalidSpec("heartbeat time period cannot be a negative duration")
     raft = spec.raft
-    for name, wanted, usual in (
-        ("ElectionTick", raft.election_tick, defaults.ELECTION_TICK),
-        ("HeartbeatTick", raft.heartbeat_tick, defaults.HEARTBEAT_TICK),
-    ):
-        if wanted not in (None, 0, usual):
-            raise Unimplemented(
-                f"Raft.{name} {wanted} is not supported by this version of swarm-agent: leave it at {usual}, "
-                "and set `timing` (lan or wan) in each manager's agent.toml instead"
-            )
     for name, count in (
+        ("ElectionTick", raft.election_tick),
+        ("HeartbeatTick", raft.heartbeat_tick),
         ("SnapshotInterval", raft.snapshot_interval),
         ("KeepOldSnapshots", raft.keep_old_snapshots),
         ("LogEntriesForSlowFollowers", raft.log_entries_for_slow_followers),
@@ -443,6 +438,8 @@ def network(spec: NetworkCreate) -> None:
         if key == encryption.OPTION:
             encryption.asked_for(spec)
             continue
+        if key != MTU_OPTION and key.startswith(driver_options.DOCKER_PREFIX):
+            continue  # at most a warning; other keys may be a misspelt `encrypted`
         if key != MTU_OPTION:
             raise Unimplemented(f"network option {key} is not supported by this version of swarm-agent")
         if not (value.isascii() and value.isdigit() and int(value) in MTUS):
@@ -454,6 +451,7 @@ def network(spec: NetworkCreate) -> None:
         and int((spec.options or {}).get(MTU_OPTION, ipv6.SMALLEST_IPV6_MTU)) < ipv6.SMALLEST_IPV6_MTU
     ):
         raise InvalidSpec(f"IPv6 needs an MTU of {ipv6.SMALLEST_IPV6_MTU} or more", f"Options.{MTU_OPTION}")
+    driver_options.parse_vni(spec)
     ipam(spec)
 
 

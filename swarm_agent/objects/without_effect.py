@@ -35,7 +35,15 @@ def in_service(spec: ServiceSpec) -> list[str]:
 
 
 def in_cluster(spec: ClusterSpec) -> list[str]:
+    found = [
+        f"Raft.{name} {ticks} is stored but has no effect: set `timing` (lan or wan) in agent.toml instead"
+        for name, ticks, default in (
+            ("ElectionTick", spec.raft.election_tick, defaults.ELECTION_TICK),
+            ("HeartbeatTick", spec.raft.heartbeat_tick, defaults.HEARTBEAT_TICK),
+        )
+        if ticks and ticks != default
+    ]
     period = spec.dispatcher.heartbeat_period or 0
     if 0 < period < defaults.SHORTEST_HEARTBEAT_PERIOD:
-        return [f"nodes send a heartbeat every second, not every {period / defaults.SECOND:g} s"]
-    return []
+        found.append(f"nodes send a heartbeat every second, not every {period / defaults.SECOND:g} s")
+    return found

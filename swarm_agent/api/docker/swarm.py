@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import logging
 
 import msgspec
 
@@ -13,7 +14,7 @@ from swarm_agent.api.query import flag, version_of
 from swarm_agent.api.resolve import the_cluster
 from swarm_agent.ca.unlock import new_unlock_key, parse_unlock_key, shown
 from swarm_agent.http.server import HttpError, Request, Response, json_response
-from swarm_agent.objects import validate
+from swarm_agent.objects import validate, without_effect
 from swarm_agent.objects.commands import UpdateSwarm
 from swarm_agent.objects.defaults import cluster_defaults
 from swarm_agent.objects.errors import FailedPrecondition
@@ -30,6 +31,8 @@ from swarm_agent.objects.specs import (
 from swarm_agent.objects.underlay import DEFAULT_ADDR_POOL, HOST_PREFIX, NARROWEST, VXLAN_PORT, WIDEST
 from swarm_agent.store import Delete, Put
 
+log = logging.getLogger(__name__)
+
 ALREADY = (
     'This node is already part of a swarm. Use "docker swarm leave" to leave this swarm and join another one.'
 )
@@ -40,6 +43,8 @@ NOT_LOCKED = "swarm is not locked"
 async def init(backend: Backend, request: Request) -> Response:
     body = versions.init_of(normalise(parse_json(await request.body()), InitRequest), request.api_version)
     validate.cluster(body.spec or ClusterSpec())
+    for warning in without_effect.in_cluster(body.spec or ClusterSpec()):
+        log.warning(warning)  # the response has no place for it
     if body.availability and body.availability not in ("active", "pause", "drain"):
         raise HttpError(400, f'invalid Availability: "{body.availability}"')
     given = (body.spec or ClusterSpec()).ca_config

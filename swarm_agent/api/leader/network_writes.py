@@ -13,7 +13,7 @@ from swarm_agent.api.leader.writes import must_be_free, write_until
 from swarm_agent.api.resolve import resolve, the_cluster
 from swarm_agent.control import subnets
 from swarm_agent.http.server import HttpError, Response, json_response
-from swarm_agent.objects import defaults, encryption, validate
+from swarm_agent.objects import defaults, driver_options, encryption, validate
 from swarm_agent.objects.commands import CreateNetwork, PruneNetworks, RemoveNetwork
 from swarm_agent.objects.errors import AlreadyExists, FailedPrecondition, InvalidSpec
 from swarm_agent.objects.records import Network
@@ -31,8 +31,9 @@ async def create(backend: Backend, command: CreateNetwork) -> Response:
 
     await write_until(backend, f"network/{id_}", decide)
     unable = encryption.unable(backend.store.nodes.all()) if encryption.asked_for(command.spec) else ""
-    warning = f"{unable} cannot encrypt, and will run no tasks on this network" if unable else ""
-    return json_response({"Id": id_, "Warning": warning}, 201)
+    warnings = [f"{unable} cannot encrypt, and will run no tasks on this network"] if unable else []
+    warnings += driver_options.list_network_warnings(command.spec)
+    return json_response({"Id": id_, "Warning": "; ".join(warnings)}, 201)
 
 
 def created(view: View, id_: str, spec: NetworkCreate) -> Network:
@@ -48,6 +49,10 @@ def created(view: View, id_: str, spec: NetworkCreate) -> Network:
         encryption.must_be_possible(view.nodes.all())
     network = Network(id=id_, spec=msgspec.structs.replace(spec, driver=spec.driver or "overlay"))
     _subnets_are_free(view, network)
+    if vni := driver_options.parse_vni(spec):
+        for other in view.networks.all():
+            if vni == (other.vni or driver_options.parse_vni(other.spec)):
+                raise AlreadyExists(f"vxlan id {vni} is in use by network {other.spec.name}")
     return network
 
 

@@ -16,7 +16,16 @@ from swarm_agent.control.references import dealt_with, must_be_kept, resolve_con
 from swarm_agent.control.revisions import next_number, revise, revision_of
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.http.server import HttpError
-from swarm_agent.objects import defaults, features, go_types, name_servers, ports, validate, without_effect
+from swarm_agent.objects import (
+    defaults,
+    driver_options,
+    features,
+    go_types,
+    name_servers,
+    ports,
+    validate,
+    without_effect,
+)
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, Unimplemented
 from swarm_agent.objects.images import known_digest_kept
 from swarm_agent.objects.options import PREFIX, options
@@ -169,6 +178,7 @@ def warnings(view: View, usage: ClusterUsage, service: Service) -> list[str]:
     return (
         without_effect.in_service(service.spec)
         + name_servers.list_warnings(service.spec)
+        + driver_options.list_attachment_warnings(service.spec.task_template, view.nodes.all())
         + held(view, service.spec)
         + updates_without_room(view, usage, service)
         + volumes.list_warnings(view, service)
@@ -213,11 +223,6 @@ def _network_id(view: View, attachment: NetworkAttachmentConfig) -> str:
     target = attachment.target or ""
     if target in PREDEFINED_NETWORKS:
         return target
-    if attachment.driver_opts:
-        raise Unimplemented(
-            "not supported by this version of swarm-agent: driver options of a network attachment "
-            f"(TaskTemplate.Networks: DriverOpts {', '.join(sorted(attachment.driver_opts))} of {target}); no overlay here takes any"
-        )
     try:
         found = resolve(view, Network, target)
     except HttpError as err:

@@ -18,7 +18,7 @@ from swarm_agent.control.diagnostics import volumes
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.plan import forecast
 from swarm_agent.http.server import HttpError, Response, json_response
-from swarm_agent.objects import contents, defaults
+from swarm_agent.objects import contents, defaults, driver_options
 from swarm_agent.objects.commands import ApplyStack, RemoveStack
 from swarm_agent.objects.diff import service_diff
 from swarm_agent.objects.errors import AlreadyExists, InvalidSpec, NotFound, SwarmError, UserError
@@ -105,6 +105,7 @@ class _Draft:
             network = network_writes.created(self.view, self._backend.new_id(), spec)
             self.view.put(network)
             self.networks.append(network)
+            self.warnings += driver_options.list_network_warnings(spec)
             self._note("create", "network", spec.name)
         elif _settings(there.spec) != _settings(spec):
             self.warnings.append(

@@ -26,10 +26,10 @@ from swarm_agent.network.kernel.netlink_format import (
     RoutingRule,
     mac_of,
 )
-from swarm_agent.network.model.contract import HOST_LINK, NODE_NETNS, NODE_VNI, WIREGUARD_NETNS
+from swarm_agent.network.model.contract import HOST_LINK, NODE_NETNS, WIREGUARD_NETNS
 from swarm_agent.network.model.plan import NodePlan, OverlayPlan
 from swarm_agent.objects.ipv6 import NODE_SUBNET, NODE_SUBNETS6, Subnets6, ipv6_of, ipv6_on, part_of
-from swarm_agent.objects.underlay import Underlay
+from swarm_agent.objects.underlay import NODE_VNI, Underlay
 
 log = logging.getLogger(__name__)
 

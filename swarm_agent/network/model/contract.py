@@ -19,8 +19,6 @@ NODE_NETWORK_ID = "node"
 NODE_NETNS = "ov-node"
 WIREGUARD_NETNS = "ov-wg"
 """Where the tunnels of encrypted networks start, see ``encryption``."""
-NODE_VNI = 4095
-"""VXLAN id reserved for the node network; those of overlays start at 2**23."""
 HOST_LINK = "swarm0"
 """The host's end of the veth pair between host and ov-node. Packets that arrive on it were sent by tasks."""
 HOSTNAME_MARK = "@"

@@ -76,7 +76,7 @@ def test_a_forced_new_cluster_is_as_its_init_says(tmp_path: Path) -> None:
         ({"NodeNetwork": "10.224.0.0/12"}, "NodeNetwork"),
         ({"Availability": "sleepy"}, "invalid Availability"),
         ({"Spec": {"CAConfig": {"NodeCertExpiry": 5}}}, "minimum certificate expiry"),
-        ({"Spec": {"Raft": {"ElectionTick": 30}}}, "Raft.ElectionTick"),
+        ({"Spec": {"Raft": {"ElectionTick": -1}}}, "Raft.ElectionTick"),
     ],
 )
 def test_what_a_forced_new_cluster_cannot_do_is_refused_before_anything_is_done(

@@ -54,7 +54,7 @@ def test_attachment_options_without_effect_give_warnings(tmp_path):
         _, created = await home.ask(*service(options))
         assert created["Warnings"] == [
             "driver option colour of a network attachment has no effect",
-            "endpoint sysctls need Engine 27 and have no effect on old",
+            "endpoint sysctls need Engine 27 and have no effect on host1, old",
         ]
         assert (await home.get("/services/web"))["Spec"]["TaskTemplate"]["Networks"][0][
             "DriverOpts"

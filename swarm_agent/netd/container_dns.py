@@ -13,6 +13,7 @@ import dataclasses
 import errno
 import logging
 import socket
+import time
 from functools import cached_property
 from pathlib import Path
 
@@ -153,7 +154,8 @@ class ContainerDNS:
         sandbox, loop = zone.sandbox, asyncio.get_running_loop()
         loaders = self._loaders
         # Engines before 28 create the namespace after Join, shortly before the container's program starts.
-        poll_until, reported = loop.time() + _POLL_FOR_S, False
+        age = self._files.age(EndpointEntry, zone.endpoints[0].endpoint, time.time())
+        poll_until, reported = loop.time() + _POLL_FOR_S - max(age, 0), False
         while True:
             try:
                 async with contextlib.AsyncExitStack() as stack:

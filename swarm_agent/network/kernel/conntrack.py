@@ -17,7 +17,13 @@ from swarm_agent.network.kernel.netlink_format import Message, attribute, attrib
 from swarm_agent.network.kernel.watch import NETLINK_NETFILTER
 from swarm_agent.network.model.changes import Cut
 from swarm_agent.network.model.contract import NODE_NETNS
-from swarm_agent.network.model.flows import Flow, FlowFilter, match_cuts, match_stale_ports, match_stale_vips
+from swarm_agent.network.model.flows import (
+    FlowFilter,
+    TrackedFlow,
+    match_cuts,
+    match_stale_ports,
+    match_stale_vips,
+)
 from swarm_agent.network.model.plan import Plan
 from swarm_agent.objects.ipv6 import NODE_SUBNETS6, Subnets6, ipv4_on
 
@@ -81,7 +87,7 @@ def _enter(netns: str | None) -> contextlib.AbstractContextManager[None]:
 
 def _list_flows(
     kernel: Netlink, family: socket.AddressFamily, subnets6: Subnets6
-) -> Iterator[tuple[Flow, bytes]]:
+) -> Iterator[tuple[TrackedFlow, bytes]]:
     @cache
     def decode(packed: bytes) -> str:
         address = socket.inet_ntop(family, packed)
@@ -97,7 +103,7 @@ def _list_flows(
         if backend == destination and client != source:
             continue  # masqueraded egress: the destination port is another machine's
         translated = decode(backend) if backend != destination else ""
-        yield Flow(_PROTOCOLS[protocol], decode(destination), port, translated, backend_port), entry
+        yield TrackedFlow(_PROTOCOLS[protocol], decode(destination), port, translated, backend_port), entry
 
 
 def _build_deletion(entry: bytes) -> Message:

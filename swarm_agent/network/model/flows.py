@@ -12,7 +12,7 @@ from swarm_agent.network.model.contract import PortKey
 from swarm_agent.network.model.plan import NodePlan, OverlayPlan, PortPlan
 
 
-class Flow(NamedTuple):
+class TrackedFlow(NamedTuple):
     """A tracked connection. Addresses of the swarm's networks are in their IPv4 form, as in a plan."""
 
     protocol: str
@@ -22,7 +22,7 @@ class Flow(NamedTuple):
     backend_port: int
 
 
-FlowFilter = Callable[[Flow], bool]
+FlowFilter = Callable[[TrackedFlow], bool]
 
 
 def match_cuts(cuts: Sequence[Cut]) -> FlowFilter:
@@ -45,7 +45,7 @@ def match_stale_ports(node: NodePlan, ports: Mapping[PortKey, PortPlan]) -> Flow
     def is_task(address: str) -> bool:
         return ipaddress.ip_address(address) in network
 
-    def is_stale(flow: Flow) -> bool:
+    def is_stale(flow: TrackedFlow) -> bool:
         port = ports.get((flow.protocol, flow.port))
         if not flow.backend:
             return flow.protocol == "udp" and port is not None and bool(port.backends)
@@ -63,7 +63,7 @@ def match_stale_vips(overlay: OverlayPlan) -> FlowFilter:
     """Match an overlay's flows that contradict the plan, for when the previous plan is unknown."""
     present = {*overlay.locals, *overlay.remotes}
 
-    def is_stale(flow: Flow) -> bool:
+    def is_stale(flow: TrackedFlow) -> bool:
         backends = overlay.vips.get(flow.destination)
         if not flow.backend:
             return flow.protocol == "udp" and bool(backends)

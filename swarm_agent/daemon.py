@@ -33,6 +33,7 @@ from swarm_agent.ca.external import ExternalSigner
 from swarm_agent.config import DEFAULT_PATH, AgentConfig, check_devices, parse_config, read_config
 from swarm_agent.control.controllers import Controllers
 from swarm_agent.environment import Environment
+from swarm_agent.hijacked_streams import StreamLedger
 from swarm_agent.http.server import HttpServer
 from swarm_agent.log_format import set_up_logging
 from swarm_agent.manager.audit import AuditEntry
@@ -86,7 +87,7 @@ class Daemon:
         self._events: ClusterEvents | None = None
         self._events_of: Store | None = None
         self.api = Api(self)
-        self._server = HttpServer(self.api.handle)
+        self._server = HttpServer(self.api.handle, StreamLedger(config.socket))
         self._socket = ApiSocket(config.socket, config.engine_socket, Path(config.state_dir) / "net")
         self._tcp = TcpAccess(self._server, Path(config.api_tls_dir))
         self.observe = ObserveServer(self)

@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import socket
 
 from swarm_agent.agent.manager_clients import ManagerClients
 from swarm_agent.agent.session import first_to_end
+from swarm_agent.hijacked_streams import detach_socket
 from swarm_agent.http.client import EngineConnection, EngineUnreachable
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.rpc.grpc import Call
@@ -30,20 +32,19 @@ async def open_tunnel(engine_socket: str, managers: ManagerClients, wanted: Tunn
                 await call.write(TunnelPiece(request_id=wanted.request_id, error=str(err)))
                 await call.ended()
                 return
-            try:
+            sock, _ = await detach_socket(engine.reader, engine.writer)
+            with sock:
                 await call.write(TunnelPiece(request_id=wanted.request_id))
-                await first_to_end(_carry(call, engine), call.ended())
-            finally:
-                engine.close()
+                await first_to_end(_carry(call, sock), call.ended())
     except SwarmError as err:
         log.debug("the manager at %s ended its connection with this node's engine: %s", wanted.addr, err)
 
 
-async def _carry(call: Call, engine: EngineConnection) -> None:
+async def _carry(call: Call, engine: socket.socket) -> None:
     to_engine = asyncio.create_task(_to_engine(call, engine), name="tunnel to the engine")
     try:
         with contextlib.suppress(ConnectionError):
-            while data := await engine.reader.read(CHUNK):
+            while data := await asyncio.get_running_loop().sock_recv(engine, CHUNK):
                 await call.write(TunnelPiece(data))
         await call.write(TunnelPiece())
         await call.ended()  # the manager has all of it
@@ -52,11 +53,10 @@ async def _carry(call: Call, engine: EngineConnection) -> None:
         await asyncio.gather(to_engine, return_exceptions=True)
 
 
-async def _to_engine(call: Call, engine: EngineConnection) -> None:
+async def _to_engine(call: Call, engine: socket.socket) -> None:
     while True:
         piece: TunnelPiece = await call.read()
         if not piece.data:
-            engine.writer.write_eof()
+            engine.shutdown(socket.SHUT_WR)
             return
-        engine.writer.write(piece.data)
-        await engine.writer.drain()
+        await asyncio.get_running_loop().sock_sendall(engine, piece.data)

@@ -11,6 +11,7 @@ import contextlib
 import logging
 import socket
 import ssl
+import struct
 from pathlib import Path
 from typing import Any, Final
 
@@ -195,6 +196,9 @@ class _Tunnel:
         loop = asyncio.get_running_loop()
         up = asyncio.create_task(self._up(plain), name="api over TCP, up")
         try:
+            # Go's TLS takes a plain FIN for the end of the output, so send a reset if this process stops.
+            self._reset_on_close(enabled=True)
+            self._writer.transport.set_write_buffer_limits(0)
             with contextlib.suppress(ConnectionResetError):  # it left something unread
                 while data := await loop.sock_recv(plain, CHUNK):
                     self._tls.write(data)
@@ -202,6 +206,7 @@ class _Tunnel:
             with contextlib.suppress(ssl.SSLError):  # the client need not answer
                 self._tls.unwrap()
             await self._flush()
+            self._reset_on_close(enabled=False)
         finally:
             up.cancel()
             await asyncio.gather(up, return_exceptions=True)
@@ -211,6 +216,10 @@ class _Tunnel:
             async with asyncio.timeout(FAREWELL_S):
                 while await self._reader.read(CHUNK):
                     pass
+
+    def _reset_on_close(self, *, enabled: bool) -> None:
+        sock = self._writer.get_extra_info("socket")
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", enabled, 0))
 
     async def _up(self, plain: socket.socket) -> None:
         loop = asyncio.get_running_loop()

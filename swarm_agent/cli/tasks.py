@@ -31,6 +31,7 @@ SIZE_S = 10.0  # how long to try to set the terminal's size, which the engine re
 ENDED_S = 5.0  # how long the engine may take to know the exit code after the command's output has ended
 PAUSE_S = 0.02
 MULTIPLEXED = "application/vnd.docker.multiplexed-stream"
+SYSTEM_ERROR = 3  # the stream of a frame that holds an error of the daemon
 HEAD = struct.Struct(">BxxxL")  # of a piece: its stream, and its length
 
 
@@ -82,8 +83,10 @@ def execute(path: str, arguments: argparse.Namespace) -> None:
     sock, answer = _started(path, f"{command}/start", {"Tty": has_terminal})
     with sock, answer, _terminal(path, command) if has_terminal else contextlib.nullcontext():
         threading.Thread(target=_type, args=(sock,), daemon=True).start()
-        for stream, data in _pieces(answer.fp, framed=not has_terminal):
-            _put(stream, data)
+        # A reset only means unread input. The next call fails if output is missing.
+        with contextlib.suppress(ConnectionResetError):
+            for stream, data in _pieces(answer.fp, framed=not has_terminal):
+                _put(stream, data)
     sys.exit(_exit_code(path, command))
 
 
@@ -179,7 +182,7 @@ def logs(path: str, arguments: argparse.Namespace) -> None:
         connection.sock.settimeout(None)
         framed = answer.getheader("Content-Type") == MULTIPLEXED
         origins = _Origins(path)
-        for stream, line in _pieces(answer, framed=framed) if framed else ((1, line) for line in answer):
+        for stream, line in _pieces(answer, framed=framed) if framed else _split_lines(answer):
             _put(stream, origins.instead_of_details(line, stamped=arguments.timestamps))
     except BrokenPipeError:
         raise  # nobody reads what we write
@@ -245,8 +248,20 @@ def _pieces(source: Any, *, framed: bool) -> Iterator[tuple[int, bytes]]:
             end = HEAD.size + length
             if len(rest) < end:
                 break
+            if stream == SYSTEM_ERROR:
+                raise Failed(rest[HEAD.size : end].decode(errors="replace"))
             yield stream, rest[HEAD.size : end]
             rest = rest[end:]
+
+
+def _split_lines(source: http.client.HTTPResponse) -> Iterator[tuple[int, bytes]]:
+    """Unlike iterating over the response, this raises if it is truncated."""
+    rest = b""
+    while data := source.read1(CHUNK):
+        *lines, rest = (rest + data).split(b"\n")
+        yield from ((1, line + b"\n") for line in lines)
+    if rest:
+        yield 1, rest
 
 
 def _put(stream: int, data: bytes) -> None:

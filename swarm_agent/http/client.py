@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+import socket
+from collections.abc import AsyncIterator, Callable
 
 import h11
 
@@ -20,6 +21,12 @@ class EngineUnreachable(SwarmError):
     code = ""
 
 
+class TunnelSocket(socket.socket):
+    """A connection to another node's engine. ``broken``: its EOF is the tunnel's, not the engine's."""
+
+    broken = False
+
+
 class EngineConnection:
     """One connection, for one request after another."""
 
@@ -27,6 +34,7 @@ class EngineConnection:
         self.reader = reader
         self.writer = writer
         self.http = h11.Connection(h11.CLIENT, max_incomplete_event_size=MAX_HEAD)
+        self.is_broken: Callable[[], bool] = lambda: False  # see TunnelSocket
 
     @classmethod
     async def open(cls, path: str) -> EngineConnection:
@@ -53,7 +61,10 @@ class EngineConnection:
                 raise EngineUnreachable(f"the Docker Engine ended its response early: {err}") from err
             if event is not h11.NEED_DATA:
                 return event
-            self.http.receive_data(await self.reader.read(_CHUNK))
+            data = await self.reader.read(_CHUNK)
+            if not data and self.is_broken():
+                raise EngineUnreachable("the connection to the task's node was lost")
+            self.http.receive_data(data)
 
     async def response(self) -> h11.Response:
         """The head of the response. Informational responses (1xx) are skipped, except for an upgrade, which is an error."""

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Awaitable, Callable
 
 import h11
 
+from swarm_agent.hijacked_streams import INTERRUPTED, detach_socket, splice
 from swarm_agent.http.client import EngineConnection, EngineUnreachable
-from swarm_agent.http.server import CHUNK, HANDED_OVER, Request
+from swarm_agent.http.server import CHUNK, HANDED_OVER, HttpError, Request
 
 HOP_HEADERS = frozenset((b"connection", b"content-length", b"transfer-encoding", b"upgrade"))
 """Headers about one connection. They are left out when a complete response is passed on."""
@@ -30,6 +32,8 @@ async def pass_to(
     """As :func:`pass_through`, for a connection that is open, and another ``target`` than the client's."""
     client = request.connection
     try:
+        if await client.streams.is_interrupted(request.head):
+            raise HttpError(502, INTERRUPTED)
         upgrade = bool(request.header("upgrade"))
         headers = [
             (k, v) for k, v in request.head.headers.raw_items() if k.lower() not in (b"host", b"connection")
@@ -39,7 +43,10 @@ async def pass_to(
         await engine.send(h11.Request(method=request.head.method, target=target, headers=headers))
         if upgrade:
             await _send_body(request, engine)  # small: parameters of the stream that follows
-            await _upgraded(request, engine)
+            with client.streams.track(request.head) as complete:
+                await _upgraded(request, engine)
+                if not engine.is_broken():
+                    complete()
             return HANDED_OVER
         sending = asyncio.create_task(_send_body(request, engine))
         try:
@@ -89,8 +96,11 @@ async def _send_answer(
     headers = [(k, v) for k, v in headers if k.lower() not in ours]
     headers += [(k.encode(), v.encode()) for k, v in extra]
     headers.append((b"Connection", b"close"))
-    await client.send(h11.Response(status_code=response.status_code, reason=response.reason, headers=headers))
-    await _pass_body(request, engine, sending)
+    with client.streams.guard_exit_code(request.head) as before_body:
+        await client.send(
+            h11.Response(status_code=response.status_code, reason=response.reason, headers=headers)
+        )
+        await _pass_body(request, engine, sending, before_body)
 
 
 async def _response(engine: EngineConnection, sending: asyncio.Task[bool]) -> h11.Response:
@@ -105,10 +115,15 @@ async def _response(engine: EngineConnection, sending: asyncio.Task[bool]) -> h1
         receiving.cancel()
 
 
-async def _pass_body(request: Request, engine: EngineConnection, sending: asyncio.Task[bool] | None) -> None:
+async def _pass_body(
+    request: Request,
+    engine: EngineConnection,
+    sending: asyncio.Task[bool] | None,
+    before_body: Callable[[], Awaitable[None]] | None = None,
+) -> None:
     """Forward the body until the engine's response ends or the client disconnects."""
     gone = asyncio.create_task(_client_gone(request, sending))
-    copying = asyncio.create_task(_copy_body(request, engine))
+    copying = asyncio.create_task(_copy_body(request, engine, before_body))
     try:
         await asyncio.wait({gone, copying}, return_when=asyncio.FIRST_COMPLETED)
         if copying.done():
@@ -119,8 +134,12 @@ async def _pass_body(request: Request, engine: EngineConnection, sending: asynci
         await asyncio.gather(gone, copying, return_exceptions=True)
 
 
-async def _copy_body(request: Request, engine: EngineConnection) -> None:
+async def _copy_body(
+    request: Request, engine: EngineConnection, before_body: Callable[[], Awaitable[None]] | None
+) -> None:
     async for piece in engine.body():
+        if before_body is not None:
+            await before_body()
         if request.method != "HEAD" and piece:
             await request.connection.send(h11.Data(data=piece))
     await request.connection.send(h11.EndOfMessage())
@@ -173,26 +192,7 @@ async def _upgraded(request: Request, engine: EngineConnection) -> None:
 async def _splice(request: Request, engine: EngineConnection) -> None:
     """Copy raw bytes in both directions until the engine closes its side."""
     client = request.connection
-    early_client = client.http.trailing_data[0]
-    early_engine = engine.http.trailing_data[0]
-    if early_client:
-        engine.writer.write(early_client)
-    if early_engine:
-        client.writer.write(early_engine)
-    up = asyncio.create_task(_copy(client.reader, engine.writer))
-    down = asyncio.create_task(_copy(engine.reader, client.writer))
-    try:
-        await down  # not ``up``: a client may close its half long before the session ends
-    finally:
-        up.cancel()
-        down.cancel()
-        await asyncio.gather(up, down, return_exceptions=True)
-
-
-async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    with contextlib.suppress(ConnectionError):
-        while data := await reader.read(CHUNK):
-            writer.write(data)
-            await writer.drain()
-        if writer.can_write_eof():
-            writer.write_eof()
+    sock, received = await detach_socket(engine.reader, engine.writer)
+    with sock:
+        client.writer.write(engine.http.trailing_data[0] + received)
+        await splice(client.reader, client.writer, sock, client.http.trailing_data[0])

@@ -19,6 +19,7 @@ import h11
 import msgspec
 
 from swarm_agent.connection_limiter import Gate, Visitor, open_streams
+from swarm_agent.hijacked_streams import StreamLedger
 from swarm_agent.objects.errors import InvalidSpec, SwarmError, UserError
 from swarm_agent.objects.limits import API_BODY, API_HEAD, API_IDLE, API_SOCKET
 
@@ -146,8 +147,11 @@ Handler = Callable[[Request], Awaitable[Any]]
 class ClientConnection:
     """One client connection. ``client``: who it is, for the log."""
 
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, client: str) -> None:
+    def __init__(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, client: str, streams: StreamLedger
+    ) -> None:
         self.client = client
+        self.streams = streams
         self.reader = reader
         self.writer = writer
         self.http = h11.Connection(h11.SERVER, max_incomplete_event_size=API_HEAD)
@@ -196,7 +200,8 @@ def _head(status: int, headers: list[tuple[str, str]]) -> h11.Response:
 class HttpServer:
     """Serves a unix socket, and connections that others accept."""
 
-    def __init__(self, handler: Handler) -> None:
+    def __init__(self, handler: Handler, streams: StreamLedger | None = None) -> None:
+        self._streams = streams or StreamLedger()
         self._handler = handler
         self._gate = Gate("api socket", self.serve, API_SOCKET)
         self._idle: dict[asyncio.StreamWriter, None] = {}  # between two requests, idle for longest first
@@ -211,7 +216,7 @@ class HttpServer:
     async def serve(self, sock: socket.socket, visitor: Visitor, client: str = "") -> None:
         """Answer the requests of one connection, until it ends. ``client``: who it is, if more is known than where it comes from."""
         reader, writer = await open_streams(sock, limit=API_HEAD)
-        connection = ClientConnection(reader, writer, client or visitor.source)
+        connection = ClientConnection(reader, writer, client or visitor.source, self._streams)
         try:
             first = await connection.next_event()
             visitor.proved()

@@ -45,6 +45,7 @@ class LogLine(NamedTuple):
     stamp: bytes  # its time, as the engine writes it; "" of a terminal, unless the client wants it
     details: bytes  # what the log driver adds, if the client wants it
     text: bytes
+    gap: bool = False  # a warning that lines are missing
 
 
 class _Source:
@@ -297,7 +298,7 @@ class LogReading:
     def _gap(self, task: Task, node: str, tasks: int, trouble: str) -> LogLine:
         which = "" if tasks == 1 else f" of {tasks} tasks"
         text = f"warning: incomplete log stream: lines{which} are missing from node {node}: {trouble}\n"
-        return LogLine(task, STDERR, _rfc3339(self._now()), b"", text.encode())
+        return LogLine(task, STDERR, _rfc3339(self._now()), b"", text.encode(), gap=True)
 
 
 _Piece = tuple[_Request, LogPiece]

@@ -8,6 +8,7 @@ import socket
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 
 from swarm_agent.ca.ca import Subject
+from swarm_agent.http.client import TunnelSocket
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.rpc.messages import TunnelPiece, TunnelWanted
 
@@ -21,7 +22,8 @@ Ask = Callable[[str, TunnelWanted], Awaitable[bool]]
 class _Request:
     """``sock`` is the manager's end; the client of the engine has the other one."""
 
-    def __init__(self, node_id: str, sock: socket.socket) -> None:
+    def __init__(self, node_id: str, sock: socket.socket, peer: TunnelSocket) -> None:
+        self.peer = peer
         self.node_id = node_id
         self.sock = sock
         self.answer: asyncio.Future[str] = asyncio.get_running_loop().create_future()
@@ -39,10 +41,11 @@ class NodeTunnels:
 
     async def open(self, node_id: str) -> socket.socket:
         """A connection with a node's engine, as if it were that engine's socket. Raises SwarmError."""
-        ours, theirs = socket.socketpair()
+        ours, other = socket.socketpair()
+        theirs = TunnelSocket(fileno=other.detach())
         ours.setblocking(False)
         request_id = self._new_id()
-        request = self._requests[request_id] = _Request(node_id, ours)
+        request = self._requests[request_id] = _Request(node_id, ours, theirs)
         try:
             await self._connected(request, TunnelWanted(request_id, self._addr))
         except BaseException:
@@ -78,7 +81,7 @@ class NodeTunnels:
         if first.error:
             return
         loop = asyncio.get_running_loop()
-        receiving = asyncio.create_task(_receive(request.sock, pieces), name=f"tunnel of {caller.node_id}")
+        receiving = asyncio.create_task(_receive(request, pieces), name=f"tunnel of {caller.node_id}")
         try:
             with contextlib.suppress(ConnectionError):
                 while data := await loop.sock_recv(request.sock, CHUNK):
@@ -92,16 +95,19 @@ class NodeTunnels:
             request.sock.close()
 
 
-async def _receive(sock: socket.socket, pieces: AsyncIterator[TunnelPiece]) -> None:
+async def _receive(request: _Request, pieces: AsyncIterator[TunnelPiece]) -> None:
     """Until the engine has closed the connection, or the node is gone."""
     loop = asyncio.get_running_loop()
+    sock, broken = request.sock, True
     try:
         async for piece in pieces:
             if not piece.data:
+                broken = False
                 return
             await loop.sock_sendall(sock, piece.data)
     except ConnectionError:
-        return  # the client has left
+        broken = False  # the client has left
     finally:
+        request.peer.broken = broken
         with contextlib.suppress(OSError):
             sock.shutdown(socket.SHUT_WR)

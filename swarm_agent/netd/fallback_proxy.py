@@ -20,7 +20,7 @@ import logging
 import re
 import socket
 import time
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
 from typing import Final, NamedTuple
 from urllib.parse import quote, unquote, urlsplit
@@ -28,6 +28,7 @@ from urllib.parse import quote, unquote, urlsplit
 import h11
 
 from swarm_agent import service_manager
+from swarm_agent.hijacked_streams import INTERRUPTED, StreamLedger, detach_socket, splice
 from swarm_agent.http_connection import ServerConnection
 
 log = logging.getLogger(__name__)
@@ -279,14 +280,16 @@ class StandIn:
             is_back = who is not Whose.ENGINE and await self._agent_is_back()
             self._got_through(asyncio.current_task())
             if is_back:
-                await self._carry(connection, self._offer.path, head)
+                await self._carry(connection, self._offer.path, head, request)
             elif who is Whose.AGENT:
                 # our own clients treat it as if nobody answered
                 await _refuse(connection, _AWAY, (AWAY_HEADER, "away"))
+            elif await StreamLedger(self._offer.path).is_interrupted(request):
+                await _refuse(connection, INTERRUPTED, status=502)
             else:
                 if not _TAKES_OVER.fullmatch(path):
                     head = _for_one_call(request) + connection.unparsed
-                carrying = self._carry(connection, self._offer.engine, head)
+                carrying = self._carry(connection, self._offer.engine, head, request)
                 await (self._until_back(carrying) if path == "/events" else carrying)
         except h11.ProtocolError:  # its text may quote a header with credentials
             log.debug("a client sent an invalid request")
@@ -313,7 +316,9 @@ class StandIn:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _carry(self, connection: ServerConnection, path: str, head: bytes) -> None:
+    async def _carry(
+        self, connection: ServerConnection, path: str, head: bytes, request: h11.Request
+    ) -> None:
         """Send the request on to the socket at ``path``, with all that follows in both directions, until the answer ends."""
         try:
             there, onward = await asyncio.open_unix_connection(path)
@@ -323,17 +328,36 @@ class StandIn:
                 f"nobody answers at {path}: {error.strerror}. Is the Docker Engine running (systemctl status docker)?",
             )
             return
+        streams, call = StreamLedger(self._offer.path), path_of(request.target.decode())
+        if _TAKES_OVER.fullmatch(call):
+            sock, _ = await detach_socket(there, onward)
+            with sock, streams.track(request) as complete:
+                await splice(connection.reader, connection.writer, sock, head)
+                complete()
+            return
         try:
             onward.write(head)
             up = asyncio.create_task(_copy(connection.reader, onward))
             up.add_done_callback(lambda done: _ended(done, onward))
             try:
+                if call.endswith("/wait"):
+                    with streams.guard_exit_code(request) as before_body:
+                        await _begin_response(there, connection.writer, before_body)
                 await _copy(there, connection.writer)
             finally:
                 up.cancel()
                 await asyncio.gather(up, return_exceptions=True)
         finally:
             onward.close()
+
+
+async def _begin_response(
+    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, before_body: Callable[[], Awaitable[None]]
+) -> None:
+    writer.write(await reader.readuntil(b"\r\n\r\n"))
+    data = await reader.read(CHUNK)
+    await before_body()
+    writer.write(data)
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -359,6 +383,8 @@ def _for_one_call(request: h11.Request) -> bytes:
     return b"\r\n".join([*lines, b"Connection: close", b"", b""])
 
 
-async def _refuse(connection: ServerConnection, message: str, *headers: tuple[str, str]) -> None:
+async def _refuse(
+    connection: ServerConnection, message: str, *headers: tuple[str, str], status: int = 503
+) -> None:
     body = json.dumps({"message": message}).encode() + b"\n"
-    await connection.respond(503, "application/json", body, headers)
+    await connection.respond(status, "application/json", body, headers)

@@ -18,6 +18,7 @@ from swarm_agent.objects.errors import NoLeader
 from swarm_agent.objects.records import Service, Task
 
 RAW, MULTIPLEXED = "application/vnd.docker.raw-stream", "application/vnd.docker.multiplexed-stream"
+SYSTEM_ERROR = 3  # clients exit with an error at a frame of this stream
 _LINES = re.compile(r"[0-9]{1,18}")
 _FLAGS = ("stdout", "stderr", "follow", "timestamps", "details")
 
@@ -64,10 +65,14 @@ async def _stream(
 async def _shown(
     found: AsyncGenerator[list[LogLine], None], options: dict[str, str], *, terminal: bool
 ) -> AsyncGenerator[bytes, None]:
+    incomplete = False
     async with aclosing(found):
         async for lines in found:
+            incomplete = incomplete or any(line.gap for line in lines)
             texts = ((line.stream, _text(line, options)) for line in lines)
             yield b"".join(text if terminal else _frame(stream, text) for stream, text in texts)
+    if incomplete and not terminal and "follow" not in options:
+        yield _frame(SYSTEM_ERROR, b"Error grabbing logs: some logs could not be retrieved\n")
 
 
 def _text(line: LogLine, options: dict[str, str]) -> bytes:

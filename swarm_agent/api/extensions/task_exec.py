@@ -11,7 +11,7 @@ from swarm_agent.api.backend import Backend
 from swarm_agent.api.leader.execute import note
 from swarm_agent.api.resolve import resolve, the_cluster
 from swarm_agent.connection_limiter import open_streams
-from swarm_agent.http.client import MAX_HEAD, EngineConnection
+from swarm_agent.http.client import MAX_HEAD, EngineConnection, TunnelSocket
 from swarm_agent.http.proxy import pass_to
 from swarm_agent.http.server import HttpError, Request
 from swarm_agent.objects.normalise import parse_json
@@ -70,5 +70,7 @@ async def _pass(backend: Backend, request: Request, task: Task, path: str) -> ob
     if task.node_id == backend.node_id:
         engine = await EngineConnection.open(backend.engine.socket_path)
     else:
-        engine = EngineConnection(*await open_streams(await backend.engine_of(task.node_id), limit=MAX_HEAD))
+        sock = await backend.engine_of(task.node_id)
+        engine = EngineConnection(*await open_streams(sock, limit=MAX_HEAD))
+        engine.is_broken = lambda: isinstance(sock, TunnelSocket) and sock.broken
     return await pass_to(engine, request, target)

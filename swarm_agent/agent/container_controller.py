@@ -174,6 +174,8 @@ class ContainerController:
             body = create_body(self.task, revision, wiring, files, self._cluster_id, nano_cpus)
             host_config = body["HostConfig"]
             host_config["Mounts"] = self._socket.redirect(host_config["Mounts"], self.task.service_labels)
+            if self._lease is not None:
+                host_config["Devices"] = [*host_config.get("Devices", ()), self._lease.describe_permit(name)]
             version = (await self._engine.versions()).negotiate()
             connect = add_endpoint_sysctls(dict(wiring.connect), get_sysctls(revision.template))
             body, connect = adapt_container(shape(body), connect, version)
@@ -284,7 +286,8 @@ class ContainerController:
 
     async def _call_start(self, name: str, container_id: str) -> None:
         try:
-            await self._engine.call("POST", f"/containers/{name}/start", timeout_s=120)
+            with self._lease.permit_start(name) if self._lease is not None else contextlib.nullcontext():
+                await self._engine.call("POST", f"/containers/{name}/start", timeout_s=120)
         except EngineError:
             if self._lease is not None:
                 self._lease.ended(container_id)  # the engine refuses, so nothing runs

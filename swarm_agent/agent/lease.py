@@ -11,7 +11,8 @@ import asyncio
 import contextlib
 import json
 import logging
-from collections.abc import Callable
+import os
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Protocol
 
@@ -45,6 +46,11 @@ class LeaseGuard(Protocol):
 
     def awake(self) -> bool:
         """Whether the guard is running."""
+
+    def locate_permit(self, name: str) -> str:
+        """The path of a device that exists only while the container of this name may be started."""
+
+    def permit_start(self, name: str) -> contextlib.AbstractContextManager[None]: ...
 
 
 class LeaseFolder:
@@ -80,6 +86,22 @@ class LeaseFolder:
         except (OSError, ValueError):
             return False
         return self._now() - seen < GUARD_SILENT_S
+
+    def locate_permit(self, name: str) -> str:
+        return str(
+            self._folder / f"{name}.only-swarm-agent-starts-a-strict-singleton"
+        )  # the engine quotes it
+
+    @contextlib.contextmanager
+    def permit_start(self, name: str) -> Iterator[None]:
+        permit = Path(self.locate_permit(name))
+        permit.unlink(missing_ok=True)
+        with Path(os.devnull).open("rb") as device:
+            permit.symlink_to(f"/proc/{os.getpid()}/fd/{device.fileno()}")  # dangles if this process dies
+            try:
+                yield
+            finally:
+                permit.unlink(missing_ok=True)
 
 
 class Lease:
@@ -156,6 +178,17 @@ class Lease:
         self._guard.put(container, self.until)
         self._covered[container] = None
         self._news.set()
+
+    def describe_permit(self, name: str) -> dict[str, str]:
+        """An entry of ``HostConfig.Devices`` with which the engine refuses starts outside ``permit_start``.
+
+        Not a mount, because ``docker cp`` needs the sources of those.
+        """
+        path = self._guard.locate_permit(name)
+        return {"PathOnHost": path, "PathInContainer": os.devnull, "CgroupPermissions": "rwm"}
+
+    def permit_start(self, name: str) -> contextlib.AbstractContextManager[None]:
+        return self._guard.permit_start(name)
 
     def runs(self, container: str) -> None:
         """The container was seen running. If it is not under the lease yet (because records were lost), it is from now on; without a valid lease

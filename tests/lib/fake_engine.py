@@ -102,6 +102,7 @@ class FakeEngine:
         self.volumes: dict[str, dict[str, Any]] = {}  # by name, as the engine lists them
         self.api = ApiVersions(newest=(1, 48), oldest=(1, 44))
         self.plugins: list[dict[str, Any]] = []  # managed ones, as the engine lists them
+        self.permits: set[str] = set()  # the devices below /permits that exist
         self.starts = 0  # of all containers together
         self.generic: list[dict[str, Any]] = []  # GenericResources of /info
         self.on_call: Callable[[str, str], None] = lambda method, path: None
@@ -319,6 +320,11 @@ class FakeEngine:
         if container.running:
             return Answer(304, (), b"")
         program = self.images[_tagged(container.body["Image"])]
+        for device in (container.body.get("HostConfig") or {}).get("Devices") or ():
+            if (path := device["PathOnHost"]).startswith("/permits/") and path not in self.permits:
+                return _message(
+                    500, f'error gathering device information while adding custom device "{path}"'
+                )
         await asyncio.sleep(program.start_s)
         if program.start_error:
             container.exit_code, container.error = 127, program.start_error

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 from collections.abc import Callable
 
@@ -35,6 +36,17 @@ class FakeGuard:
 
     def awake(self) -> bool:
         return self.up
+
+    def locate_permit(self, name):
+        return f"/permits/{name}"
+
+    @contextlib.contextmanager
+    def permit_start(self, name):
+        self._engine.permits.add(self.locate_permit(name))
+        try:
+            yield
+        finally:
+            self._engine.permits.discard(self.locate_permit(name))
 
     def power_cut(self) -> None:
         """What is on the leases' file system is gone."""

@@ -116,6 +116,7 @@ class Core:
         if self.may_campaign:
             self.become_pre_candidate()
         elif not self.removed and self.raft_id not in self.conf_voters:
+            self.leader = 0
             self._reset_election()
             for voter in sorted(self.conf_voters):
                 self.say(Knock(self.raft_id, voter, self.term))

@@ -67,6 +67,16 @@ def test_t_4_2_1_a_learner_neither_counts_nor_runs() -> None:
     assert leader.log.commit == 0
 
 
+def test_learner_forgets_a_silent_leader() -> None:
+    core = make(2, members(1, learners=[2]), term=1)
+    for _ in range(2):
+        core.step(Heartbeat(1, 2, 1, 0))
+        assert core.leader == 1
+        ticks(core, 50)
+        assert core.leader == 0
+        assert not core.read_index(1)
+
+
 def test_t_4_2_2_a_leader_is_not_removed_while_it_leads() -> None:
     core = make()
     elect(core)

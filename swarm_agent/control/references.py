@@ -90,7 +90,7 @@ def _must_exist(view: View, kind: str, refs: list[Reference]) -> None:
 
 
 def must_be_kept(view: View, revision: Revision) -> None:
-    """Check that all secrets and configs of a revision still exist, before a rollback to it.
+    """Check that all secrets, configs and networks of a revision still exist, before a rollback to it.
 
     Raises:
         InvalidSpec: one was removed, or its version no longer exists.
@@ -98,6 +98,9 @@ def must_be_kept(view: View, revision: Revision) -> None:
     refs = list(references(defaults.container(revision.template)))
     for kind in ("secret", "config"):
         _must_exist(view, kind, [r for r in refs if r.kind == kind])
+    for network_id in revision.networks:
+        if view.networks.get(network_id) is None:
+            raise InvalidSpec(f"network {network_id} not found")
     numbers = [c.number for c in revision.contents]
     for i, ref in enumerate(refs):
         number = numbers[i] if i < len(numbers) else 0

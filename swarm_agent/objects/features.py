@@ -42,6 +42,8 @@ LEVELS: dict[int, Level] = {
             "volume claims, and the details of each node's volumes",
             "resource usage reports from nodes",
             "endpoint sysctls of a service's networks",
+            "announced restarts of agents, and tasks that serve until their replacement runs",
+            "rejection of writes that leave a service without its secret, config or network",
             # one line for each addition
         ),
         in_spec=lambda spec: "an endpoint sysctl" if get_sysctls(spec.task_template) else "",

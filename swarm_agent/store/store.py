@@ -29,6 +29,7 @@ from swarm_agent.objects.records import (
     Task,
     VolumeClaim,
 )
+from swarm_agent.store.integrity import REFERENCED, keeps_references
 from swarm_agent.store.pending_view import PendingView
 from swarm_agent.store.sharing import Sharing
 from swarm_agent.store.snapshots import NewerFormat, SnapshotView, read_snapshot
@@ -290,13 +291,17 @@ class Store:
 
     # --- one group ---------------------------------------------------------------------------------------------
     def _group(self, group: Group, index: int, now: int, changes: list[Change]) -> bool:
-        claiming = False
+        claiming = releasing = False
         for write in group.writes:
             if not self._is_current(write):
                 return False
             claiming = claiming or (type(write) is Put and type(write.record) in _WITH_CLAIMS)
+            releasing = releasing or (type(write) is Delete and write.kind in REFERENCED)
         # Format 1 had no such check, and a replay must accept what was accepted then.
         if claiming and not migration.is_format_1(self.cluster) and not self._is_unique(group):
+            return False
+        checked = (claiming or releasing) and self.feature_level >= features.LEVEL_4
+        if checked and not keeps_references(self, group):
             return False
         for write in group.writes:
             if isinstance(write, Put):

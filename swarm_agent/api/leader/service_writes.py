@@ -39,6 +39,7 @@ async def create(backend: Backend, command: CreateService) -> Response:
         must_be_free(backend.store, id_)
         if name_is_taken(backend.store.services, spec.name or ""):
             raise AlreadyExists(f"name conflicts with an existing object: service {spec.name} already exists")
+        resolved(backend.store, spec)  # a network may have been removed meanwhile
         service, revision = created(backend, backend.store, id_, spec, command.registry_auth)
         return [Put(revision, 0), Put(service, 0)]
 
@@ -55,6 +56,7 @@ async def update(backend: Backend, command: UpdateService) -> Response:
     acceptable(backend, backend.store, spec, service.spec)
 
     def change(now: Service) -> list[Put | Delete]:
+        resolved(backend.store, spec)  # a network may have been removed meanwhile
         auth = command.registry_auth or now.registry_auth
         changed, revision = updated(
             backend, backend.store, now, spec, auth

@@ -83,6 +83,7 @@ class Transaction:
         self._to_place: set[str] = set()  # ids of their revisions
         self._placing = 0  # approximate additional cost of placing them
         self.health: dict[str, Health] = {}  # by service id, computed once per pass
+        self.updating: dict[str, set[int | str]] = {}  # by service id, a cache of ``update_budget``
         self.unmet: dict[str, str] = {}  # by service id, the unmet dependency, computed once per pass
         self.last_join: int | None = None  # the latest ``Node.active_since``, computed once per pass
         self.for_health: list[Key] = []  # keys that wait until more tasks of their service run
@@ -159,6 +160,10 @@ class Transaction:
     def wake_by(self, key: Key, at: int) -> None:
         """As :meth:`wake`, but keeps an earlier time that was already requested."""
         self.latest[key] = min(at, self.latest.get(key, at))
+
+    def changed_at(self, task: Task) -> int:
+        """When the task was last written, including by this pass."""
+        return self.now if (Task, task.id) in self._written else task.updated_at
 
     def wait_for_health(self, key: Key) -> None:
         """Reconcile ``key`` again when another task of its service runs."""

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from swarm_agent.ca.join_server import ManagerAddress
+from swarm_agent.control.orchestrator.slot import FREED_BY_THE_OLD
 from swarm_agent.objects import defaults
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.options import options
@@ -48,19 +49,37 @@ def held(store: Store, task: Task) -> bool:
         return False
     if node.spec.availability == "drain" or defaults.is_job(service.spec) or _singleton(store, task):
         return False
-    following = None
+    following, awaited = None, False
     for other in store.tasks.by("slot", slot_index_key(task.service_id, task.slot_key)):
         if other.ready:
             return False
+        awaited = awaited or (task.displaced and _is_worth_waiting_for(other, task))
         if (
             other.id != task.id
             and other.desired_state == TaskState.RUNNING
             and not other.status.state.terminal
         ):
             following = other
-    return (
+    # Below feature level 4 no task is marked as displaced, and only the first replacement counts.
+    return awaited or (
         following is not None and following.cause == NODE_DOWN and following.node_id not in ("", task.node_id)
     )
+
+
+def _is_worth_waiting_for(new: Task, old: Task) -> bool:
+    """Whether ``new``, or its next attempt, can make progress while ``old`` runs."""
+    if new.desired_state > TaskState.RUNNING:
+        return False
+    if not new.node_id:
+        return may_be_placed(new)
+    # Before it starts a prepared task that must not overlap, the orchestrator clears ``displaced``.
+    return new.desired_state == TaskState.READY or new.status.state.terminal or new.node_id != old.node_id
+
+
+def may_be_placed(task: Task) -> bool:
+    """Whether a task without a node waits only for the scheduler, or for a node to return."""
+    codes = {reason.code for reason in task.reasons}
+    return not codes or ("ready" in codes and codes.isdisjoint({*FREED_BY_THE_OLD, "affinity"}))
 
 
 def told(store: Store, task: Task) -> Task:

@@ -9,7 +9,7 @@ import asyncio
 import functools
 import logging
 from collections import defaultdict
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 
 import msgspec
 
@@ -140,6 +140,8 @@ class Dispatcher:
         for node in self._store.nodes.all():
             if node.status.state != NodeState.DOWN:
                 self._liveness.wait_for(node.id, loop.time() + grace)
+                if node.status.pause and node.id not in self._heard:
+                    self._liveness.excuse(node.id, loop.time() + node.status.pause / defaults.SECOND)
                 try:
                     await self._change_node(node.id, self._unknown)
                 except SwarmError as err:
@@ -235,6 +237,7 @@ class Dispatcher:
                 case Pausing(seconds):
                     until = asyncio.get_running_loop().time() + claims.pause(seconds)
                     self._liveness.excuse(node_id, until)
+                    await self._change_node(node_id, functools.partial(self._with_pause, seconds))
                     return  # the end of the session confirms the announcement to the node
                 case Leaving():
                     session.leaving = True
@@ -352,6 +355,8 @@ class Dispatcher:
                     if change.old is None:  # it was issued a certificate, but may never have received it
                         first = asyncio.get_running_loop().time() + FIRST_HELLO_S
                         self._liveness.wait_for(node.id, first)
+                    elif change.old.spec.availability != node.spec.availability:
+                        self._recheck_held(self._store.tasks.by("node", node.id))
                     managers = managers or _managers_see(change)
                     session = self.sessions.get(node.id)
                     if session is not None:
@@ -375,12 +380,14 @@ class Dispatcher:
                 session.outbox.changed(task.id)
                 session.touch()
         row: Task = change.row
-        if row.cause == assignments.NODE_DOWN:  # its predecessor may keep running until this task runs
-            for other in self._store.tasks.by("slot", slot_index_key(row.service_id, row.slot_key)):
-                session = self.sessions.get(other.node_id)
-                if session is not None:
-                    session.outbox.changed(other.id)
-                    session.touch()
+        self._recheck_held(self._store.tasks.by("slot", slot_index_key(row.service_id, row.slot_key)))
+
+    def _recheck_held(self, tasks: Iterable[Task]) -> None:
+        """Whether a task keeps running (``assignments.held``) depends on its slot and its node."""
+        for task in tasks:
+            if assignments.draining(task) and (session := self.sessions.get(task.node_id)) is not None:
+                session.outbox.changed(task.id)
+                session.touch()
 
     # --- liveness --------------------------------------------------------------------------------------------------
     def _beat(self, node_id: str, period_s: float) -> None:
@@ -518,10 +525,17 @@ class Dispatcher:
         )
 
     def _with_state(self, node: Node, state: NodeState, message: str) -> Node:
-        since = 0
+        since, pause = 0, node.status.pause
         if state == NodeState.DOWN:
-            since = node.status.since or self._store.now
-        status = msgspec.structs.replace(node.status, state=state, message=message, since=since)
+            since, pause = node.status.since or self._store.now, 0
+        status = msgspec.structs.replace(node.status, state=state, message=message, since=since, pause=pause)
+        return msgspec.structs.replace(node, status=status)
+
+    def _with_pause(self, seconds: float, node: Node) -> Node:
+        """Record an announced restart for later leaders."""
+        if self._store.feature_level < features.LEVEL_4:
+            return node
+        status = msgspec.structs.replace(node.status, pause=int(claims.pause(seconds) * defaults.SECOND))
         return msgspec.structs.replace(node, status=status)
 
     def _left(self, node: Node) -> Node:

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from swarm_agent.control.scheduler.usage import bare
 from swarm_agent.dispatcher import attachments
-from swarm_agent.dispatcher.assignments import SILENT, holds_addresses, kept
+from swarm_agent.dispatcher.assignments import SILENT, holds_addresses, kept, may_be_placed
 from swarm_agent.dispatcher.hostnames import derive_hostnames
 from swarm_agent.dispatcher.published_ports import IngressPorts, host_ports, published
 from swarm_agent.network.model.contract import (
@@ -479,6 +479,8 @@ def _shown_of_task(task: Task) -> tuple[object, ...]:
         task.status.addresses,
         state == TaskState.RUNNING and task.status.container,
         task.cause,
+        task.displaced,
+        not task.node_id and may_be_placed(task),
         task.revision_id,
         task.service_name,
     )

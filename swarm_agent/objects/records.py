@@ -183,6 +183,7 @@ class NodeStatus(Part, frozen=True, kw_only=True):
     addr: str = ""
     since: int = 0  # when it was marked down, nanoseconds; 0 while it is not down
     fenced: bool = False  # it is down, and everything that it ran under a lease (strict singletons) has ended
+    pause: int = 0  # the announced duration of its daemon's restart, nanoseconds; 0 once it is back or down
 
 
 class Node(Record, frozen=True, kw_only=True, tag="node"):
@@ -327,6 +328,7 @@ class Task(Record, frozen=True, kw_only=True, tag="task"):
     start_after: int = 0  # do not start before this time (restart delay), nanoseconds
     attempt: int = 0  # how many restarts of this slot and revision preceded it
     cause: str = ""  # why it was created: "create", "scale", "update", "restart", "node down", "drain", "rebalance", "run"
+    displaced: bool = False  # it lost its node, and serves until its replacement does if the node returns
     preset: str = ""  # global modes: the node it belongs to
     iteration: int = 0  # jobs: the run it belongs to
     failures: int = 0  # consecutive early failures of this slot; determines the restart delay

@@ -113,9 +113,7 @@ class Decisions:
             ):
                 policies = [_policy(service), _policy(before)]  # it may be taken back in the same entry
                 if not any(_runs(t) for t in here):
-                    if not _failed_there(service, here) and not any(
-                        t.id in self._down and _live(t) for t in _present(service, here)
-                    ):
+                    if not any(t.id in self._down and _live(t) for t in _present(service, here)):
                         between[slot_key] = change.new
                         ended.append(change.new)
                     if (
@@ -286,10 +284,6 @@ def _over(ended: Task, here: list[Task]) -> bool:
 
 def _present(service: Service, here: list[Task]) -> list[Task]:
     return [t for t in here if t.revision_id == service.revision_id]
-
-
-def _failed_there(service: Service, here: list[Task]) -> bool:
-    return any(t.status.state in BY_ITSELF for t in _present(service, here))
 
 
 def _moves_there(here: list[Task]) -> bool:

@@ -13,6 +13,7 @@ from swarm_agent.control.names import names_itself
 from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.orchestrator.constraint_enforcer import misplaced
 from swarm_agent.control.orchestrator.restart import attempt_of, ended_at, restart
+from swarm_agent.control.orchestrator.update_budget import claim_turn
 from swarm_agent.control.revisions import same_but_placement
 from swarm_agent.control.scheduler.rejections import ADDRESS
 from swarm_agent.control.scheduler.usage import takes_tasks
@@ -30,7 +31,7 @@ from swarm_agent.control.tasks import (
     stopped,
 )
 from swarm_agent.control.transaction import Health, Key, KeyKind, Transaction
-from swarm_agent.objects import defaults
+from swarm_agent.objects import defaults, features
 from swarm_agent.objects.constraints import node_matches
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.options import options
@@ -174,6 +175,10 @@ def _reject(p: Transaction, task: Task) -> None:
 
 def _lost(p: Transaction, service: Service, task: Task, cause: str) -> None:
     """Replace a task that lost its node, at once and elsewhere. In global modes, the slot ends with the node."""
+    cluster = p.view.cluster
+    if cause == "node down" and cluster is not None and cluster.feature_level >= features.LEVEL_4:
+        exclusive = task.preset or defaults.is_job(service.spec) or options(service.spec.labels).singleton
+        task = msgspec.structs.replace(task, displaced=not exclusive)
     aim(p, task, TaskState.SHUTDOWN)
     if task.preset or _stood_in_for(p, service, task):
         return
@@ -250,7 +255,7 @@ def _hand_over(p: Transaction, service: Service, tasks: list[Task]) -> None:
     stale = [t for t in alive if t not in present]
     if present and stale:
         best = _best(present)
-        over = _may_take_over(p, service, best, stale)
+        over = _may_take_over(p, service, best, stale) and claim_turn(p, service, best, stale)
         for task in stale:
             # in the last two cases it never ran
             if over or not task.node_id or task.desired_state == TaskState.READY:
@@ -411,15 +416,24 @@ def _start(p: Transaction, service: Service, task: Task, tasks: list[Task]) -> N
     _say_waiting(p, task, waits)
     if waits:
         return
+    displaced = [t for t in others if t.displaced and not stopped(p.view, t)]
+    if displaced and not first:
+        if moves_start_first(service) and all(t.node_id != task.node_id for t in displaced):
+            others = [t for t in others if t not in displaced]
+        elif task.status.state < TaskState.READY:
+            return  # they serve until this one is prepared
+        else:
+            for old in displaced:
+                p.put(msgspec.structs.replace(old, displaced=False))
     if options(service.spec.labels).singleton:
         every = p.view.tasks.by("service", service.id)
         if any(t.id != task.id and not live(t) and not stopped(p.view, t) for t in every):
             return
     leaving = [t for t in others if not live(t) and not stopped(p.view, t)]
     if leaving and not first:
-        patience = (
-            max(task.created_at or p.now, task.start_after) + MINUTE + options(service.spec.labels).drain
-        )
+        # Counted from when they were asked to stop, which may be long after this task was created.
+        since = max(task.created_at or p.now, task.start_after, *(p.changed_at(t) for t in leaving))
+        patience = since + MINUTE + options(service.spec.labels).drain
         if p.now < patience:
             p.wake(key, patience)
             return

@@ -240,6 +240,7 @@ def _hand_out(
             if old.node_id:
                 p.discount(old)
         make(p, service, number, ready=not first or not leaving, cause="update")
+        p.updating.pop(service.id, None)
     return numbers
 
 

@@ -63,6 +63,9 @@ class SlotProgress:
         if self.fresh and not self.reached_at and rules.deadline:
             self.stalled_at = min((t.created_at or now) for t in self.fresh) + rules.deadline
         last = newest(self.fresh) if self.fresh else None
+        if last is not None and len(self.fresh) > 1 and _is_taking_over(last):
+            self.reached_at = 0  # an earlier attempt failed, but only this one stops the old task
+            self.stalled_at = (last.updated_at or now) + rules.deadline if rules.deadline else 0
         # the new task is in a crash loop and waits for its restart
         self.unsteady = (
             last is not None and live(last) and last.status.state != TaskState.RUNNING and last.failures > 0
@@ -89,6 +92,10 @@ def lacks_port(task: Task) -> bool:
     """Whether a task waits for a host-mode port, and not for a node that is away."""
     codes = {r.code for r in task.reasons} if task.status.state == TaskState.PENDING else set()
     return "ports" in codes and "ready" not in codes
+
+
+def _is_taking_over(task: Task) -> bool:
+    return task.cause == "update" and live(task) and task.status.state < TaskState.RUNNING
 
 
 def _made_since(task: Task, since: int) -> bool:

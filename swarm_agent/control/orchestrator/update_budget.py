@@ -1,0 +1,62 @@
+"""Keeps late tasks of an update within its parallelism.
+
+An update moves on from a slot whose new task was rejected or exceeded the progress deadline, while the old
+task keeps running. If many such slots recover together, as when a registry returns, they have to take turns.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from swarm_agent.control.tasks import at_work
+from swarm_agent.control.transaction import Key, KeyKind, Transaction
+from swarm_agent.objects import defaults
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.options import options
+from swarm_agent.objects.records import Service, Task
+
+
+def claim_turn(p: Transaction, service: Service, new: Task, old: list[Task]) -> bool:
+    """Return whether ``old`` may be stopped for ``new`` now. If not, the slot is reconciled again later."""
+    if new.status.state >= TaskState.RUNNING or _is_on_schedule(p, service, new):
+        return True
+    status = service.update_status
+    back = status is not None and status.state.startswith("rollback")
+    limit = defaults.update(service.spec.rollback_config if back else service.spec.update_config).parallelism
+    if not limit or not any(task.status.state == TaskState.RUNNING for task in old):
+        return True
+    if service.id not in p.updating:
+        p.updating[service.id] = _find_busy_slots(p, service)
+    busy = p.updating[service.id]
+    if len(busy) >= limit:
+        key = Key(KeyKind.SLOT, service.id, new.slot_key)
+        p.wait_for_health(key)
+        if deadline := options(service.spec.labels).progress_deadline:
+            p.wake(key, p.now + deadline)
+        return False
+    busy.add(new.slot_key)
+    if new.cause != "update":
+        p.put(msgspec.structs.replace(new, cause="update"))  # from here on, the slot counts as busy
+    return True
+
+
+def _is_on_schedule(p: Transaction, service: Service, task: Task) -> bool:
+    """Whether the update still reserves a share of its parallelism for this task."""
+    deadline = options(service.spec.labels).progress_deadline
+    return task.cause == "update" and (not deadline or p.now < (task.created_at or p.now) + deadline)
+
+
+def _find_busy_slots(p: Transaction, service: Service) -> set[int | str]:
+    """The slots that are down, or about to be, and whose new task has not failed since."""
+    tasks = [task for task in p.view.tasks.by("service", service.id) if at_work(task)]
+    p.charge(len(tasks))
+    serving = {task.slot_key for task in tasks if task.status.state == TaskState.RUNNING}
+    return {
+        task.slot_key
+        for task in tasks
+        if task.status.state < TaskState.RUNNING
+        and (
+            _is_on_schedule(p, service, task)
+            or (task.slot_key not in serving and task.node_id and task.cause != "restart")
+        )
+    }

@@ -26,6 +26,7 @@ from swarm_agent.network.host.probe import Echoes, EchoSocket
 from swarm_agent.raft import Disk, LoopHost, OwnThread, RealDisk
 from swarm_agent.rpc.grpc import Grpc, Rpc
 from swarm_agent.rpc.raft_links import RaftLinks, Tls
+from swarm_agent.state_writer import StateWriter
 
 
 @dataclass(frozen=True)
@@ -51,6 +52,9 @@ class Environment:
 
     disk: Callable[[Path], Disk] = RealDisk
     """Raft's disk; takes its directory."""
+
+    write_state: StateWriter = field(default_factory=StateWriter)
+    """Runs a function that writes membership, certificates or keys."""
 
     files: Files = field(default_factory=TmpfsFiles)
     """Holds the secrets and configs of this host's tasks."""

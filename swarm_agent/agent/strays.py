@@ -46,10 +46,17 @@ class Strays:
     """``gone`` is called with the ids of each removed container and its task."""
 
     def __init__(
-        self, engine: Engine, cluster_id: str, node_id: str, gone: Callable[[str, str], Awaitable[None]]
+        self,
+        engine: Engine,
+        cluster_id: str,
+        node_id: str,
+        gone: Callable[[str, str], Awaitable[None]],
+        *,
+        own_only: bool = False,
     ) -> None:
         self._engine = engine
-        self._filters = json.dumps({"label": [f"{LABEL_CLUSTER}={cluster_id}"]})
+        of_node = [f"{LABEL_NODE}={node_id}"] if own_only else []
+        self._filters = json.dumps({"label": [f"{LABEL_CLUSTER}={cluster_id}", *of_node]})
         # State format 1 had no cluster label. None: no container of that release is left.
         self._legacy_filters: str | None = json.dumps({"label": [f"{LABEL_NODE}={node_id}"]})
         self._gone = gone

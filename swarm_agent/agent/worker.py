@@ -97,6 +97,7 @@ class Worker:
         self._repairs = Repairs()  # what other programs did to containers
         self._began = now()
         self._leaving = False  # accept no more assignments
+        self.emptied = False  # ``remove_all`` has left no container
         self._sweeping: asyncio.Task[None] | None = None
         self._events: asyncio.Task[None] | None = None
         self._cut_off: asyncio.Task[None] | None = None
@@ -302,12 +303,13 @@ class Worker:
             async with asyncio.timeout(LEAVE_S):
                 while not await self._kill_all():
                     await asyncio.sleep(RETRY_S)
+                self.emptied = True
         left = list(self._closing.values())
         for closing in left:
             closing.cancel()
         if left:
             await asyncio.gather(*left, return_exceptions=True)
-            await self._kill_all()  # containers that the engine has created in the meantime
+            self.emptied = await self._kill_all()  # containers that the engine has created in the meantime
 
     async def _kill_all(self) -> bool:
         try:

@@ -105,9 +105,9 @@ class Manager:
             lambda: self.raft.status() if self.raft is not None else None,
             self.now,
         )
-        self._transport = PeerTransport(
-            identity, environment.links, settings.raft_port, self.access.admit_link, self.access.admit_date
-        )
+        checks = self.access.admit_link, self.access.admit_date
+        self._transport = PeerTransport(identity, environment.links, settings.raft_port, *checks)
+        self._transport.hints = settings.hints
         self._home: LoopHost | None = None
         self._disk: Disk | None = None
         self.leadership: Leadership | None = None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
@@ -24,6 +25,7 @@ class ManagerSettings(msgspec.Struct, frozen=True):
     timing: str = "lan"
     feature_level: int = msgspec.field(default_factory=features.latest)
     skipped: dict[int, str] = {}  # as in ``Store``
+    hints: Callable[[], tuple[str, ...]] = tuple  # more hosts at which to look for the other managers
     has_log: bool = False  # as in ``MembershipRecord``
 
     @property

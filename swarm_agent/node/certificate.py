@@ -21,6 +21,7 @@ from swarm_agent.node.state import NodeStateFiles
 from swarm_agent.objects.errors import NodeRemoved, SwarmError, Unavailable
 from swarm_agent.objects.examination import Trouble
 from swarm_agent.rpc.messages import Renew, Trust
+from swarm_agent.state_writer import defer_cancellation
 
 log = logging.getLogger(__name__)
 
@@ -71,6 +72,7 @@ class Certificate:
         self._environment = environment
         self._due = 0  # when to renew it, nanoseconds since the epoch; set by ``keep``
         self._news = asyncio.Event()
+        self._saving = asyncio.Lock()  # a new root and a new certificate must not overwrite each other
         self._failure = ""  # of the last attempt; "" if it succeeded
         # key and request, the same until a certificate for them is saved
         self._pair: tuple[bytes, bytes] | None = None
@@ -121,11 +123,15 @@ class Certificate:
         self._announced = announced
         self._hurry(announced)  # first: if the root cannot be saved, the renewal tries again
         self._news.set()
-        identity = self._node_files.identity
-        if announced.root != identity.root:
-            self._node_files.take(msgspec.structs.replace(identity, root=announced.root))
-            await self._surroundings.certificate_renewed()
-            log.info("this node trusts a new root certificate")
+        async with self._saving:
+            if announced.root != self._node_files.identity.root:
+                await defer_cancellation(self._save_root(announced.root))
+
+    async def _save_root(self, root: bytes) -> None:
+        identity = msgspec.structs.replace(self._node_files.identity, root=root)
+        await self._environment.write_state(self._node_files.take, identity)
+        await self._surroundings.certificate_renewed()
+        log.info("this node trusts a new root certificate")
 
     def _hurry(self, announced: Trust) -> None:
         """Renew the certificate soon if another root has to sign it."""
@@ -220,10 +226,14 @@ class Certificate:
 
     async def _take(self, key: bytes, issued: Issued, announced: Trust | None) -> None:
         """``announced``: the latest announcement of roots when the certificate was requested. One that has arrived since is newer than the answer."""
+        async with self._saving:
+            await defer_cancellation(self._save(key, issued, announced))  # what is saved has to be used
+
+    async def _save(self, key: bytes, issued: Issued, announced: Trust | None) -> None:
         root = (
             issued.root if self._announced is announced or self._announced is None else self._announced.root
         )
-        self._node_files.take(NodeIdentity(key, issued.cert, root))
+        await self._environment.write_state(self._node_files.take, NodeIdentity(key, issued.cert, root))
         self._pair = None
         self._failure = ""
         self._plan()

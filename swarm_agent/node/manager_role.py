@@ -140,9 +140,9 @@ class ManagerRole:
             case Action.RENEW:
                 await self._renew()
             case Action.REMEMBER_MANAGER:
-                node_files.remember(role="manager")
+                await self._environment.write_state(node_files.remember, role="manager")
             case Action.REMEMBER_WORKER:
-                node_files.remember(role="worker")
+                await self._environment.write_state(node_files.remember, role="worker")
             case Action.START_MANAGER:
                 return await self._start_unless_running()
             case Action.SET_ASIDE:
@@ -153,9 +153,9 @@ class ManagerRole:
                 await self.stop()
                 self._outgrown, self.trouble = "", ""
             case Action.DROP_LOG:
-                node_files.drop_log()
+                await self._environment.write_state(node_files.drop_log)
             case Action.DROP_KEYS:
-                node_files.drop_keys()
+                await self._environment.write_state(node_files.drop_keys)
             case _:
                 raise AssertionError(f"{action} is not about the manager side")
         return None
@@ -191,13 +191,13 @@ class ManagerRole:
             self._say(_cannot_start(err))
             return Event.SIDE_FAILED
 
-    def finish_demotion(self) -> None:
+    async def finish_demotion(self) -> None:
         """At a start as a worker, remove what an interrupted demotion left. Does no harm if it fails."""
         try:
             if self._node_files.membership.raft_id or self._node_files.raft_dir.exists():
-                self._node_files.drop_log()
+                await self._environment.write_state(self._node_files.drop_log)
             if self._node_files.identity.subject.role == "worker":
-                self._node_files.drop_keys()
+                await self._environment.write_state(self._node_files.drop_keys)
         except OSError as err:
             log.warning("cannot remove the files that are left from when this node was a manager: %s", err)
 
@@ -217,10 +217,14 @@ class ManagerRole:
         await self.stop()
         before = self._node_files.membership
         try:
-            self._node_files.remember(advertise_host=host, data_addr=data_addr)
+            await self._environment.write_state(
+                self._node_files.remember, advertise_host=host, data_addr=data_addr
+            )
             await self._start(alone=True)
         except BaseException:
-            self._node_files.remember(advertise_host=before.advertise_host, data_addr=before.data_addr)
+            await self._environment.write_state(
+                self._node_files.remember, advertise_host=before.advertise_host, data_addr=before.data_addr
+            )
             await self._start()
             raise
 
@@ -245,7 +249,7 @@ class ManagerRole:
         request = LeaveRaft(self._node_files.membership.raft_id)
         await self._ask_leader("LeaveRaft", request, JOIN_TIMEOUT_S)
         log.warning("discarding the damaged Raft log and copying that of the other managers")
-        self._node_files.give_up_log()
+        await self._environment.write_state(self._node_files.give_up_log)
         self._damaged = False
 
     async def _set_aside(self) -> None:
@@ -273,7 +277,7 @@ class ManagerRole:
     ) -> None:
         node_files, config = self._node_files, self._config
         if not node_files.membership.raft_id:
-            node_files.new_raft_id(self._rng.getrandbits(62) | 1)
+            await self._environment.write_state(node_files.new_raft_id, self._rng.getrandbits(62) | 1)
         membership = node_files.membership
         settings = ManagerSettings(
             node_id=membership.node_id,
@@ -289,6 +293,7 @@ class ManagerRole:
             feature_level=self._level,
             skipped=config.skipped,
             has_log=membership.has_log,
+            hints=lambda: node_files.hints.hosts,
         )
         manager = Manager(
             settings,
@@ -297,7 +302,7 @@ class ManagerRole:
             self._new_id,
             self._rng,
             self._environment,
-            node_files.have_keys(self._environment.certificates.entropy),
+            await self._environment.write_state(node_files.have_keys, self._environment.certificates.entropy),
             self.certificate.renew,
         )
         try:
@@ -311,7 +316,7 @@ class ManagerRole:
         if bootstrap is None:
             self._spawn(self._join_raft(manager), "join raft")
         else:
-            self._has_log()
+            await self._has_log()
 
     async def _end(self, manager: Manager) -> None:
         """Stop ``manager``. ``_ending`` keeps it until it has stopped: if this call is cancelled, its ports are still open."""
@@ -340,13 +345,13 @@ class ManagerRole:
                 log.info("cannot join raft yet, trying again: %s", err)
                 await asyncio.sleep(RETRY_S)
             else:
-                self._has_log()
+                await self._has_log()
                 return
 
-    def _has_log(self) -> None:
+    async def _has_log(self) -> None:
         """From here on, a missing log is damage."""
         try:
-            self._node_files.remember(has_log=True)
+            await self._environment.write_state(self._node_files.remember, has_log=True)
         except OSError as err:
             log.warning("cannot record that this manager has a log: %s", err)
 

@@ -186,7 +186,7 @@ class LocalMember:
             if self.membership.role == "manager":
                 became = await manager_side()
             else:
-                self.managing.finish_demotion()
+                await self.managing.finish_demotion()
             await self._network.start()
             await self.worker.start()
         except BaseException:
@@ -274,12 +274,16 @@ class LocalMember:
     # --- what managers are sent --------------------------------------------------------------------------------------
     def _known_managers(self) -> tuple[ManagerAddress, ...]:
         manager = self.manager
+        hinted = tuple(
+            ManagerAddress("", f"{host}:{self._config.join_port}", f"{host}:{self._config.rpc_port}")
+            for host in self.node_files.hints.hosts
+        )
         if manager is None:
-            return self.membership.managers
+            return (*hinted, *self.membership.managers)
         own = ManagerAddress(
             self.membership.node_id, manager.settings.manager_addr, manager.settings.rpc_addr
         )
-        return (own, *(m for m in self.membership.managers if m.node_id != own.node_id))
+        return (own, *hinted, *(m for m in self.membership.managers if m.node_id != own.node_id))
 
     def _hello(self) -> Hello:
         manager = self.manager
@@ -349,6 +353,8 @@ class LocalMember:
     async def _watch_trouble(self) -> None:
         """Report to the managers whether this host can write its state and whether its manager side works."""
         while True:
+            if self.node_files.hints.hosts or not self.in_session():
+                self.node_files.hints.reload()
             self._look_for_room()
             self._tell()
             await asyncio.sleep(LOOK_EVERY_S)
@@ -396,7 +402,7 @@ class LocalMember:
 
     async def managers_changed(self, managers: tuple[ManagerAddress, ...]) -> None:
         if managers:
-            self.node_files.hear_of(managers)
+            await self._environment.write_state(self.node_files.hear_of, managers)
             await self._readers.only_to({manager.rpc_addr for manager in managers})
 
     async def trust(self, told: Trust) -> None:

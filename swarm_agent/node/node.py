@@ -31,6 +31,7 @@ from swarm_agent.manager.manager import Manager
 from swarm_agent.manager.rpc_handlers import Execute
 from swarm_agent.network.model.contract import NodeNetwork
 from swarm_agent.node.enrollment import Enrollment, EnrollmentPlan, PlainUnavailable
+from swarm_agent.node.leftovers import Leftovers
 from swarm_agent.node.lifecycle import MEMBER_RUNS, Action, Conditions, Event, State
 from swarm_agent.node.member import LocalMember
 from swarm_agent.node.membership import MembershipRecord, load_membership, save_membership, upgrade_membership
@@ -88,6 +89,7 @@ class LocalNode:
         self._locked: LockedKeys | None = None  # keys that need the unlock key
         self._running: LocalMember | None = None
         self._error = ""  # why the member cannot start yet
+        self._leftovers = Leftovers(self._state_dir, engine, environment)
         self._life = LifecycleRunner(self)
 
     # --- current state -----------------------------------------------------------------------------------------------
@@ -128,6 +130,7 @@ class LocalNode:
     def resume(self) -> None:
         """Resume the membership found in the state directory, if any; complete or undo a change that was interrupted."""
         keep_private(self._state_dir)
+        self._leftovers.resume()
         found = self._what_is_there()
         if found is not None:
             self._life.post(found)
@@ -194,6 +197,7 @@ class LocalNode:
         if self.member is not None and pausing:
             await self.member.pause()
         await self._life.stop()
+        await self._leftovers.stop()
         if self._running is not None:
             await self._running.stop()
 
@@ -327,11 +331,11 @@ class LocalNode:
                 await self._stand_alone(request)
             case Action.MARK_LEAVING:
                 if (node_files := self._node_files_to_give_up()) is not None:
-                    node_files.mark_leaving()
+                    await self._environment.write_state(node_files.mark_leaving)
             case Action.LEAVE | Action.CAST_OUT | Action.LEAVE_UNSTARTED:
                 await self._go(action, force=bool(request))
             case Action.FORGET:
-                forget(self._state_dir)
+                await self._environment.write_state(forget, self._state_dir)
                 self._running = self._node_files = self._locked = None
                 self._error = ""
             case _:
@@ -388,7 +392,8 @@ class LocalNode:
         A host that joins is a member once it has its certificate: a restarted daemon continues to join. A host that creates or restores a
         cluster is a member once its first records are in Raft's log: until then, a restarted daemon undoes everything.
         """
-        node_files = begin(
+        node_files = await self._environment.write_state(
+            begin,
             self._state_dir,
             plan.membership,
             plan.identity,
@@ -396,11 +401,11 @@ class LocalNode:
             self._environment.certificates.entropy,
         )
         if not plan.begins_a_cluster:
-            node_files.remember(phase="member")
+            await self._environment.write_state(node_files.remember, phase="member")
         member = self._make_member(node_files)
         became = await member.start(lambda: member.managing.start_first(plan.bootstrap, plan.recovery))
         try:
-            node_files.remember(phase="member")
+            await self._environment.write_state(node_files.remember, phase="member")
         except BaseException:
             await member.stop()
             raise
@@ -444,18 +449,22 @@ class LocalNode:
     # --- leaving ------------------------------------------------------------------------------------------------------------
     async def _go(self, action: Action, *, force: bool) -> None:
         """Stop the member for good. Errors are only logged, so that the departure is always completed."""
+        member = self._running
         try:
             if action is Action.LEAVE:
                 await self._member_that_runs().leave(force=force)
             elif action is Action.CAST_OUT:
                 await self._member_that_runs().end()
             elif (node_files := self._node_files_to_give_up()) is not None:
-                await self._make_member(node_files).end_unstarted()
+                member = self._make_member(node_files)
+                await member.end_unstarted()
         except Exception:
             log.exception("parts of the swarm may be left on this host")
             if self._running is not None:
                 with contextlib.suppress(Exception):
                     await self._running.stop()
+        if member is not None and not member.worker.emptied:
+            await self._leftovers.add(member.membership)
 
     def _node_files_to_give_up(self) -> NodeStateFiles | None:
         if self._running is not None:

@@ -16,6 +16,7 @@ from swarm_agent.ca.identity_files import NodeIdentity, remove_identity, save_id
 from swarm_agent.ca.join_server import ManagerAddress
 from swarm_agent.ca.key_file import Entropy, KeyFile, remove_keys
 from swarm_agent.manager.audit import FOLDER as AUDIT
+from swarm_agent.node.address_hints import AddressHints
 from swarm_agent.node.membership import (
     MembershipRecord,
     forget_membership,
@@ -35,6 +36,7 @@ class NodeStateFiles:
         self, state_dir: Path, membership: MembershipRecord, identity: NodeIdentity, keys: KeyFile | None
     ) -> None:
         self.state_dir = state_dir
+        self.hints = AddressHints(state_dir)
         self.membership = membership
         self._saved: MembershipRecord | None = membership  # the version on disk; None: not known
         self.identity = identity

@@ -32,10 +32,13 @@ class _Peer:
         lost: Callable[[int], None],
         links: RaftLinks,
         admit: Admit,
+        hints: Callable[[], tuple[str, ...]],
     ) -> None:
+        self._hints = hints
+        self._failures = 0
         self._admit = admit
         self.member = member
-        self._addr = f"{member.addr.rpartition(':')[0]}:{port}"
+        self._port = port
         self._links = links
         self._identity = identity
         self._lost = lost
@@ -61,6 +64,7 @@ class _Peer:
                 await self._while_connected()
                 pause, said = RECONNECT_S[0], ""
             except SwarmError as err:
+                self._failures += 1
                 if str(err) != said:
                     log.debug("cannot reach manager %s: %s", self.member.node_id, err)
                     said = str(err)
@@ -71,7 +75,10 @@ class _Peer:
             pause = min(RECONNECT_S[1], pause * 1.2)
 
     async def _while_connected(self) -> None:
-        link = await self._links.connect(self._addr, self._identity(), self.member.node_id, self._admit)
+        # The handshake fails at a hinted host that is another manager.
+        hosts = (self.member.addr.rpartition(":")[0], *self._hints())
+        addr = f"{hosts[self._failures % len(hosts)]}:{self._port}"
+        link = await self._links.connect(addr, self._identity(), self.member.node_id, self._admit)
         try:
             while self._queue:
                 link.send(self._queue.popleft())
@@ -103,6 +110,7 @@ class PeerTransport:
         self._port = port
         self._listener: LinkListener | None = None
         self._peers: dict[int, _Peer] = {}
+        self.hints: Callable[[], tuple[str, ...]] = tuple  # more hosts at which to look for peers
         self.receive: Callable[[bytes, str], None] = lambda frame, peer_id: None  # noqa: ARG005 - set once the node is up
         self.lost: Callable[[int], None] = lambda raft_id: None  # noqa: ARG005
 
@@ -115,7 +123,9 @@ class PeerTransport:
         if peer is None or peer.member.addr != to.addr:
             if peer is not None:
                 peer.task.cancel()
-            peer = _Peer(to, self._port, self._identity, self._was_lost, self._links, self._admit_date)
+            peer = _Peer(
+                to, self._port, self._identity, self._was_lost, self._links, self._admit_date, self.hints
+            )
             self._peers[to.raft_id] = peer
         peer.send(frame)
 

@@ -35,6 +35,7 @@ from tests.lib.fake_files import FakeFiles
 from tests.lib.fake_guard import FakeGuard
 from tests.lib.fake_network import FakeNodeNetwork
 from tests.lib.fake_rpc import FakeLinks, RpcEndpoint, RpcNet
+from tests.lib.inline_writes import write_inline
 
 T = TypeVar("T")
 EPOCH = 1_800_000_000 * 1_000_000_000
@@ -319,6 +320,7 @@ class Process:
             join_transport=endpoint,
             links=FakeLinks(endpoint),
             home=SameLoop,
+            write_state=write_inline,
             disk=host.open_disk,
             files=host.files,
             echoes=SimEchoes,

@@ -19,6 +19,7 @@ from swarm_agent.node.certificate import Certificate
 from swarm_agent.objects.errors import NodeRemoved, Unavailable
 from swarm_agent.objects.records import RootCA
 from swarm_agent.rpc.messages import Renew, Trust
+from tests.lib.inline_writes import write_inline
 
 HOUR = 3600 * 10**9
 NODE = Subject("n1", "worker", "c")
@@ -36,7 +37,9 @@ class Host:
         key, csr = ca.make_request()
         self.identity = NodeIdentity(key, ca.sign(self.root, csr, NODE, 99 * HOUR)[0], self.root.cert)
         files: Any = self
-        environment: Any = SimpleNamespace(now=lambda: self.clock, certificates=ca.SYSTEM)
+        environment: Any = SimpleNamespace(
+            now=lambda: self.clock, write_state=write_inline, certificates=ca.SYSTEM
+        )
         self.certificate = Certificate(files, self.ask, self, random.Random(1), environment)
 
     def take(self, identity: NodeIdentity) -> None:

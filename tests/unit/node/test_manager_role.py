@@ -19,6 +19,7 @@ from swarm_agent.node.runner import LifecycleRunner
 from swarm_agent.objects.records import Node
 from swarm_agent.objects.specs import NodeSpec
 from swarm_agent.raft.errors import LogCorrupt
+from tests.lib.inline_writes import write_inline
 
 
 class Manager:
@@ -87,6 +88,7 @@ class NodeFiles:
             data_addr="",
             has_log=False,
         )
+        self.hints = SimpleNamespace(hosts=())
         self.logs_dropped = 0
 
     def remember(self, **changes: object) -> None:
@@ -113,7 +115,12 @@ class Host:
         node_files: Any = self.node_files
         room: Any = self.room
         anything: Any = SimpleNamespace(
-            rpc_port=0, raft_port=0, timing=None, skipped={}, certificates=SimpleNamespace(entropy=None)
+            rpc_port=0,
+            write_state=write_inline,
+            raft_port=0,
+            timing=None,
+            skipped={},
+            certificates=SimpleNamespace(entropy=None),
         )
         self.life = LifecycleRunner(self)
         self.side = ManagerRole(
@@ -412,10 +419,10 @@ async def test_one_that_starts_again_without_room_waits_for_it() -> None:
 async def test_a_start_as_a_worker_completes_a_demotion_that_was_cut_short() -> None:
     host = Host()
     host.node_files.membership.role = host.node_files.identity.subject.role = "worker"
-    host.side.finish_demotion()
+    await host.side.finish_demotion()
     assert host.node_files.logs_dropped == 1
     host.node_files.membership.raft_id = 0
-    host.side.finish_demotion()
+    await host.side.finish_demotion()
     assert host.node_files.logs_dropped == 1
 
 
@@ -427,5 +434,5 @@ async def test_a_full_disk_keeps_no_worker_from_starting(monkeypatch: pytest.Mon
     host = Host()
     host.node_files.membership.role = host.node_files.identity.subject.role = "worker"
     monkeypatch.setattr(host.node_files, "drop_log", full)
-    host.side.finish_demotion()
+    await host.side.finish_demotion()
     assert host.node_files.membership.raft_id == 1  # the next start tries again

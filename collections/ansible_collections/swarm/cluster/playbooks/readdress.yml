@@ -1,11 +1,10 @@
 ---
-# Tells the swarm the new addresses of hosts, one host after the other. Change the addresses first, on the hosts and in the inventory, of
-# fewer than half of the managers at a time. Hosts that still have the address that the swarm knows are left unchanged, unless the inventory
-# states another one of theirs (swarm_advertise_addr).
-- name: Update advertise addresses
+# Gives the swarm the new addresses of hosts. Change them first, on the hosts and in the inventory.
+# A host that still has the address that the swarm knows is left unchanged, unless the inventory states
+# another one (swarm_advertise_addr).
+- name: Find changed addresses
   hosts: managers:workers
   gather_facts: false
-  serial: 1
   vars:
     cluster_stated: "{{ swarm_agent_advertise_addr | default('', true) or swarm_advertise_addr | default('', true) }}"
     cluster_known: "{{ ansible_facts.cluster_host.swarm.address }}"
@@ -30,14 +29,71 @@
         msg: "{{ inventory_hostname }} is not in a swarm, or its agent is stopped: run site.yml first"
       when: ansible_facts.cluster_host.swarm.node_id == ''
 
-    # Once, because the role's variable of the next task is one of those that it comes from.
+    # Once, because the role's variable of the next play is one of those that it comes from.
     - name: Select the advertise address
       ansible.builtin.set_fact:
         cluster_chosen: "{{ cluster_address }}"
+        cluster_moved: "{{ cluster_address != cluster_known }}"
+        cluster_reconnected: false
 
+    # A rolling restart needs a quorum at the old addresses.
+    - name: Reconnect managers that moved together
+      vars:
+        cluster_managers: >-
+          {{ groups.managers | map('extract', hostvars) | selectattr('cluster_chosen', 'defined')
+             | map(attribute='cluster_chosen') }}
+        cluster_moved_managers: >-
+          {{ groups.managers | map('extract', hostvars) | map(attribute='cluster_moved', default=false)
+             | select | length }}
+      when: 2 * cluster_moved_managers | int >= groups.managers | length
+      block:
+        - name: List the addresses of the managers
+          ansible.builtin.copy:
+            dest: /var/lib/swarm-agent/manager-addresses
+            content: "{{ cluster_managers | join('\n') }}\n"
+            mode: "0600"
+
+        - name: Configure the new address
+          ansible.builtin.lineinfile:
+            path: /etc/swarm-agent/agent.toml
+            regexp: "^advertise_addr ="
+            line: advertise_addr = {{ cluster_chosen | to_json }}
+            insertbefore: '^(feature_level|skip_entries|\[|$)'  # as in the role's template
+            firstmatch: true
+          when: cluster_moved
+
+        - name: Restart the moved agents together
+          ansible.builtin.systemd_service:
+            name: swarm-agent.service
+            state: restarted
+          when: cluster_moved
+
+        - name: Wait until the host has stored the new addresses
+          ansible.builtin.wait_for:
+            path: /var/lib/swarm-agent/membership.json
+            search_regex: '"{{ item | regex_escape }}:'
+            timeout: 180
+            msg: No manager was found at {{ item }}. Check that most managers are reachable and unlocked.
+          loop: "{{ cluster_managers }}"
+          when: not ansible_check_mode
+
+        - name: Remove the list of addresses
+          ansible.builtin.file:
+            path: /var/lib/swarm-agent/manager-addresses
+            state: absent
+
+        - name: Skip the rolling restart
+          ansible.builtin.set_fact:
+            cluster_reconnected: true
+
+- name: Update advertise addresses one host at a time
+  hosts: managers:workers
+  gather_facts: false
+  serial: 1
+  tasks:
     - name: Restart the agent with the new address
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_agent
       vars:
         swarm_agent_advertise_addr: "{{ cluster_chosen }}"
-      when: ansible_facts.cluster_host.swarm.address != cluster_chosen
+      when: cluster_moved and not cluster_reconnected

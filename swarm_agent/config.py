@@ -73,7 +73,7 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
     advertise_addr: str = ""
     """The new IPv4 address at which other nodes reach this host, if it changed since the host joined; takes effect at a restart. The node
-    keeps its identity. Change one manager at a time: a majority must still reach each other at the old addresses. "" for no change."""
+    keeps its identity. If most managers move together, see docs/recovery.md. "" for no change."""
 
     forward_ipv6: bool = True
     """Whether published ports may be reached at this host's IPv6 addresses, and tasks reach others by IPv6. The host then forwards IPv6 packets, for

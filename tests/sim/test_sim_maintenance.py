@@ -146,6 +146,22 @@ def test_containers_are_removed_when_the_engine_returns_after_a_leave(restart):
     play(story, managers=1, workers=1)
 
 
+def test_container_created_after_its_service_was_removed_is_removed(monkeypatch):
+    async def story(c):
+        engine = c.leader().engine
+        actions = []
+        monkeypatch.setattr(engine, "_emit", lambda _, action: actions.append(action))  # events are lost
+        engine.registry["web:1"] = Program(create_s=200)  # longer than the agent waits for the response
+        await c.create("web", 1)
+        await asyncio.sleep(5)
+        await c.remove("web")
+        await asyncio.sleep(220)
+        assert actions == ["create", "destroy"]
+        assert not engine.containers
+
+    play(story, managers=1, workers=0)
+
+
 @pytest.mark.parametrize("moved", [2, 3])
 def test_managers_find_each_other_after_moving_together(moved):
     async def story(c):

@@ -291,3 +291,25 @@ def test_a_client_that_does_not_read_holds_nobody_up(tmp_path: Path) -> None:
         await server.stop()
 
     asyncio.run(story())
+
+
+def test_stopping_resets_open_streams(tmp_path):
+    async def stream(request):
+        request.connection.writer.write(b"partial")
+        await asyncio.Event().wait()
+
+    async def story():
+        files(tmp_path)
+        access = TcpAccess(HttpServer(stream), tmp_path)
+        port, context = access.start("127.0.0.1:0"), context_of(tmp_path, "a client")
+        reader, writer = await asyncio.open_connection(
+            "127.0.0.1", port, ssl=context, server_hostname="swarm"
+        )
+        writer.write(REQUEST.format("GET", "/").encode())
+        assert await reader.readexactly(7) == b"partial"
+        await access.stop()
+        with pytest.raises(ConnectionResetError):
+            await reader.read()
+        writer.transport.abort()
+
+    uvloop.run(story())

@@ -108,6 +108,18 @@ def frame(stream: int, text: str) -> bytes:
     return bytes((stream, 0, 0, 0)) + len(text).to_bytes(4, "big") + text.encode()
 
 
+def test_incomplete_logs_end_with_an_error(tmp_path):
+    async def story(home):
+        await create(home)
+        (service,) = home.backend.store.services.all()
+        home.backend.lines = [LogLine(a_task("1" * 25, service), 2, b"", b"", b"gap\n", gap=True)]
+        answer = await home.client._exchange("GET", "/services/web/logs?stderr=1", None, {})
+        error = frame(3, "Error grabbing logs: some logs could not be retrieved\n")
+        assert answer.body == frame(2, "gap\n") + error
+
+    play(tmp_path, story)
+
+
 def test_logs_are_framed_line_by_line(tmp_path: Path) -> None:
     async def story(home: House) -> None:
         service_id = await create(home)

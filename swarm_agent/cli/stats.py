@@ -25,7 +25,12 @@ def show_stats(path: str, arguments: argparse.Namespace) -> None:
     by_task = arguments.tasks or arguments.service or arguments.node
     kind = "Nodes" if arguments.nodes else "Tasks" if by_task else "Services"
     query = urlencode({"service": arguments.service, "node": arguments.node, "tasks": int(arguments.tasks)})
-    rows = call(path, "GET", f"/swarm-agent/stats?{query}")[kind]
+    try:
+        rows = call(path, "GET", f"/swarm-agent/stats?{query}")[kind]
+    except Failed as err:
+        if str(err) == "page not found":  # from the engine, to which an agent passes unknown paths
+            raise Failed("this manager's release does not report resource usage: upgrade it") from err
+        raise
     key = "Cpu" if arguments.sort == "cpu" else "Memory"
     if arguments.sort != "name":  # the response's own order
         rows.sort(key=lambda row: -(row[key] or 0))

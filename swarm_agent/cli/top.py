@@ -84,7 +84,7 @@ def _list_rows(facts: dict[str, Any], view: TopView) -> list[tuple[str, Row]]:
         head = ("SERVICE", "STATE", "TASKS", *usage, "IMAGE", "PORTS", "MESSAGE")
         for one in facts["Services"]:
             status = one["Name"], one["Word"], f"{one['Running']}/{one['Wanted']}"
-            found.append(build(one, status, (one["Image"], one["Ports"], one["Why"])))
+            found.append(build(one, status, (one["Image"], one["Ports"], one.get("Cause") or one["Why"])))
     if view.sort:
         found.sort(key=lambda pair: -(stats.get(pair[0], {}).get(view.sort) or 0))
     return [("", head), *(pair for pair in found if view.filter.lower() in " ".join(pair[1]).lower())]

@@ -20,7 +20,7 @@ from pathlib import Path
 import msgspec
 import uvloop
 
-from swarm_agent.agent.attachments import Attachments
+from swarm_agent.agent.attachment_watcher import AttachmentWatcher
 from swarm_agent.agent.engine_client import EngineClient
 from swarm_agent.api.access import TcpAccess
 from swarm_agent.api.backend import RemoteManager
@@ -167,7 +167,7 @@ class Daemon:
         return await self._manager().leader.health()
 
     @property
-    def attachments(self) -> Attachments | None:
+    def attachments(self) -> AttachmentWatcher | None:
         return self.member.attachments if self.member is not None else None
 
     def network_view(self) -> NetworkView | None:

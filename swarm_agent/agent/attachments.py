@@ -1,259 +1,298 @@
-"""The containers of this host that belong to no service but are on the swarm's attachable networks.
+"""Keeps the attachment of a container outside services in step with the container.
 
-The leader gives each its addresses and keeps them until this node reports that the container is gone. Which container has which is known by the address
-on the node network that the engine keeps with the container; nothing else is stored here.
+The engine's container is the source of truth. API calls come here before or after the engine acts;
+``attachment_watcher`` covers everything else. See "Containers outside services" in docs/design/network.md.
 """
 
 from __future__ import annotations
 
 import asyncio
-import json
+import contextlib
 import logging
-from collections.abc import Awaitable, Callable, Mapping
-from typing import Any
+import weakref
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from urllib.parse import quote
 
 import msgspec
 
-from swarm_agent.agent.engine_client import Engine, EngineError
-from swarm_agent.network.host.engine_networks import BESIDE, GATEWAY
-from swarm_agent.network.model.contract import (
-    AttachRequest,
-    ContainerNetwork,
-    NetworkView,
-    NodeNetwork,
+from swarm_agent.agent.attached_container import (
+    AttachedContainer,
+    EndpointRequest,
+    Json,
+    build_dns_endpoint,
+    build_endpoint,
+    read_address,
 )
-from swarm_agent.network.model.gateway_networks import LEGACY, SHARED, find_endpoint
-from swarm_agent.network.state_files import NOT_YET
-from swarm_agent.objects.commands import AttachContainer, DetachContainer, WantedNetwork
-from swarm_agent.objects.errors import UNDECODABLE, FailedPrecondition, SwarmError, Unavailable
-from swarm_agent.objects.records import Attachment
-from swarm_agent.objects.specs import PortConfig
-from swarm_agent.rpc.messages import CommandReply
+from swarm_agent.agent.attachment_client import AttachmentClient, LeaderRefused
+from swarm_agent.agent.engine_client import Engine, EngineError
+from swarm_agent.network.host.engine_networks import late, name_of, parse_network_id
+from swarm_agent.network.model.contract import AttachRequest, NodeNetwork, Overlay
+from swarm_agent.network.model.gateway_networks import SHARED, is_gateway
+from swarm_agent.objects.commands import WantedNetwork
+from swarm_agent.objects.errors import SwarmError, Unavailable
+from swarm_agent.objects.ipv6 import ipv6_on
+from swarm_agent.objects.local_networks import id_in, name_in_engine
+from swarm_agent.objects.records import Attachment, ipv6_subnets
 
 log = logging.getLogger(__name__)
 
-READY_S = 15.0  # how long this node may take to set up the networks that the leader has just assigned
-LOOK_EVERY_S = 10.0
-AGAIN_S = 1.0
-_LEGACY_FAILS_FROM = (1, 48)  # API version of Engine 28
-_LEGACY_ERROR = "no default route"
-
-Ask = Callable[[AttachContainer | DetachContainer], Awaitable[CommandReply]]
-"""Has the leader carry out a command. Raises SwarmError if none can be asked."""
+REPORT_TIMEOUT_S = 5.0
+ENGINE_28 = (1, 48)  # its API version
 
 
-class LeaderRefused(SwarmError):
-    """The leader refused; the status and the text are its own."""
-
-    code = ""
+@contextlib.asynccontextmanager
+async def tolerate_failure() -> AsyncIterator[None]:
+    """For updates that the watcher repeats: containers must stop and restart without a leader."""
+    try:
+        async with asyncio.timeout(REPORT_TIMEOUT_S):
+            yield
+    except (SwarmError, OSError) as err:
+        log.info("cannot update a container's attachment now: %s", str(err) or "timeout")
 
 
 class Attachments:
-    def __init__(
-        self,
-        node_id: str,
-        engine: Engine,
-        network: NodeNetwork,
-        ask: Ask,
-        view: Callable[[], NetworkView | None],
-    ) -> None:
-        self._node_id = node_id
+    """Methods that take an ``AttachedContainer`` expect one from :meth:`lock`."""
+
+    def __init__(self, client: AttachmentClient, engine: Engine, network: NodeNetwork) -> None:
+        self.client = client
+        self.pending: set[str] = set()  # attachments that the engine may not show yet
         self._engine = engine
         self._network = network
-        self._ask = ask
-        self._view = view
-        self._beginning: set[str] = set()  # ids of attachments whose containers are being created
-        self._missing: set[str] = set()  # ids of those without a container at the last look
-        self._settled: set[str] = set()  # ids of stopped containers that need not be started
-        self._poked = asyncio.Event()
+        self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
 
-    def known(self) -> dict[str, str]:
-        """Ids of this host's attachments by address on the node network."""
-        view = self._view()
-        return {a.address: a.task_id for a in view.local if a.attached} if view is not None else {}
+    async def inspect(self, wanted: str) -> AttachedContainer:
+        shown = await self._engine.call("GET", f"/containers/{quote(wanted, safe='')}/json")
+        return AttachedContainer(shown, self.client.by_node_address)
 
-    def of(self, networks: Mapping[str, Any]) -> str:
-        """The attachment of a container with these networks, as the engine shows them; "" if it has none."""
-        return self.known().get(_configured(find_endpoint(networks)), "")
+    @contextlib.asynccontextmanager
+    async def lock(self, container_id: str) -> AsyncIterator[AttachedContainer]:
+        """Yields the container's current state, and excludes other changes of its attachment."""
+        async with self._locks.setdefault(container_id, asyncio.Lock()):
+            container = await self.inspect(container_id)
+            with self._protect(container.attachment):
+                yield container
 
-    async def attach(
-        self,
-        container: str,
-        networks: tuple[WantedNetwork, ...],
-        *,
-        attachment: str = "",
-        ports: tuple[PortConfig, ...] = (),
-        servers: tuple[str, ...] = (),
-        search: tuple[str, ...] = (),
-        options: tuple[str, ...] = (),
-        beside: bool = False,
-    ) -> tuple[Attachment, ContainerNetwork]:
-        """Addresses for a container, and the engine's settings for them. Call :meth:`created` when the engine knows it, :meth:`detach` if that failed.
+    def is_locked(self, container_id: str) -> bool:
+        lock = self._locks.get(container_id)
+        return lock is not None and lock.locked()
 
-        ``attachment``: the id of the one that the container has already; the rest is as in ``AttachRequest``.
-
-        Raises:
-            LeaderRefused: the leader's answer.
-            Unavailable: no leader, or this node could not set up the networks.
-        """
-        if ports:
-            await self._ports_are_free(ports)
-        reply = await self._ask(AttachContainer(self._node_id, container, networks, attachment, ports))
-        if reply.status >= 400:
-            raise _refusal(reply)
-        found = msgspec.json.decode(reply.body, type=Attachment)
-        self._beginning.add(found.id)
-        request = AttachRequest(
-            task_id=found.id,
-            node_address=found.node_address,
-            overlays=tuple(
-                (n.network_id, n.address.partition("/")[0], n.aliases) for n in found.networks if not n.local
-            ),
-            local=tuple((n.network_id, n.requested) for n in found.networks if n.local),
-            servers=servers,
-            search=search,
-            dns_options=options,
-            beside=beside,
-        )
+    @contextlib.contextmanager
+    def _protect(self, id_: str) -> Iterator[None]:
+        added = {id_} - self.pending
+        self.pending |= added
         try:
-            return found, await self._ready(request)
-        except BaseException:
-            await asyncio.shield(self.detach(found.id))
-            raise
+            yield
+        finally:
+            self.pending -= added
 
-    async def _ready(self, request: AttachRequest) -> ContainerNetwork:
-        """Wait until this node was told of the attachment and has its networks."""
-        deadline = asyncio.get_running_loop().time() + READY_S
-        while True:
+    # --- create, connect, disconnect
+
+    @contextlib.asynccontextmanager
+    async def create(
+        self, id_: str, name: str, requests: Sequence[EndpointRequest], *, like_task: bool = False
+    ) -> AsyncIterator[tuple[dict[str, Json], Json]]:
+        """Yields a new container's endpoints by the engine's network names, and additions to ``HostConfig``."""
+        wanted = [WantedNetwork(one.network, one.address, one.aliases) for one in requests]
+        with self._protect(id_):
             try:
-                return await self._network.attach(request)
-            except FailedPrecondition as err:
-                if asyncio.get_running_loop().time() > deadline:
-                    raise Unavailable(f"this node could not set up the container's networks: {err}") from err
-                await asyncio.sleep(0.05)
+                record = await self._reserve(id_, name, wanted)
+                if like_task:
+                    task = await self._network.attach(_describe(record))
+                    dns = {"Dns": task.dns, "DnsOptions": task.dns_options}
+                    yield {**(task.first or {}), **dict(task.connect)}, dns
+                else:
+                    yield await self._build_endpoints(record, requests), {}
+            except SwarmError:
+                async with tolerate_failure():
+                    await self.release(id_)
+                raise
 
-    async def _ports_are_free(self, ports: tuple[PortConfig, ...]) -> None:
-        holders = await self._network.port_holders()
-        for port in ports:
-            holder = holders.get((port.protocol or "tcp", port.published_port or 0))
-            if holder:
+    async def connect(self, container: AttachedContainer, request: EndpointRequest, new_id: str) -> None:
+        id_ = container.attachment or new_id
+        wanted = [container.describe(request, request.network)]
+        with self._protect(id_):
+            try:
+                if container.running:
+                    record = await self.client.update(id_, container.name, "running", wanted)
+                else:
+                    record = await self._reserve(id_, container.name, wanted)
+                endpoints = await self._build_endpoints(record, [request], container.on_node_network)
+                await self._configure(container, endpoints)
+            finally:
+                await self.report(container.id, id_)
+
+    async def disconnect(self, container: AttachedContainer, name: str, *, force: bool) -> None:
+        """``name``: the engine's name of the network."""
+        others = [one for one in container.endpoints if one != name and parse_network_id(one)]
+        await self._disconnect(container.id, name, force=force)
+        needed = bool(others) if container.legacy else container.on_node_network or any(map(id_in, others))
+        for gateway in () if needed else filter(is_gateway, container.endpoints):
+            await self._disconnect(container.id, gateway, force=force)
+        await self.report(container.id, container.attachment)
+
+    async def _reserve(self, id_: str, name: str, wanted: Sequence[WantedNetwork]) -> Attachment:
+        """Addresses for a container that is not running. A fixed one has to be free only at its start."""
+        try:
+            return await self.client.update(id_, name, "stopped", wanted)
+        except LeaderRefused as err:
+            if not err.address_in_use:
+                raise
+        # Any address brings the network to this node. ``sync`` releases it again.
+        anywhere = [msgspec.structs.replace(one, address="") for one in wanted]
+        return await self.client.update(id_, name, "stopped", anywhere)
+
+    # --- start, stop, remove
+
+    async def prepare_start(self, container: AttachedContainer) -> None:
+        """Publish the container's names, and replace the addresses that it lost while it was stopped."""
+        record = None
+        reserved = not container.network_ids - self._list_reserved(container)
+        try:
+            async with asyncio.timeout(REPORT_TIMEOUT_S if reserved else None):
+                record = await self._claim(container)
+        except (SwarmError, OSError) as err:
+            if not reserved or isinstance(err, LeaderRefused):
+                raise
+            log.info("starting container %s with its reserved addresses, without a leader", container.name)
+        if record is not None and not container.running:
+            await self._check_ports(record)
+            await asyncio.shield(self._reconfigure(container, record))
+            await self._refresh_network_ids(await self.inspect(container.id))
+
+    async def sync(self, container: AttachedContainer) -> bool:
+        """Make the leader's record match the container. Returns False if the swarm cannot store its state."""
+        id_, reserved = container.attachment, self._list_reserved(container)
+        for network_id in sorted(self.client.held.get(id_, {}).keys() - reserved):
+            await self.client.release(id_, network_id)
+        if container.running:
+            record = await self._claim(container)
+            if container.network_ids - self._list_reserved(container):
+                await asyncio.shield(self._reconfigure(container, record))
+        elif reserved:
+            return (await self.client.update(id_, container.name, container.state)).state == container.state
+        return True
+
+    async def report(self, container_id: str, id_: str) -> None:
+        """Update attachment ``id_`` after the engine has acted. Failures are left to the watcher."""
+        async with tolerate_failure():
+            container = None
+            try:
+                container = await self.inspect(container_id)
+            except EngineError as err:
+                if err.status != 404:
+                    raise
+            if container is not None and container.attachment == id_:
+                await self.sync(container)
+            else:
+                await self.release(id_)
+
+    async def lock_and_report(self, container_id: str, id_: str) -> None:
+        async with tolerate_failure(), self._locks.setdefault(container_id, asyncio.Lock()):
+            await self.report(container_id, id_)
+
+    async def release(self, id_: str) -> None:
+        await self.client.release(id_)
+        await self._network.detach(id_)
+
+    def _list_reserved(self, container: AttachedContainer) -> set[str]:
+        """Ids of the networks on which the attachment has the container's configured address."""
+        held, found = self.client.held.get(container.attachment, {}), set()
+        for name, endpoint in container.endpoints.items():
+            network_id = parse_network_id(name)
+            if network_id in held:
+                known = held[network_id]
+                if known is None or id_in(name) or known.address == read_address(endpoint):
+                    found.add(network_id)
+        return found
+
+    async def _claim(self, container: AttachedContainer) -> Attachment:
+        def describe(*, keep: bool) -> list[WantedNetwork]:
+            return [
+                container.describe(one, one.network, container.endpoints[name]["IPAddress"] if keep else "")
+                for name, one in container.locate_requests().items()
+            ]
+
+        id_, name = container.attachment, container.name
+        if container.running:
+            try:
+                return await self.client.update(id_, name, "running", describe(keep=True))
+            except LeaderRefused as err:
+                if not err.address_in_use:
+                    raise
+                log.warning("container %s has lost its address and needs another: %s", name, err)
+        return await self.client.update(id_, name, "running", describe(keep=False))
+
+    async def _check_ports(self, record: Attachment) -> None:
+        """The swarm publishes a legacy container's ports, so the engine would not notice a conflict."""
+        holders = await self._network.port_holders() if record.ports else {}
+        for port in record.ports:
+            if holder := holders.get((port.protocol or "tcp", port.published_port or 0)):
                 raise Unavailable(
                     f"Bind for 0.0.0.0:{port.published_port} failed: port is already allocated ({holder})"
                 )
 
-    def created(self, attachment: str) -> None:
-        """The engine knows the container: from now on it is looked for."""
-        self._beginning.discard(attachment)
+    # --- the engine's endpoints
 
-    async def detach(self, attachment: str, network: str = "") -> None:
-        """Give back an address, or all if the container is gone."""
-        self._beginning.discard(attachment)
-        reply = await self._ask(DetachContainer(self._node_id, attachment, network))
-        if reply.status >= 400:
-            raise _refusal(reply)
-        if not network:
-            await self._network.detach(attachment)
+    async def _build_endpoints(
+        self, record: Attachment, requests: Sequence[EndpointRequest], on_node_network: bool = False
+    ) -> dict[str, Json]:
+        """Create the engine's networks, and return the settings of the requested endpoints."""
+        addresses = {part.network_id: part.address.partition("/")[0] for part in record.networks}
+        await self._network.prepare(msgspec.structs.replace(_describe(record), node_address=None))
+        endpoints = {}
+        for request in requests:
+            network = self.client.find_network(request.network)
+            if network is None or network.network_id not in addresses:
+                raise Unavailable(f"network {request.network} was removed from this node meanwhile")
+            ipam = {}
+            if isinstance(network, Overlay):
+                name = name_of(network.network_id)
+                ipam["IPv4Address"] = request.address or addresses[network.network_id]
+                if subnets6 := ipv6_subnets(network.subnets):
+                    ipam["IPv6Address"] = ipv6_on(subnets6, ipam["IPv4Address"])
+            else:
+                name = name_in_engine(network.name, network.network_id)
+            named = msgspec.structs.replace(request, network=network.name)
+            egress = isinstance(network, Overlay) and not network.internal and not on_node_network
+            endpoints[name] = build_endpoint(named, record.id, ipam, egress=egress)
+        if any(part.local for part in record.networks) and not on_node_network:
+            endpoints[SHARED] = build_dns_endpoint(record.id, record.node_address)
+        return endpoints
 
-    # --- containers that are gone ------------------------------------------------------------------------------------
-    def poke(self) -> None:
-        """A container of this host may be gone."""
-        self._poked.set()
+    async def _reconfigure(self, container: AttachedContainer, record: Attachment) -> None:
+        requests = list(container.locate_requests().values())
+        endpoints = await self._build_endpoints(record, requests, container.on_node_network)
+        await self._configure(container, endpoints)
+        for name in container.requests.keys() - endpoints.keys():
+            await self._disconnect(container.id, name)
 
-    async def run(self) -> None:
-        """Report containers that are gone. Never returns."""
-        pause = AGAIN_S
-        while True:
-            try:
-                async with asyncio.timeout(pause):
-                    await self._poked.wait()
-                pause = AGAIN_S  # a container that has left its networks is not gone yet
-            except TimeoutError:
-                pause = LOOK_EVERY_S
-            self._poked.clear()
-            try:
-                await self.look()
-            except (SwarmError, OSError) as err:
-                log.info("cannot reconcile containers on the swarm's networks, trying again: %s", err)
-                pause = AGAIN_S
-            if self._missing or self._view() is None:
-                pause = AGAIN_S
+    async def _configure(self, container: AttachedContainer, endpoints: Mapping[str, Json]) -> None:
+        reuses_names = container.running and (await self._engine.versions()).newest < ENGINE_28
+        for name, endpoint in endpoints.items():
+            if name in container.endpoints:
+                if read_address(container.endpoints[name]) == read_address(endpoint):
+                    continue
+                await self._disconnect(container.id, name)
+            await self.add_endpoint(container.id, name, late(name, endpoint) if reuses_names else endpoint)
 
-    async def look(self) -> None:
-        """Give back what no container has at two looks in a row: one may just have been created."""
-        known = self.known()
-        if not known:
-            self._missing.clear()
-            return
-        filters = json.dumps({"network": [SHARED, LEGACY]})
-        listed: list[dict[str, Any]] | None = await self._engine.call(
-            "GET", "/containers/json", query={"all": "1", "filters": filters}
-        )
-        used = {_configured(find_endpoint(c["NetworkSettings"]["Networks"])) for c in listed or ()}
-        errors = []
-        for container in listed or ():
-            if container["State"] not in ("created", "exited"):
-                continue
-            try:
-                if LEGACY in container["NetworkSettings"]["Networks"]:
-                    await self._migrate(container["Id"])
-                if container["Id"] not in self._settled:
-                    await self._start_late(container["Id"])
-            except EngineError as err:  # one container must not keep the others from starting
-                errors.append(err)
-        missing = {id_ for address, id_ in known.items() if address not in used} - self._beginning
-        gone, self._missing = missing & self._missing, missing
-        for id_ in sorted(gone):
-            await self.detach(id_)
-            self._missing.discard(id_)
-        if errors:
-            raise errors[0]
+    async def _refresh_network_ids(self, container: AttachedContainer) -> None:
+        """A stopped container refers to the engine's networks by ids, which change when we recreate them."""
+        for name, endpoint in container.endpoints.items():
+            if endpoint.get("NetworkID") and (name == SHARED or parse_network_id(name)):
+                current = await self._engine.call("GET", f"/networks/{name}")
+                if current["Id"] != endpoint["NetworkID"]:
+                    await self.add_endpoint(container.id, name, {**endpoint, "NetworkID": ""})
 
-    async def _migrate(self, container: str) -> None:
-        """Move a stopped container off the legacy gateway network if this engine cannot start it there."""
-        version = (await self._engine.call("GET", "/version"))["ApiVersion"]
-        if tuple(map(int, version.split("."))) < _LEGACY_FAILS_FROM:
-            return
-        found = await self._engine.call("GET", f"/containers/{container}/json")
-        networks = found["NetworkSettings"]["Networks"]
-        options = networks.get(LEGACY, {}).get("DriverOpts") or {}
-        if LEGACY not in networks or BESIDE in options:  # its default route is elsewhere
-            return
-        # Connect first: the address is all that ties a container to its attachment.
-        if SHARED not in networks:
-            endpoint = {
-                "IPAMConfig": networks[LEGACY]["IPAMConfig"],
-                "DriverOpts": {**options, GATEWAY: "last"},
-            }
-            body = {"Container": container, "EndpointConfig": endpoint}
-            await self._engine.call("POST", f"/networks/{SHARED}/connect", body=body)
-        await self._engine.call(
-            "POST", f"/networks/{LEGACY}/disconnect", body={"Container": container, "Force": True}
-        )
-        self._settled.discard(container)
-        log.info("moved container %s from network %s to %s", found["Name"].lstrip("/"), LEGACY, SHARED)
+    async def add_endpoint(self, container_id: str, name: str, endpoint: Json) -> None:
+        body = {"Container": container_id, "EndpointConfig": endpoint}
+        await self._engine.call("POST", f"/networks/{name}/connect", body=body)
 
-    async def _start_late(self, container: str) -> None:
-        """Start a container that the engine should have started with the host, when its networks were not there yet."""
-        found = await self._engine.call("GET", f"/containers/{container}/json")
-        policy = (found["HostConfig"].get("RestartPolicy") or {}).get("Name")
-        error = found["State"]["Error"]
-        if policy in ("always", "unless-stopped") and (NOT_YET in error or _LEGACY_ERROR in error):
-            await self._engine.call("POST", f"/containers/{container}/start")
-            log.info("started container %s, whose networks are ready now", found["Name"].lstrip("/"))
-        self._settled.add(container)
+    async def _disconnect(self, container_id: str, name: str, *, force: bool = True) -> None:
+        body = {"Container": container_id, "Force": force}
+        await self._engine.call("POST", f"/networks/{name}/disconnect", body=body)
 
 
-def _configured(endpoint: Mapping[str, Any] | None) -> str:
-    """The address that a container was given on a network; it keeps it while it is stopped."""
-    return ((endpoint or {}).get("IPAMConfig") or {}).get("IPv4Address") or ""
-
-
-def _refusal(reply: CommandReply) -> LeaderRefused:
-    try:
-        text = str(msgspec.json.decode(reply.body)["message"])
-    except (*UNDECODABLE, KeyError, TypeError):
-        text = reply.body.decode(errors="replace")
-    refused = LeaderRefused(text)
-    # docker run takes "not found" for an image that it has to pull
-    refused.http_status = 400 if reply.status == 404 else reply.status
-    return refused
+def _describe(record: Attachment) -> AttachRequest:
+    overlays = tuple((p.network_id, p.address.partition("/")[0], ()) for p in record.networks if not p.local)
+    local = tuple((p.network_id, p.requested) for p in record.networks if p.local)
+    return AttachRequest(record.id, record.node_address, overlays, local=local)

@@ -6,7 +6,7 @@ import socket
 from collections.abc import AsyncGenerator, Iterator, Mapping
 from typing import NamedTuple, Protocol
 
-from swarm_agent.agent.attachments import Attachments
+from swarm_agent.agent.attachment_watcher import AttachmentWatcher
 from swarm_agent.agent.engine_client import EngineClient
 from swarm_agent.api.cluster_events import ClusterEvents
 from swarm_agent.ca.ca import Source
@@ -65,7 +65,7 @@ class Backend(Protocol):
         """The ports that the swarm itself uses on its hosts, and what for."""
 
     @property
-    def attachments(self) -> Attachments | None:
+    def attachments(self) -> AttachmentWatcher | None:
         """This host's containers on the swarm's attachable networks; None if the host is not a member."""
 
     def network_view(self) -> NetworkView | None:

@@ -18,30 +18,37 @@ def endpoint(attachment: Attachment | None, network_id: str) -> Endpoint | None:
     for part in attachment.networks if attachment is not None else ():
         address = part.address or (part.requested if part.local else "")
         if attachment is not None and part.network_id == network_id and address:
+            # A stopped container stays routable, so that it can restart without a manager.
+            running = attachment.state == "running"
             return Endpoint(
                 network_id=network_id,
                 task_id=attachment.id,
-                task_name=attachment.name,
+                task_name=attachment.name if running else attachment.id,
                 service_id="",
                 service_name="",
                 node_id=attachment.node_id,
                 address=bare(address),
-                aliases=part.aliases,
-                ready=True,
+                aliases=part.aliases if running else (),
+                ready=running,
             )
     return None
 
 
 def local(attachment: Attachment | None) -> TaskAddress | None:
-    """For its own node; None until it has its addresses."""
-    if attachment is None or not attachment.complete:
+    """For its own node; None until it has its first addresses."""
+    if attachment is None or not attachment.node_address:
         return None
     return TaskAddress(attachment.id, attachment.node_address, networks_of(attachment), attached=True)
 
 
 def ports(attachment: Attachment | None) -> tuple[PublishedPort, ...] | None:
     """What it publishes on its own host."""
-    if attachment is None or not attachment.complete or not attachment.ports:
+    if (
+        attachment is None
+        or not attachment.node_address
+        or attachment.state != "running"
+        or not attachment.ports
+    ):
         return None
     return tuple(
         PublishedPort(

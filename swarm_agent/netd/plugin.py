@@ -17,7 +17,14 @@ from typing import Any
 
 from swarm_agent.network.kernel import veth
 from swarm_agent.network.kernel.netlink_format import mac_of
-from swarm_agent.network.state_files import EndpointEntry, EngineNetworkEntry, NetworkEntry, StateFiles
+from swarm_agent.network.state_files import (
+    NOT_RESERVED,
+    EndpointEntry,
+    EngineNetworkEntry,
+    NetworkEntry,
+    StateFiles,
+    TaskEntry,
+)
 from swarm_agent.objects.ipv6 import is_of
 
 log = logging.getLogger(__name__)
@@ -26,6 +33,8 @@ OPTION = "swarm.network"
 BESIDE = "swarm.beside"
 INTERFACE = "swarm.interface"
 GATEWAY = "swarm.gateway"
+ATTACHMENT = "swarm.attachment"
+LINKS = "swarm.links"
 Request = dict[str, Any]
 Answer = dict[str, Any]
 _BY_NEXT_HOP, _ON_LINK = 0, 1  # libnetwork's types of routes
@@ -136,9 +145,23 @@ class Plugin:
             servers,
             options.get(INTERFACE) or "eth",
             gateway=options.get(GATEWAY) or "",
+            attachment=options.get(ATTACHMENT) or "",
+            links=tuple(filter(None, (options.get(LINKS) or "").split(","))),
         )
+        if entry.attachment and not self._is_reserved(entry, network):
+            raise PluginError(
+                f"address {address} {NOT_RESERVED}: start it through swarm-agent's socket, which reserves one"
+            )
         self._journal.put(request["EndpointID"], entry)
         return {"Interface": {} if given else {"MacAddress": mac}}
+
+    def _is_reserved(self, endpoint: EndpointEntry, network: NetworkEntry) -> bool:
+        task = self._journal.get(TaskEntry, endpoint.attachment)
+        if task is None:
+            return False
+        return (
+            task.address == endpoint.address if network.default_gateway else network.network in task.networks
+        )
 
     def _delete_endpoint(self, request: Request) -> Answer:
         self._journal.drop(EndpointEntry, request["EndpointID"])
@@ -154,15 +177,11 @@ class Plugin:
         self._journal.put(endpoint.endpoint, joined)
         answer: Answer = {
             "InterfaceName": {"SrcName": inner, "DstPrefix": _choose_prefix(joined)},
-            "DisableGatewayService": True,
+            "DisableGatewayService": endpoint.gateway != "engine",
         }
         if network.default_gateway and endpoint.servers is not None:
-            # Its queries come to us on their way to whichever server it asks; everything else leaves by its own network.
-            answer["StaticRoutes"] = [
-                {"Destination": f"{server}/32", "RouteType": _BY_NEXT_HOP, "NextHop": network.default_gateway}
-                for server in endpoint.servers
-            ]
-        elif network.default_gateway and endpoint.gateway:
+            return answer  # its default route is on another network
+        if network.default_gateway and endpoint.gateway:
             answer["Gateway"] = network.default_gateway
         elif network.default_gateway:
             # On the legacy network, a gateway would make the engine resolve names to node addresses.

@@ -38,6 +38,8 @@ log = logging.getLogger(__name__)
 DEFAULT_FOLDER: Final = Path("/var/lib/swarm-agent/net")
 NOT_YET: Final = "does not exist on this host yet"
 """What netd tells the engine of a network that the daemon has not set up; the engine keeps it with the container."""
+NOT_RESERVED: Final = "is not reserved for this container"
+"""Likewise of an address that a container lost while it was stopped."""
 FOLDERS: Final = ("networks", "records", "tasks", "engine", "endpoints")
 RESOLV: Final = "resolv"
 HOSTS: Final = "hosts"

@@ -13,6 +13,8 @@ import msgspec
 
 from swarm_agent.agent import examine as examining
 from swarm_agent.agent.assigned import Assigned
+from swarm_agent.agent.attachment_client import AttachmentClient
+from swarm_agent.agent.attachment_watcher import AttachmentWatcher
 from swarm_agent.agent.attachments import Attachments
 from swarm_agent.agent.describe import Certified, describe, volume_events
 from swarm_agent.agent.engine_client import Engine
@@ -112,13 +114,10 @@ class LocalMember:
         self._readers = ManagerClients(lambda addr: environment.rpc.client(addr, self.identity))
         self._logs = LogSender(engine, self._readers)
         self.views = NetworkApplier(network, environment.echoes)
-        self.attachments = Attachments(
-            node_files.membership.node_id,
-            engine,
-            network,
-            self._ask_about_containers,
-            lambda: self.views.told,
+        attachment_client = AttachmentClient(
+            node_files.membership.node_id, self._ask_about_containers, lambda: self.views.done
         )
+        self.attachments = AttachmentWatcher(Attachments(attachment_client, engine, network), engine)
         self.worker = Worker(
             node_files.membership.node_id,
             engine,
@@ -203,6 +202,7 @@ class LocalMember:
         self._spawn(self.managing.certificate.keep(), "certificate")
         self._spawn(self.attachments.run(), "attachments")
         self._spawn(self.usage.run(), "resource usage")
+        self._spawn(self.attachments.listen(), "events of attached containers")
         return became
 
     async def pause(self) -> None:

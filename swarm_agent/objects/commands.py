@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import msgspec
 
+from swarm_agent.objects.records import AttachmentState
 from swarm_agent.objects.specs import (
     ClusterSpec,
     ConfigSpec,
@@ -225,7 +226,8 @@ class AttachContainer(Command, frozen=True):
     container: str  # its name
     networks: tuple[WantedNetwork, ...]
     attachment: str = ""
-    ports: tuple[PortConfig, ...] = ()
+    ports: tuple[PortConfig, ...] = ()  # only from nodes of earlier releases
+    state: AttachmentState = "running"  # ignored below feature level 4, and by earlier releases
 
 
 class DetachContainer(Command, frozen=True):

@@ -44,6 +44,7 @@ LEVELS: dict[int, Level] = {
             "endpoint sysctls of a service's networks",
             "announced restarts of agents, and tasks that serve until their replacement runs",
             "rejection of writes that leave a service without its secret, config or network",
+            "whether a container on attachable networks is running",
             # one line for each addition
         ),
         in_spec=lambda spec: "an endpoint sysctl" if get_sysctls(spec.task_template) else "",

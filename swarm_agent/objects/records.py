@@ -13,6 +13,7 @@ Who may write a field:
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Literal
 
 import msgspec
 
@@ -403,6 +404,10 @@ class AttachedNetwork(Part, frozen=True, kw_only=True):
     local: bool = False  # a network on which the engine assigns the address
 
 
+AttachmentState = Literal["running", "stopped", "reclaimable"]
+"""Only a running container has names and ports. A reclaimable one is stopped and may lose its addresses."""
+
+
 class Attachment(Record, frozen=True, kw_only=True, tag="attachment"):
     """A container that belongs to no service, on attachable networks."""
 
@@ -412,6 +417,7 @@ class Attachment(Record, frozen=True, kw_only=True, tag="attachment"):
     node_address: str = ""  # on the node network; "" until allocated
     ports: tuple[PortConfig, ...] = ()  # published on its host alone
     refused: str = ""  # why it gets no address
+    state: AttachmentState = "running"  # feature level 4
 
     @property
     def complete(self) -> bool:

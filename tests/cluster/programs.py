@@ -9,6 +9,7 @@ import pytest
 
 from devtools.hosts.packages import CACHE, build_once, unpack_debian
 from devtools.hosts.prepare import prepare
+from devtools.hosts.releases import fetch_compose
 from devtools.hosts.shell import run
 
 PACKAGES = {
@@ -42,3 +43,4 @@ def download():
 if __name__ == "__main__":
     prepare()
     download()
+    fetch_compose()

@@ -300,8 +300,8 @@ def test_a_plain_container_on_an_attachable_network(lab: Lab, attachable: str, n
         until(partial(finds, known), f"{known} to be found")
     assert lab.greeting(number, 8095)[:2] == [name, CLIENT]
     shown = lab[number].swarm("ps", "--format", "{{.Networks}} {{.Ports}}", "--filter", f"name={name}")
-    assert shown.split() == [attachable, "0.0.0.0:8095->7000/tcp"]
-    assert lab[number].swarm("port", name, "7000").strip() == "0.0.0.0:8095"
+    assert shown.split(",")[0].split() == [attachable, "0.0.0.0:8095->7000/tcp"]
+    assert lab[number].swarm("port", name, "7000").split()[0] == "0.0.0.0:8095"
     assert "is in use by" in refusal(lab, "network", "rm", attachable)
     lab[number].swarm("rm", "-f", name)
     until(lambda: address not in resolves(lab, home, task, name), "its name to be gone", 30)

@@ -107,7 +107,7 @@ def test_container_on_the_legacy_network_survives_an_engine_upgrade(tmp_path):
         host = lab[1]
         host.swarm("swarm", "init", "--advertise-addr", host.address)
         host.swarm("network", "create", "--driver=overlay", "--attachable", "front")
-        host.swarm("create", "--name=old", "--network=front", *SLEEP)
+        host.swarm("create", "--name=old", "--label=swarm-agent-smoke-test", "--network=front", *SLEEP)
         host.kill_agent()
         address = recreate_on_legacy_network(host, "old")
         host.start_agent()

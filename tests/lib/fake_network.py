@@ -76,13 +76,16 @@ class FakeNodeNetwork:
         path = f"/fake/{req.task_id}/resolv.conf" if resolver.text else ""
         task = attached_task(req, self.plan)
         asked: tuple[str, ...] | None = () if task is not None and task.beside else None
-        if req.beside:
-            asked = req.servers or resolvconf.asked_by_engine(resolvconf.Resolv())
         local = {}
         for network_id, address in req.local:
             known = self.plan.local_networks.get(network_id)
             local[name_in_engine(known.name, network_id) if known is not None else network_id] = address
         return container_network(req, self.plan.node.gateway, resolver.options, path, asked, local=local)
+
+    async def prepare(self, req: AttachRequest) -> None:
+        self._called("prepare", req)
+        if lacking := missing_for(req, self.plan):
+            raise FailedPrecondition(lacking)
 
     async def write_hosts(self, req: AttachRequest, container_id: str) -> None:
         self._called("write_hosts", (req, container_id))

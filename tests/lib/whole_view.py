@@ -97,8 +97,8 @@ class WholeView:
                 networks = tuple(part.network_id for part in task.networks)
                 yield TaskAddress(task.id, task.node_address, networks, self._servers(task))
         for found in attached:
-            if found.complete:
-                networks = tuple(part.network_id for part in found.networks)
+            if found.node_address:
+                networks = tuple(part.network_id for part in found.networks if part.address or part.local)
                 yield TaskAddress(found.id, found.node_address, networks, attached=True)
 
     def _servers(self, task: Task) -> tuple[str, ...]:
@@ -141,13 +141,13 @@ class WholeView:
                         Endpoint(
                             network_id=member.network_id,
                             task_id=attached.id,
-                            task_name=attached.name,
+                            task_name=attached.name if attached.state == "running" else attached.id,
                             service_id="",
                             service_name="",
                             node_id=attached.node_id,
                             address=bare(chosen),
-                            aliases=member.aliases,
-                            ready=True,
+                            aliases=member.aliases if attached.state == "running" else (),
+                            ready=attached.state == "running",
                         )
                     )
         for rows in out.values():
@@ -198,7 +198,7 @@ class WholeView:
                 (found.node_address,),
             )
             for found in attached
-            if found.complete
+            if found.node_address and found.state == "running"
             for port in found.ports
         ]
         for service_id, found in sorted(by_service.items()):

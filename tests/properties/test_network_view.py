@@ -189,6 +189,7 @@ def an_attachment(rng: random.Random, id_: str) -> Attachment:
         id=id_,
         node_id=NODES[number],  # it never changes
         name=id_,
+        state=rng.choice(("running", "running", "stopped", "reclaimable")),
         networks=tuple(networks),
         node_address=rng.choice(("", f"10.240.4.{30 + number}")),
         ports=(PortConfig(target_port=80, published_port=81, publish_mode="host"),) if number else (),

@@ -1,246 +1,282 @@
-"""Puts containers that belong to no service on the swarm's attachable networks: ``docker run --network``, ``docker network connect`` and ``disconnect``.
+"""The calls that affect a container on attachable networks, from ``create`` to ``rm``.
 
-The leader assigns the addresses, this node sets up the networks, and only then is the engine asked, for its part of these networks. Anything else that
-a client says of its container reaches the engine as it was.
+The engine carries out each of them. Only the references to swarm networks are translated: ports, DNS
+settings and everything else reach it unchanged.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, NamedTuple
-from urllib.parse import quote
+import contextlib
+from collections.abc import Awaitable, Callable
+from typing import Any
 
 import msgspec
 
-from swarm_agent.agent.engine_client import Answer
+from swarm_agent.agent.attached_container import AttachedContainer, EndpointRequest, Json
+from swarm_agent.agent.attachment_client import LeaderRefused
+from swarm_agent.agent.attachment_watcher import AttachmentWatcher
+from swarm_agent.agent.engine_client import Answer, EngineError
 from swarm_agent.api.backend import Backend
-from swarm_agent.api.docker.given_names import engine_name, told
 from swarm_agent.api.docker.other_swarm import engine_network
 from swarm_agent.http.proxy import HOP_HEADERS, pass_through
 from swarm_agent.http.server import HttpError, Request, Response
 from swarm_agent.network.dns import resolvconf
-from swarm_agent.network.host.engine_networks import DRIVER, late, name_of
-from swarm_agent.network.model.contract import ContainerNetwork
-from swarm_agent.network.model.gateway_networks import find_endpoint, is_gateway
-from swarm_agent.objects.commands import WantedNetwork
-from swarm_agent.objects.local_networks import id_in
+from swarm_agent.network.host.engine_networks import DRIVER, parse_network_id
+from swarm_agent.network.model.contract import NetworkView, Overlay
+from swarm_agent.network.model.gateway_networks import SHARED
+from swarm_agent.network.state_files import RESOLV
+from swarm_agent.objects.errors import SwarmError, Unavailable
+from swarm_agent.objects.ipv6 import is_of
+from swarm_agent.objects.local_networks import BRIDGE
 from swarm_agent.objects.normalise import parse_json
-from swarm_agent.objects.specs import PortConfig
 
-_REFUSED = {
-    "IPv6Address": "--ip6",
-    "LinkLocalIPs": "--link-local-ip",
-    "Links": "--link",
-    "MacAddress": "--mac-address",
-    "DriverOpts": "--driver-opt",
-}
-"""Settings of an endpoint, and the client's options for them."""
 _ENGINES_OWN = frozenset(("", "default", "bridge", "host", "none"))
-
-
-class Asked(NamedTuple):
-    """The networks of a create call, in order, with their endpoint settings."""
-
-    swarms: dict[str, Any]
-    engines: dict[str, Any]
+_SMOKE_TEST = "swarm-agent-smoke-test"
+"""Label of the playbooks' test container, which needs a task's network settings to show that tasks work."""
+_SETTINGS: dict[str, Any] = {
+    "IPAMConfig": dict[str, Any],
+    "Aliases": list[str],
+    "Links": list[str],
+    "DriverOpts": dict[str, str],
+    "GwPriority": int,
+}
+_UNPUBLISHED = (
+    "Published ports have no effect while the container is only on internal, macvlan or ipvlan networks."
+)
 
 
 async def create(backend: Backend, request: Request) -> object:
-    attachments = backend.attachments
-    raw = parse_json(await request.body()) if attachments is not None else None
-    asked = await _asked(backend, raw) if isinstance(raw, dict) else Asked({}, {})
-    if attachments is None or not asked.swarms:
+    watcher = backend.attachments
+    raw = parse_json(await request.body()) if watcher is not None else None
+    if watcher is None or not isinstance(raw, dict):
         return await pass_through(request, backend.engine.socket_path)
-    assert isinstance(raw, dict)
-    host: dict[str, Any] = raw.get("HostConfig") or {}
-    beside = bool(asked.engines)
-    found, network = await attachments.attach(
-        request.query.get("name", "").lstrip("/") or backend.new_id()[:12],
-        tuple(_wanted(name, endpoint) for name, endpoint in asked.swarms.items()),
-        ports=() if beside else _ports(host),
-        servers=tuple(host.get("Dns") or ()),
-        search=tuple(host.get("DnsSearch") or ()),
-        options=tuple(host.get("DnsOptions") or ()),
-        beside=beside,
-    )
-    try:
-        changed = _beside(raw, host, asked) if beside else _alone(raw, host, network)
-        answer = await backend.engine.forward("POST", request.target, msgspec.json.encode(changed))
-        if answer.status == 201:
-            joined = {**(network.first or {}), **dict(network.connect)} if beside else dict(network.connect)
-            await _connect(backend, answer.json()["Id"], joined)
-    except BaseException:
-        await attachments.detach(found.id)
-        raise
-    if answer.status != 201:
-        await attachments.detach(found.id)
-    attachments.created(found.id)
-    return _response(answer)
+    host = _read(raw, "HostConfig", Json) or {}
+    mode = _read(host, "NetworkMode", str) or ""
+    networking = _read(raw, "NetworkingConfig", Json) or {}
+    asked = _read(networking, "EndpointsConfig", dict[str, Json | None]) or {mode: None}
+    others = {name: one for name, one in asked.items() if not await _is_swarms(backend, name)}
+    if len(others) == len(asked) or mode.startswith("container:"):
+        return await pass_through(request, backend.engine.socket_path)
+    own_mode = mode if await _is_swarms(backend, mode) else ""
+    if own_mode and raw.get("MacAddress"):
+        raise _unsupported(mode, "--mac-address")
+    requests = [_parse_endpoint(name, one, own_mode) for name, one in asked.items() if name not in others]
+
+    attachments, id_ = watcher.attachments, backend.new_id()
+    name = request.query.get("name", "").lstrip("/") or id_[:12]
+    like_task = _SMOKE_TEST in (_read(raw, "Labels", Json) or {})
+    async with attachments.create(id_, name, requests, like_task=like_task) as (endpoints, added):
+        first = next(iter(endpoints))
+        host = _drop_legacy_dns(host, backend.network_view()) | added
+        body = {
+            **raw,
+            # The engine needs this network for the container's whole life, which an overlay may not last.
+            "HostConfig": {**host, "NetworkMode": SHARED} if own_mode else host,
+            # Engines before 25 accept a single endpoint here.
+            "NetworkingConfig": {"EndpointsConfig": others or {first: endpoints.pop(first)}},
+        }
+        answer = await backend.engine.forward("POST", request.target, msgspec.json.encode(body))
+        if answer.status != 201:
+            with contextlib.suppress(SwarmError):
+                await attachments.release(id_)
+            return _response(answer)
+        created = answer.json()
+        try:
+            for network, endpoint in endpoints.items():
+                await attachments.add_endpoint(created["Id"], network, endpoint)
+        except EngineError:
+            await backend.engine.call("DELETE", f"/containers/{created['Id']}", query={"v": "1"})
+            raise
+        publishes = host.get("PortBindings") or host.get("PublishAllPorts")
+        if publishes and not others and not any(_can_publish(watcher, one.network) for one in requests):
+            created["Warnings"] = [*(created.get("Warnings") or ()), _UNPUBLISHED]
+        await attachments.lock_and_report(created["Id"], id_)
+    return _response(answer._replace(body=msgspec.json.encode(created)))
 
 
 async def connect(backend: Backend, request: Request, wanted: str) -> object:
-    attachments = backend.attachments
+    watcher = backend.attachments
     raw = parse_json(await request.body())
-    if attachments is None or not isinstance(raw, dict) or not await _is_swarms(backend, wanted):
+    if watcher is None or not isinstance(raw, dict) or not await _is_swarms(backend, wanted):
         return await pass_through(request, backend.engine.socket_path)
-    container = await _inspect(backend, raw)
-    networks = container["NetworkSettings"]["Networks"] or {}
-    host: dict[str, Any] = container["HostConfig"]
-    if host.get("NetworkMode") in ("host", "none") or str(host.get("NetworkMode")).startswith("container:"):
-        raise HttpError(
-            403, f"container {raw['Container']} shares another network and cannot be connected to {wanted}"
-        )
-    known = attachments.of(networks)
-    beside = not is_gateway(host.get("NetworkMode") or "")
-    found, network = await attachments.attach(
-        container["Name"].lstrip("/"),
-        (_wanted(wanted, raw.get("EndpointConfig")),),
-        attachment=known,
-        servers=tuple(host.get("Dns") or ()) if beside else (),
-        beside=beside,
-    )
-    try:
-        every = {**(network.first or {}), **dict(network.connect)}
-        new = {
-            name: endpoint if id_in(name) else late(name, endpoint)
-            for name, endpoint in every.items()
-            if name not in networks and not (is_gateway(name) and find_endpoint(networks))
-        }
-        await _connect(backend, container["Id"], new)
-    except BaseException:
-        has = {id_in(name) or name for name in networks}
-        given = {p.network_id for p in found.networks if not {p.network_id, name_of(p.network_id)} & has}
-        for network_id in given if known else {""}:
-            await attachments.detach(found.id, network_id)
-        raise
-    attachments.created(found.id)
-    return Response()
+    attachments = watcher.attachments
+
+    async def attempt() -> object:
+        async with attachments.lock(await _identify(watcher, raw)) as container:
+            if _find_network(watcher, container, wanted):
+                if container.running:
+                    raise HttpError(409, f"{container.name} is already attached to network {wanted}")
+                return Response()
+            mode = container.shown["HostConfig"].get("NetworkMode") or ""
+            if mode == "host" or mode.startswith("container:") or "none" in container.endpoints:
+                raise HttpError(
+                    403,
+                    f"container {container.name} shares another network and cannot be connected to {wanted}",
+                )
+            own_mode = next((one.mode for one in container.requests.values()), "")
+            endpoint = _parse_endpoint(wanted, _read(raw, "EndpointConfig", Json), own_mode)
+            await attachments.connect(container, endpoint, backend.new_id())
+        return Response()
+
+    return await _retry_after_flush(watcher, attempt)
 
 
 async def disconnect(backend: Backend, request: Request, wanted: str) -> object:
-    attachments = backend.attachments
+    watcher = backend.attachments
     raw = parse_json(await request.body())
-    if attachments is None or not isinstance(raw, dict) or not await _is_swarms(backend, wanted):
+    if watcher is None or not isinstance(raw, dict) or not await _is_swarms(backend, wanted):
         return await pass_through(request, backend.engine.socket_path)
-    container = await _inspect(backend, raw)
-    networks = container["NetworkSettings"]["Networks"] or {}
-    meant = [n for n in told(backend.network_view()) if wanted in (n.spec.name, n.id)]
-    known = attachments.of(networks)
-    if not known or not meant or engine_name(meant[0]) not in networks:
-        raise HttpError(404, f"container {raw['Container']} is not connected to network {wanted}")
-    own = engine_name(meant[0])
-    left = [name for name in networks if name != own and (name.startswith("swarm-") or id_in(name))]
-    for name in (own, *(() if left else filter(is_gateway, networks))):
-        await backend.engine.call(
-            "POST", f"/networks/{name}/disconnect", body={**raw, "Container": container["Id"]}
-        )
-    await attachments.detach(known, meant[0].id if left else "")
-    return Response()
+    async with watcher.attachments.lock(await _identify(watcher, raw)) as container:
+        name = _find_network(watcher, container, wanted)
+        if name in container.requests or (name and container.legacy):
+            await watcher.attachments.disconnect(container, name, force=bool(raw.get("Force")))
+            return Response()
+    if wanted in container.endpoints and not name:  # a network of the engine that was removed
+        return await pass_through(request, backend.engine.socket_path)
+    raise HttpError(404, f"container {raw['Container']} is not connected to network {wanted}")
 
 
-# --- what was asked for ----------------------------------------------------------------------------------------------
-async def _asked(backend: Backend, raw: dict[str, Any]) -> Asked:
-    mode = str((raw.get("HostConfig") or {}).get("NetworkMode") or "")
-    endpoints = dict((raw.get("NetworkingConfig") or {}).get("EndpointsConfig") or {})
-    if mode.startswith("container:"):
-        return Asked({}, {})
-    if mode not in _ENGINES_OWN:
-        endpoints = {mode: endpoints.pop(mode, None), **endpoints}
-    found = Asked({}, {})
-    for name, endpoint in endpoints.items():
-        (found.swarms if await _is_swarms(backend, name) else found.engines)[name] = endpoint
-    return found
+async def start(backend: Backend, request: Request, wanted: str) -> object:
+    """``start`` and ``restart``."""
+    watcher, found = backend.attachments, await _find_attached(backend, wanted)
+    if watcher is None or found is None:
+        return await pass_through(request, backend.engine.socket_path)
+    attachments = watcher.attachments
+
+    async def attempt() -> object:
+        async with attachments.lock(found.id) as container:
+            try:
+                if container.attachment and not container.shown["State"]["Running"]:
+                    await attachments.prepare_start(container)
+                return await _forward(backend, request)
+            finally:
+                await attachments.report(found.id, found.attachment)
+
+    try:
+        return await _retry_after_flush(watcher, attempt)
+    except SwarmError:
+        # The engine does this after a failed start, and `docker run --rm` waits for it.
+        if found.shown["HostConfig"].get("AutoRemove"):
+            with contextlib.suppress(SwarmError):
+                await backend.engine.call("DELETE", f"/containers/{found.id}", query={"v": "1"})
+        raise
+
+
+async def change(backend: Backend, request: Request, wanted: str) -> object:
+    """``stop``, ``kill``, ``rename`` and ``rm``. The response waits until the attachment has followed."""
+    watcher, found = backend.attachments, await _find_attached(backend, wanted)
+    if watcher is None or found is None:
+        return await pass_through(request, backend.engine.socket_path)
+    response = await _forward(backend, request)
+    await watcher.attachments.lock_and_report(found.id, found.attachment)
+    return response
+
+
+async def _retry_after_flush(watcher: AttachmentWatcher, attempt: Callable[[], Awaitable[object]]) -> object:
+    """The holder of a fixed address may have exited a moment ago."""
+    try:
+        return await attempt()
+    except LeaderRefused as err:
+        if not err.address_in_use:
+            raise
+    await watcher.flush()
+    return await attempt()
+
+
+async def _find_attached(backend: Backend, wanted: str) -> AttachedContainer | None:
+    if backend.attachments is None or backend.network_view() is None:
+        return None
+    try:
+        found = await backend.attachments.attachments.inspect(wanted)
+    except EngineError:
+        return None  # the client gets the engine's response to its own call
+    return found if found.attachment else None
+
+
+async def _identify(watcher: AttachmentWatcher, raw: Json) -> str:
+    wanted = _read(raw, "Container", str)
+    if not wanted:
+        raise HttpError(400, "Container: a name or id is required")
+    if watcher.attachments.client.view() is None:
+        raise Unavailable("this node has not received its networks from a manager yet")
+    return (await watcher.attachments.inspect(wanted)).id
+
+
+def _find_network(watcher: AttachmentWatcher, container: AttachedContainer, wanted: str) -> str:
+    """The engine's name of a swarm network that the container is connected to; "" if it is not."""
+    known = watcher.attachments.client.find_network(wanted)
+    # A short name of a network that this node does not have could pass for an id prefix.
+    network_id = known.network_id if known and (known.name == wanted or len(wanted) > 3) else wanted
+    for name in container.endpoints:
+        request = container.requests.get(name)
+        if parse_network_id(name) == network_id or (request is not None and request.network == wanted):
+            return name
+    return ""
+
+
+def _can_publish(watcher: AttachmentWatcher, wanted: str) -> bool:
+    network = watcher.attachments.client.find_network(wanted)
+    if network is None or network.internal:
+        return False
+    return isinstance(network, Overlay) or network.driver == BRIDGE
 
 
 async def _is_swarms(backend: Backend, name: str) -> bool:
-    """Whether a network is not one of the engine's own. The leader says whether there is one of this name at all."""
-    if name in _ENGINES_OWN:
+    """Whether a network is not one of the engine's own. Only the leader can check that it exists."""
+    if name in _ENGINES_OWN or name.startswith("container:"):
         return False
     found = await engine_network(backend, name)
-    return found is None or found["Driver"] == DRIVER
+    if found is None or found["Driver"] == DRIVER:
+        return True
+    # The engine also matches id prefixes, and a name such as "db" can be one.
+    view = backend.network_view()
+    return found["Name"] != name and view is not None and any(one.name == name for one in view.overlays)
 
 
-def _wanted(name: str, endpoint: Mapping[str, Any] | None) -> WantedNetwork:
-    settings = endpoint or {}
-    ipam = settings.get("IPAMConfig") or {}
-    for field, option in _REFUSED.items():
-        if settings.get(field) or ipam.get(field):
-            raise HttpError(501, f"network {name}: {option} is not supported on a network of the swarm")
-    address = ipam.get("IPv4Address") or ""
-    return WantedNetwork(name, address, tuple(settings.get("Aliases") or ()))
+def _read(document: Json, key: str, kind: Any) -> Any:
+    try:
+        return msgspec.convert(document.get(key), kind | None)
+    except msgspec.ValidationError as err:
+        raise HttpError(400, f"invalid {key}: {err}") from err
 
 
-def _ports(host: dict[str, Any]) -> tuple[PortConfig, ...]:
-    """The ports that the container publishes on this host. The engine cannot do it on networks that are not its own."""
-    if host.get("PublishAllPorts"):
-        raise HttpError(
-            501,
-            "--publish-all is not supported on a network of the swarm: publish each port with -p HOST:CONTAINER",
-        )
-    out: list[PortConfig] = []
-    nothing: dict[str, str] = {}
-    for target, bindings in (host.get("PortBindings") or {}).items():
-        number, _, protocol = target.partition("/")
-        for binding in bindings or (nothing,):
-            if (
-                binding.get("HostIp") not in (None, "", "0.0.0.0", "::")
-                or not str(binding.get("HostPort") or "").isdecimal()
-            ):
-                raise HttpError(
-                    501,
-                    f"port {target}: on a network of the swarm a container publishes a port of its own choice on all addresses: -p HOST:{number}",
-                )
-            out.append(
-                PortConfig(
-                    protocol=protocol or "tcp",
-                    target_port=int(number),
-                    published_port=int(binding["HostPort"]),
-                    publish_mode="host",
-                )
-            )
-    return tuple(dict.fromkeys(out))
+def _parse_endpoint(network: str, endpoint: Json | None, mode: str) -> EndpointRequest:
+    """The endpoint may be copied from an inspect response, with the values that were assigned then."""
+    endpoint = endpoint or {}
+    settings = {key: value for key, kind in _SETTINGS.items() if (value := _read(endpoint, key, kind))}
+    if endpoint.get("MacAddress") and not endpoint.get("IPAddress"):
+        raise _unsupported(network, "--mac-address")
+    ipv4, ipv6 = (_read(settings.get("IPAMConfig", {}), key, str) for key in ("IPv4Address", "IPv6Address"))
+    try:
+        if ipv6 and not (ipv4 and is_of(ipv6, ipv4)):
+            raise _unsupported(network, "--ip6")
+    except ValueError as err:
+        raise HttpError(400, f"network {network}: invalid address: {err}") from err
+    if options := {k: v for k, v in settings.pop("DriverOpts", {}).items() if not k.startswith("swarm.")}:
+        settings["DriverOpts"] = options
+    return EndpointRequest(network, settings, mode)
 
 
-# --- the request to the engine ---------------------------------------------------------------------------------------
-def _alone(raw: dict[str, Any], host: dict[str, Any], network: ContainerNetwork) -> dict[str, Any]:
-    """A container on networks of the swarm only, set up as a task's."""
-    mounts = list(host.get("Mounts") or ())
-    if network.resolv_conf and resolvconf.TARGET not in {m.get("Target") for m in mounts}:
-        mounts.append({"Type": "bind", "Source": network.resolv_conf, "Target": resolvconf.TARGET})
-    changed = {
-        **host,
-        "NetworkMode": network.network_mode,
-        "PortBindings": {},
-        "Dns": list(network.dns),
-        "DnsOptions": list(network.dns_options),
-        "Mounts": mounts,
-    }
-    return {**raw, "HostConfig": changed, "NetworkingConfig": {"EndpointsConfig": network.first}}
+def _unsupported(network: str, option: str) -> HttpError:
+    return HttpError(501, f"network {network}: {option} is not supported on a network of the swarm")
 
 
-def _beside(raw: dict[str, Any], host: dict[str, Any], asked: Asked) -> dict[str, Any]:
-    """A container that is on networks of the engine, too: it is created on those, and connected to ours."""
-    mode = host.get("NetworkMode")
-    first = mode if mode in asked.engines else next(iter(asked.engines))
-    return {
-        **raw,
-        "HostConfig": {**host, "NetworkMode": first},
-        "NetworkingConfig": {"EndpointsConfig": asked.engines},
-    }
+def _drop_legacy_dns(host: Json, view: NetworkView | None) -> Json:
+    """Remove what earlier releases added to a container, in case this one is a copy of it."""
+    if view is None or host.get("Dns") != [str(view.underlay.subnet(view.number)[1])]:
+        return host
+    mounts = [
+        mount
+        for mount in _read(host, "Mounts", list[Json]) or ()
+        if mount.get("Target") != resolvconf.TARGET or f"/net/{RESOLV}/" not in str(mount.get("Source"))
+    ]
+    return {**host, "Dns": [], "Mounts": mounts}
 
 
-async def _connect(backend: Backend, container: str, networks: Mapping[str, Any]) -> None:
-    for name, endpoint in networks.items():
-        await backend.engine.call(
-            "POST", f"/networks/{name}/connect", body={"Container": container, "EndpointConfig": endpoint}
-        )
-
-
-async def _inspect(backend: Backend, raw: dict[str, Any]) -> dict[str, Any]:
-    found: dict[str, Any] = await backend.engine.call(
-        "GET", f"/containers/{quote(str(raw.get('Container') or ''), safe='')}/json"
+async def _forward(backend: Backend, request: Request) -> Response:
+    return _response(
+        await backend.engine.forward(request.method, request.target, await request.body() or None)
     )
-    return found
 
 
 def _response(answer: Answer) -> Response:

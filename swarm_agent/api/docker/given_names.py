@@ -11,8 +11,9 @@ from typing import Any
 
 import msgspec
 
+from swarm_agent.agent.attached_container import read_request, restore_settings
 from swarm_agent.api.backend import Backend
-from swarm_agent.network.host.engine_networks import name_of
+from swarm_agent.network.host.engine_networks import name_of, parse_network_id
 from swarm_agent.network.model.contract import NetworkView, PublishedPort
 from swarm_agent.network.model.gateway_networks import LEGACY, SHARED, find_endpoint, is_gateway, private_name
 from swarm_agent.objects.errors import UNDECODABLE
@@ -76,15 +77,19 @@ class GivenNames:
         """Rename the networks of a container, as ``/containers/json`` lists it or ``/containers/{id}/json`` shows it."""
         labels = shown.get("Labels") or (shown.get("Config") or {}).get("Labels") or {}
         networks = (shown.get("NetworkSettings") or {}).get("Networks")
-        if not networks:
+        if networks is None:
             return
         address = find_endpoint(networks).get("IPAddress")  # it has one while it runs
         if ports := [port for port in self._of_host if address and address in port.backends]:
             _publish(shown, ports)
-        renamed = {}
+        renamed, mode = {}, "default"  # as Docker shows its tasks
         for name, endpoint in networks.items():
             network = self._networks.get(name)
-            if network is not None:
+            if request := read_request(endpoint):
+                network_id = endpoint.get("NetworkID") and parse_network_id(name)  # set by the first start
+                renamed[request.network] = {**restore_settings(endpoint), "NetworkID": network_id}
+                mode = request.mode or mode
+            elif network is not None:
                 renamed[network.spec.name or ""] = {**endpoint, "NetworkID": network.id}
             elif not is_gateway(name):
                 renamed[name] = endpoint
@@ -92,7 +97,7 @@ class GivenNames:
                 renamed[INGRESS] = endpoint
         shown["NetworkSettings"]["Networks"] = renamed
         if is_gateway((shown.get("HostConfig") or {}).get("NetworkMode") or ""):
-            shown["HostConfig"]["NetworkMode"] = "default"  # as Docker shows its tasks
+            shown["HostConfig"]["NetworkMode"] = mode
 
     def event(self, event: dict[str, Any]) -> None:
         """Rename the network that one of the engine's events is about."""

@@ -169,6 +169,8 @@ async def remove(backend: Backend, request: Request, wanted: str) -> Any:
         stale = await _current(backend)
         found = await _of_the_swarm(backend, request, wanted)
         if found is not None:
+            if backend.attachments is not None:
+                await backend.attachments.flush()
             return await at_leader(backend, request, RemoveNetwork(found.id))
     elif backend.network_view() is None:  # this host is in no swarm
         return await _by_engine(backend, request)

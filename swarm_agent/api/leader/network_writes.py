@@ -9,6 +9,7 @@ import msgspec
 
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.docker.prune_filters import is_meant
+from swarm_agent.api.leader.attachment_writes import release_networks
 from swarm_agent.api.leader.writes import must_be_free, write_until
 from swarm_agent.api.resolve import resolve, the_cluster
 from swarm_agent.control import subnets
@@ -82,7 +83,7 @@ def _no_host_uses(view: View, wanted: subnets.IPNetwork, where: str) -> None:
 
 async def remove(backend: Backend, command: RemoveNetwork) -> Response:
     id_ = resolve(backend.store, Network, command.network).id
-    await write_until(backend, f"network/{id_}", lambda: removal(backend.store, id_))
+    await write_until(backend, f"network/{id_}", lambda: _remove_and_release(backend.store, id_))
     return Response(204)
 
 
@@ -104,9 +105,13 @@ def removal(view: View, id_: str) -> list[Put | Delete]:
         if live and any(a.network_id == network.id for a in task.networks):
             raise FailedPrecondition(f"network {network.id} is in use by task {task.id}")
     for attachment in view.attachments.all():
-        if any(part.network_id == network.id for part in attachment.networks):
+        if attachment.state != "reclaimable" and any(p.network_id == network.id for p in attachment.networks):
             raise FailedPrecondition(f"network {network.id} is in use by container {attachment.name}")
     return [Delete("network", network.id, network.version)]
+
+
+def _remove_and_release(view: View, id_: str) -> list[Put | Delete]:
+    return [*removal(view, id_), *release_networks(view, {id_})]
 
 
 async def prune(backend: Backend, command: PruneNetworks) -> Response:
@@ -117,7 +122,9 @@ async def prune(backend: Backend, command: PruneNetworks) -> Response:
             continue
         try:
             await write_until(
-                backend, f"network/{network.id}", functools.partial(removal, backend.store, network.id)
+                backend,
+                f"network/{network.id}",
+                functools.partial(_remove_and_release, backend.store, network.id),
             )
         except FailedPrecondition:
             continue  # in use

@@ -11,6 +11,7 @@ import msgspec
 
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.leader import network_writes, registry_auth, service_rows
+from swarm_agent.api.leader.attachment_writes import release_networks
 from swarm_agent.api.leader.questions import MAX_TASKS, shown_step
 from swarm_agent.api.leader.secret_writes import removal, version_of
 from swarm_agent.api.resolve import content_of
@@ -333,6 +334,7 @@ async def remove(backend: Backend, command: RemoveStack) -> Response:
                 gone.append(row)
             except UserError as err:
                 kept.append(str(err))
+        writes += release_networks(store, {row.id for row in gone})
         if stack is not None:
             writes.append(Delete("stack", stack.id, stack.version))
         result = await backend.propose((Group(f"stack/{name}", tuple(writes)),))

@@ -15,7 +15,6 @@ from msgspec import Struct
 
 ENGINE_RESOLVER = "127.0.0.11"
 TARGET = "/etc/resolv.conf"
-_DEFAULTS = ("8.8.8.8", "8.8.4.4")  # the engine's, where the host names only servers of its own
 _STUB = "127.0.0.53"  # systemd-resolved: like the engine, we then read the file with the real servers
 _HOST_FILE, _BEHIND_STUB = Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf")
 _ENGINE_FILE = Path("/etc/docker/daemon.json")
@@ -83,11 +82,6 @@ def _read_settings(engine: Path) -> dict[str, object]:
     except ValueError:
         return {}
     return configured if isinstance(configured, dict) else {}
-
-
-def asked_by_engine(host: Resolv) -> tuple[str, ...]:
-    """The IPv4 name servers that a container without settings of its own asks."""
-    return tuple(s for s in host.servers if not s.startswith("127.") and ":" not in s) or _DEFAULTS
 
 
 def for_container(search: tuple[str, ...], options: tuple[str, ...], host: Resolv) -> ForContainer:

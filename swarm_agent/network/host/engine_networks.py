@@ -11,6 +11,7 @@ import asyncio
 import ipaddress
 import json
 import logging
+import re
 import urllib.parse
 from collections.abc import Mapping
 from typing import Any, NamedTuple, Protocol
@@ -28,15 +29,20 @@ log = logging.getLogger(__name__)
 DRIVER = "swarm"
 OPTION = "swarm.network"
 BESIDE = "swarm.beside"
-"""Option of an endpoint on the node network: the container has its default route elsewhere, and asks these name servers."""
+"""Option of an endpoint on the node network: the container has its default route elsewhere. Its value is unused."""
 INTERFACE = "swarm.interface"
 """Option of an endpoint: what its interface's name in the container begins with; "eth" if unset."""
 GATEWAY = "swarm.gateway"
-"""Option of an endpoint on the node network: "only", or "last" if the container has other networks."""
+"""Option of an endpoint on the node network: "only", or "last" if the container has other networks.
+On an overlay, "engine": the engine adds its gateway bridge unless another network has a gateway."""
+ATTACHMENT = "swarm.attachment"
+"""Option of an endpoint of a container outside services: the id of its attachment."""
+LINKS = "swarm.links"
 
 USUAL_BRIDGES = ("docker0", "docker_gwbridge")
 _PATIENCE_S = 10.0  # for a call
 _PREFIX = "swarm-"
+_OVERLAY_NAME = re.compile(_PREFIX + "([0-9a-z]{25})")
 
 
 class EngineApi(Protocol):
@@ -67,6 +73,12 @@ def name_of(network_id: str) -> str:
     return network_id if gateway_networks.is_gateway(network_id) else _PREFIX + network_id
 
 
+def parse_network_id(name: str) -> str:
+    """The id of the overlay or local network that has this name in the engine; "" for other networks."""
+    overlay = _OVERLAY_NAME.fullmatch(name)
+    return overlay[1] if overlay else local_networks.id_in(name)
+
+
 def _choose_gateway(req: AttachRequest) -> str:
     return gateway_networks.private_name(req.task_id) if req.hostname else NODE_NETWORK_ID
 
@@ -90,7 +102,7 @@ class EngineNetworks:
 
     async def prepare(self, req: AttachRequest, current: Plan) -> dict[str, str]:
         """Ensure that the engine has a container's networks. Returns ``local`` for ``container_network``."""
-        if req.node_address is not None and current.node is not None:
+        if (req.node_address is not None or req.overlays or req.local) and current.node is not None:
             subnet = Subnet(str(current.node.subnet), current.node.gateway)
             await self.make(NODE_NETWORK_ID, subnet)  # in any case: clients see it as docker_gwbridge
             if req.hostname:

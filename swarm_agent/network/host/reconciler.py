@@ -215,12 +215,13 @@ class HostNetwork:
         if req.hosts is not None:  # the engine requires the source of a mount at create
             hosts = str(await self._run(lambda: self._journal.put_mounted(HOSTS, req.task_id, "")))
         resolver = await self._run(lambda: self._resolver(req))
-        asked: tuple[str, ...] | None = None
-        if req.beside:
-            asked = req.servers or resolvconf.asked_by_engine(await self._run(resolvconf.of_host))
-        elif task is not None and task.beside:
-            asked = ()  # it is created with our name server, which is on the node network itself
+        asked = () if task is not None and task.beside else None
         return container_network(req, current.node.gateway, *resolver, asked, subnets6, local, hosts)
+
+    async def prepare(self, req: AttachRequest) -> None:
+        if lacking := missing_for(req, self._current):
+            raise FailedPrecondition("; ".join((lacking, *self._failures)))
+        await self._engine.prepare(req, self._current)
 
     async def write_hosts(self, req: AttachRequest, container_id: str) -> None:
         gateway: tuple[str, ...] = ()

@@ -141,7 +141,6 @@ class AttachRequest(Struct, frozen=True):
         str, ...
     ] = ()  # the user's search domains for the container's resolv.conf; empty: the host's
     dns_options: tuple[str, ...] = ()
-    beside: bool = False  # the container has other networks, which give it its default route and name servers
     # local networks, by id, or "bridge" for the one that every engine has; with the address that the user asked for
     local: tuple[tuple[str, str], ...] = ()
     hostname: str = ""  # of a task that specifies one, with templates expanded
@@ -174,6 +173,9 @@ class NodeNetwork(Protocol):
 
     async def attach(self, req: AttachRequest) -> ContainerNetwork:
         """Prepare a task's networks; call it before ``docker create``. The overlays must be in the applied view."""
+
+    async def prepare(self, req: AttachRequest) -> None:
+        """Only create the engine's networks, for a container outside services."""
 
     async def write_hosts(self, req: AttachRequest, container_id: str) -> None:
         """Fill the task's ``hosts_file``. Call it between create and start, when the id is known."""

@@ -397,7 +397,7 @@ def attached_task(req: AttachRequest, current: Plan) -> LocalTask | None:
         TaskAddress(req.task_id, req.node_address, networks, req.servers),
         {**current.overlays, **current.local_networks},
         {},
-        beside=req.beside or any(_leads_out(id_, current) for id_, _ in req.local),
+        beside=any(_leads_out(id_, current) for id_, _ in req.local),
     )
 
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.agent.attachments import Attachments
+from swarm_agent.agent.attachment_watcher import AttachmentWatcher
 from swarm_agent.agent.engine_client import Answer, EngineClient
 from swarm_agent.api.backend import RemoteManager
 from swarm_agent.api.cluster_events import ClusterEvents
@@ -67,7 +67,7 @@ class BackendDouble:
         self.remembered = Past(self.store)
         self.before_write: Callable[[], None] | None = None
         self.view: NetworkView | None = None
-        self.attachments: Attachments | None = None
+        self.attachments: AttachmentWatcher | None = None
         self.quorum = True
         self.usage = UsageResponse()
         self.stale_s = 0.0

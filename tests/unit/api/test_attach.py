@@ -4,159 +4,204 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Awaitable, Callable
-from pathlib import Path
-from typing import Any
 
 import pytest
 
+from swarm_agent.agent import attachment_watcher
+from swarm_agent.agent.attachment_client import AttachmentClient, LeaderRefused
+from swarm_agent.agent.attachment_watcher import AttachmentWatcher
 from swarm_agent.agent.attachments import Attachments
-from swarm_agent.agent.engine_client import EngineError
 from swarm_agent.api.leader.execute import serve
-from swarm_agent.network.model.contract import NetworkView
-from swarm_agent.objects.commands import AttachContainer, DetachContainer
-from swarm_agent.objects.records import Attachment, Node
-from swarm_agent.rpc.messages import CommandReply, Order
+from swarm_agent.objects import features
+from swarm_agent.objects.commands import AttachContainer, WantedNetwork
+from swarm_agent.objects.errors import Unavailable
+from swarm_agent.objects.specs import PortConfig
+from swarm_agent.rpc.messages import Order
 from tests.lib.fake_network import FakeNodeNetwork
 from tests.lib.whole_view import WholeView
-from tests.unit.api.backend_double import NODE_ID, House, play, replace
-from tests.unit.api.engine_double import Call
+from tests.unit.api.backend_double import NODE_ID, play, replace
 
 RUN = {"Image": "a", "HostConfig": {"NetworkMode": "open"}, "Labels": {"x": "y"}}
 
 
 class Attaching:
-    """A house whose leader allocates and whose node has its networks at once."""
+    """A leader that allocates at once, and an engine with at most one container, c1."""
 
-    def __init__(self, home: House) -> None:
-        self.home = home
+    def __init__(self, home, level):
+        self.home, self.backend = home, home.backend
         self.network = FakeNodeNetwork()
-        self.told: list[
-            tuple[str, Any]
-        ] = []  # path and body of each call that changes something in the engine
-        self.listed: list[dict[str, Any]] = []
+        self.created = []
+        self.endpoints = {}
+        self.state = {"Running": False, "Error": ""}
+        self.others = []  # further entries of the container list
         self.status = "201 Created"
-        backend = home.backend
-        backend.put(replace(self._node(), data_addr="10.0.0.1"))
-        backend.settle()
-        backend.attachments = Attachments(NODE_ID, backend.engine, self.network, self._ask, self._view)
-        for path, answer in {
-            "/containers/create": b'{"Id":"c1"}',
-            "/networks/swarm_gateway/connect": b"",
-            "/containers/c1/start": b"",
-        }.items():
-            home.engine.answers[path] = self._taking(path, answer)
-        home.engine.answers["/containers/json"] = self._list
+        self.leader = True
+        self.backend.put(replace(self.backend.store.nodes.get(NODE_ID), data_addr="10.0.0.1"))
+        self.backend.put(replace(self.backend.store.cluster, feature_level=level))
+        self.backend.settle()
+        self.backend.network_view = self.view
+        self.client = AttachmentClient(NODE_ID, self.ask, self.view)
+        engine = self.backend.engine
+        self.watcher = AttachmentWatcher(Attachments(self.client, engine, self.network), engine)
+        self.backend.attachments = self.watcher
+        home.engine.answers |= {
+            "/containers/create": self._create,
+            "/containers/json": self._list,
+            "/containers/c1/json": lambda call: call.whole(json.dumps(self._show()).encode()),
+            "/containers/c1/start": lambda call: self._set_running(call, True),
+            "/containers/c1/stop": lambda call: self._set_running(call, False),
+        }
 
-    def _taking(self, path: str, answer: bytes) -> Callable[[Call], Awaitable[None]]:
-        async def take(call: Call) -> None:
-            body = await call.body()
-            self.told.append((path, json.loads(body) if body else None))
-            await call.whole(answer, self.status if path.endswith("create") else "200 OK")
+    async def _create(self, call):
+        self.created.append(json.loads(await call.body()))
+        self.endpoints = self.created[-1].get("NetworkingConfig", {}).get("EndpointsConfig", {})
+        await call.whole(b'{"Id":"c1"}', self.status)
 
-        return take
+    async def _set_running(self, call, running):
+        self.state = {"Running": running, "Error": ""}
+        await call.whole(b"")
 
-    async def _list(self, call: Call) -> None:
-        await call.whole(json.dumps(self.listed).encode())
+    def _show(self):
+        networks = {
+            name: {**one, "IPAddress": one["IPAMConfig"]["IPv4Address"] if self.state["Running"] else ""}
+            for name, one in self.endpoints.items()
+        }
+        return {
+            "Id": "c1",
+            "Name": "/plain",
+            "State": self.state,
+            "Config": {"Hostname": "box"},
+            "HostConfig": self.created[-1]["HostConfig"],
+            "NetworkSettings": {"Networks": networks},
+        }
 
-    def _view(self) -> NetworkView:
-        return WholeView(self.home.backend.store).view(self._node())
+    async def _list(self, call):
+        state = "running" if self.state["Running"] else "exited"
+        own = [{**self._show(), "State": state, "Names": ["/plain"]}] if self.created else []
+        await call.whole(json.dumps(self.others + own).encode())
 
-    def _node(self) -> Node:
-        node = self.home.backend.store.nodes.get(NODE_ID)
-        assert node is not None
-        return node
+    def view(self):
+        return WholeView(self.backend.store).view(self.backend.store.nodes.get(NODE_ID))
 
-    async def _ask(self, command: AttachContainer | DetachContainer) -> CommandReply:
-        backend = self.home.backend
-        asyncio.get_running_loop().call_soon(backend.settle)
-        reply = await serve(backend, Order(command, "a node"))
-        await self.network.apply(self._view())
-        return reply
+    async def ask(self, command):
+        if not self.leader:
+            raise Unavailable("no leader")
+        serving = asyncio.create_task(serve(self.backend, Order(command, "a node")))
+        while not serving.done():
+            await asyncio.sleep(0)
+            self.backend.settle()
+        await self.network.apply(self.view())
+        return serving.result()
 
-    async def make(self, name: str, **more: Any) -> None:
-        """A network."""
-        spec = {"Name": name, "Driver": "overlay", "IPAM": {"Config": [{"Subnet": "10.7.0.0/24"}]}, **more}
-        status, answer = await self.home.ask("POST", "/networks/create", spec)
+    async def make(self, name, subnet, **more):
+        spec = {
+            "Name": name,
+            "Driver": "overlay",
+            "Attachable": True,
+            "IPAM": {"Config": [{"Subnet": subnet}]},
+        }
+        status, answer = await self.home.ask(
+            "POST", f"/networks/create?id={name.replace('_', ''):0<25}", spec | more
+        )
         assert status == 201, answer
-        self.home.backend.settle()
-        network_id = answer["Id"]
-        connect = f"/networks/swarm-{network_id}/connect"
-        self.home.engine.answers[connect] = self._taking("connect", b"")
+        self.backend.settle()
 
-    async def run(self, host: dict[str, Any], **more: Any) -> tuple[int, Any]:
-        config = {**RUN, **more, "HostConfig": {**RUN["HostConfig"], **host}}  # type: ignore[dict-item]
+    async def create(self, host=None, endpoint=None):
+        host = RUN["HostConfig"] | (host or {})
+        config = {**RUN, "HostConfig": host}
+        if endpoint is not None:
+            config["NetworkingConfig"] = {"EndpointsConfig": {host["NetworkMode"]: endpoint}}
         return await self.home.ask("POST", "/containers/create?name=plain", config)
 
+    async def call(self, action):
+        status, answer = await self.home.ask("POST", f"/containers/c1/{action}")
+        assert status == 200, answer
+
     @property
-    def rows(self) -> list[Attachment]:
-        return list(self.home.backend.store.attachments.all())
+    def rows(self):
+        return list(self.backend.store.attachments.all())
 
 
-def story(folder: Path, tell: Callable[[Attaching], Awaitable[None]]) -> None:
-    async def play_it(home: House) -> None:
-        attaching = Attaching(home)
+def story(folder, scenario, level=features.LEVEL_4):
+    async def play_it(home):
+        attaching = Attaching(home, level)
         await attaching.network.start()
-        await attaching.make("open", Attachable=True)
-        await tell(attaching)
+        await attaching.make("open", "10.7.0.0/24")
+        await scenario(attaching)
 
     play(folder, play_it)
 
 
-def test_created_with_addresses_from_the_store(tmp_path: Path) -> None:
-    async def tell(a: Attaching) -> None:
-        endpoint = {"Aliases": ["nick"], "IPAMConfig": {"IPv4Address": "10.7.0.9"}}
-        ports = {"80/tcp": [{"HostIp": "", "HostPort": "8080"}]}
-        status, answer = await a.run({"PortBindings": ports, "Memory": 5}, NetworkingConfig={"EndpointsConfig": {"open": endpoint}})  # fmt: skip
-        assert (status, answer) == (201, {"Id": "c1"}) or answer == b'{"Id":"c1"}'
-        (row,) = a.rows
-        assert (row.name, row.networks[0].address, row.networks[0].aliases) == (
-            "plain",
-            "10.7.0.9/24",
-            ("nick",),
-        )
-        (path, body), (connected, joined) = a.told
-        assert (path, connected) == ("/containers/create", "connect")
-        assert body["Labels"] == {"x": "y"}
-        assert body["HostConfig"]["Memory"] == 5
-        assert body["HostConfig"]["PortBindings"] == {}
-        assert body["HostConfig"]["NetworkMode"] == "swarm_gateway"
-        own = body["NetworkingConfig"]["EndpointsConfig"]["swarm_gateway"]["IPAMConfig"]["IPv4Address"]
-        assert own == row.node_address
-        assert joined == {"Container": "c1", "EndpointConfig": {"IPAMConfig": {"IPv4Address": "10.7.0.9"}}}
-        view = a._view()
-        assert [(p.published, p.target, p.backends) for p in view.ports] == [(8080, 80, (own,))]
+def test_settings_reach_the_engine_and_read_back_unchanged(tmp_path):
+    async def scenario(a):
+        host = {"PortBindings": {"80/tcp": [{"HostIp": "127.0.0.1", "HostPort": ""}]}, "Dns": ["192.0.2.1"]}
+        endpoint = {"Aliases": ["nick"], "DriverOpts": {"a": "b"}, "IPAMConfig": None}
+        assert (await a.create(host, endpoint))[0] == 201
+        assert a.created[0]["HostConfig"].items() >= host.items()
+        status, shown = await a.home.ask("GET", "/containers/c1/json")
+        shown = json.loads(shown) if isinstance(shown, bytes) else shown
+        assert (status, shown["HostConfig"]) == (200, RUN["HostConfig"] | host)
+        assert shown["NetworkSettings"]["Networks"]["open"].items() >= endpoint.items()
 
-    story(tmp_path, tell)
+    story(tmp_path, scenario)
 
 
-def test_given_back_when_the_engine_refuses(tmp_path: Path) -> None:
-    async def tell(a: Attaching) -> None:
+def test_names_exist_only_while_it_runs(tmp_path):
+    async def scenario(a):
+        await a.create({}, {"Aliases": ["nick"]})
+        (created,) = a.view().endpoints
+        await a.call("start")
+        (running,) = a.view().endpoints
+        await a.call("stop")
+        assert (running.task_name, running.aliases) == ("plain", ("nick", "c1", "box"))
+        assert (created.address, created.aliases) == (running.address, ())
+        assert a.view().endpoints == (created,)
+
+    story(tmp_path, scenario)
+
+
+def test_state_is_not_stored_below_feature_level_4(tmp_path):
+    async def scenario(a):
+        await a.create()
+        await a.call("start")
+        await a.call("stop")
+        assert [row.state for row in a.rows] == ["running"]
+
+    story(tmp_path, scenario, features.FIRST)
+
+
+def test_container_starts_without_a_leader(tmp_path):
+    async def scenario(a):
+        await a.create()
+        a.leader = False
+        await a.call("start")
+        assert not await a.watcher.reconcile()
+        a.leader = True
+        assert await a.watcher.reconcile()
+        assert [row.state for row in a.rows] == ["running"]
+
+    story(tmp_path, scenario)
+
+
+def test_lost_record_of_a_running_container_is_rebuilt(tmp_path):
+    async def scenario(a):
+        await a.create({}, {"Aliases": ["nick"]})
+        await a.call("start")
+        before = a.view().endpoints
+        await a.client.release(a.rows[0].id)
+        await a.watcher.reconcile()
+        assert a.view().endpoints == before
+
+    story(tmp_path, scenario)
+
+
+def test_released_when_the_engine_refuses(tmp_path):
+    async def scenario(a):
         a.status = "409 Conflict"
-        assert (await a.run({}))[0] == 409
+        assert (await a.create())[0] == 409
         assert a.rows == []
-        assert a.network.attached == {}
 
-    story(tmp_path, tell)
-
-
-def test_beside_a_network_of_the_engine(tmp_path: Path) -> None:
-    """The engine creates the container as it was asked to, on its own network, which stays the way out."""
-
-    async def tell(a: Attaching) -> None:
-        async def its_own(call: Call) -> None:
-            await call.whole(b'{"Name":"mine","Driver":"bridge"}')
-
-        a.home.engine.answers["/networks/mine"] = its_own
-        ports = {"80/tcp": [{"HostIp": "", "HostPort": "8080"}]}
-        await a.run({"PortBindings": ports}, NetworkingConfig={"EndpointsConfig": {"mine": {"Aliases": ["m"]}, "open": {}}})  # fmt: skip
-        created, first, second = a.told
-        assert created[1]["HostConfig"] == {"NetworkMode": "mine", "PortBindings": ports}
-        assert created[1]["NetworkingConfig"] == {"EndpointsConfig": {"mine": {"Aliases": ["m"]}}}
-        assert (first[0], second[0]) == ("/networks/swarm_gateway/connect", "connect")
-        assert a.rows[0].ports == ()
-
-    story(tmp_path, tell)
+    story(tmp_path, scenario)
 
 
 @pytest.mark.parametrize(
@@ -165,115 +210,129 @@ def test_beside_a_network_of_the_engine(tmp_path: Path) -> None:
         ({"NetworkMode": "closed"}, {}, 403, "network closed not manually attachable"),
         ({"NetworkMode": "nowhere"}, {}, 400, "network nowhere not found"),
         ({}, {"IPAMConfig": {"IPv4Address": "10.8.0.1"}}, 400, "address 10.8.0.1 is not in 10.7.0.0/24"),
-        ({}, {"IPAMConfig": {"IPv4Address": "10.7.0.1"}}, 400, "address 10.7.0.1 is already in use"),
         ({}, {"IPAMConfig": {"IPv4Address": "x"}}, 400, "invalid address x"),
+        ({}, {"IPAMConfig": {"IPv4Address": 1}}, 400, "invalid IPv4Address"),
+        ({}, {"Aliases": "nick"}, 400, "invalid Aliases"),
+        ({}, {"IPAMConfig": {"IPv6Address": "2001:db8::1"}}, 501, "--ip6 is not supported"),
         ({}, {"MacAddress": "02:42:0a:00:00:02"}, 501, "network open: --mac-address is not supported"),
-        ({"PublishAllPorts": True}, {}, 501, "--publish-all"),
-        ({"PortBindings": {"80/tcp": [{"HostPort": ""}]}}, {}, 501, "-p HOST:80"),
-        ({"PortBindings": {"80/tcp": [{"HostIp": "127.0.0.1", "HostPort": "80"}]}}, {}, 501, "-p HOST:80"),
-        (
-            {"PortBindings": {"80/tcp": [{"HostPort": "99"}]}},
-            {},
-            503,
-            "port is already allocated (a program)",
-        ),
     ],
 )
-def test_refused_before_the_engine_is_asked(
-    tmp_path: Path, host: dict[str, Any], endpoint: dict[str, Any], status: int, text: str
-) -> None:
-    async def tell(a: Attaching) -> None:
-        await a.make("closed", IPAM={"Config": [{"Subnet": "10.9.0.0/24"}]})
-        a.network.holders[("tcp", 99)] = "a program"
-        name = host.get("NetworkMode", "open")
-        answer = await a.run(host, NetworkingConfig={"EndpointsConfig": {name: endpoint}})
+def test_refused_before_the_engine_is_asked(tmp_path, host, endpoint, status, text):
+    async def scenario(a):
+        await a.make("closed", "10.9.0.0/24", Attachable=False)
+        answer = await a.create(host, endpoint)
         assert answer[0] == status, answer
         assert text in answer[1]["message"]
-        assert a.told == []
-        assert a.rows == []
+        assert a.created == a.rows == []
 
-    story(tmp_path, tell)
-
-
-def test_a_container_on_no_network_of_ours_passes_as_it_is(tmp_path: Path) -> None:
-    async def tell(a: Attaching) -> None:
-        for mode in ("default", "bridge", "host", "none", "container:x"):
-            assert (await a.run({"NetworkMode": mode}))[0] == 201
-            assert a.told.pop() == ("/containers/create", {**RUN, "HostConfig": {"NetworkMode": mode}})
-        assert a.rows == []
-
-    story(tmp_path, tell)
+    story(tmp_path, scenario)
 
 
-def test_forgotten_when_it_is_gone_at_two_looks(tmp_path: Path) -> None:
-    async def tell(a: Attaching) -> None:
-        await a.run({})
-        (row,) = a.rows
-        attachments = a.home.backend.attachments
-        assert attachments is not None
-        endpoint = {"IPAMConfig": {"IPv4Address": row.node_address}}
-        container = {
-            "Id": "c1",
-            "State": "running",
-            "NetworkSettings": {"Networks": {"swarm_gateway": endpoint}},
-        }
-        for listed, left in (([container], 1), ([], 1), ([container], 1), ([], 1), ([], 0)):
-            a.listed = listed
-            await attachments.look()
-            assert len(a.rows) == left
-
-    story(tmp_path, tell)
-
-
-def test_on_a_local_network_the_engine_gives_the_address(tmp_path: Path) -> None:
-    async def tell(a: Attaching) -> None:
-        spec = {"Name": "lan", "Driver": "macvlan", "Scope": "swarm", "Attachable": True}
-        status, made = await a.home.ask(
-            "POST", "/networks/create", {**spec, "ConfigFrom": {"Network": "lan-config"}}
-        )
-        assert status == 201, made
-        name = f"lan.{made['Id']}"
-        a.home.engine.answers[f"/networks/{name}/connect"] = a._taking("connect", b"")
-        endpoint = {"IPAMConfig": {"IPv4Address": "192.168.1.70"}}
-        status, answer = await a.run(
-            {"NetworkMode": "lan"}, NetworkingConfig={"EndpointsConfig": {"lan": endpoint}}
-        )
-        assert status == 201, answer
-        (row,) = a.rows
-        assert (row.networks[0].address, row.networks[0].requested) == ("", "192.168.1.70")
-        (_, body), (_, joined) = a.told
-        assert body["NetworkingConfig"]["EndpointsConfig"]["swarm_gateway"]["DriverOpts"] == {
-            "swarm.beside": "",
-            "swarm.gateway": "last",
-        }
-        assert joined == {"Container": "c1", "EndpointConfig": endpoint}
-        (known,) = a._view().endpoints
-        assert (known.task_name, known.address) == ("plain", "192.168.1.70")
-        assert (await a.home.refusal("DELETE", "/networks/lan"))[1].endswith("is in use by container plain")
-
-    story(tmp_path, tell)
-
-
-def test_failed_migration_does_not_block_other_containers(tmp_path):
+def test_a_container_on_no_network_of_ours_passes_as_it_is(tmp_path):
     async def scenario(a):
-        await a.run({})
-        a.listed = [
-            {"Id": id_, "State": "exited", "NetworkSettings": {"Networks": {network: {}}}}
-            for id_, network in (("broken", "swarm_node"), ("c1", "swarm_gateway"))
-        ]
-        waiting = {
-            "Name": "/plain",
-            "HostConfig": {"RestartPolicy": {"Name": "always"}},
-            "State": {"Error": "network open does not exist on this host yet"},
+        for mode in ("default", "bridge", "host", "none", "container:x"):
+            assert (await a.create({"NetworkMode": mode}))[0] == 201
+            assert a.created.pop() == {**RUN, "HostConfig": {"NetworkMode": mode}}
+        assert a.rows == []
+
+    story(tmp_path, scenario)
+
+
+def test_attachment_without_a_container_is_released(tmp_path, monkeypatch):
+    monkeypatch.setattr(attachment_watcher, "RELEASE_DELAY_S", 0)
+
+    async def scenario(a):
+        await a.create()
+        await a.call("start")
+        a.created.clear()
+        for states in (["reclaimable"], []):
+            await a.watcher.reconcile()
+            assert [row.state for row in a.rows] == states
+
+    story(tmp_path, scenario)
+
+
+def test_broken_container_does_not_block_the_restart_of_another(tmp_path):
+    async def scenario(a):
+        await a.create({"RestartPolicy": {"Name": "always"}})
+        a.state["Error"] = "network open does not exist on this host yet"
+        networks = {"Networks": {name: {} for name in a.endpoints}}
+        a.others = [{"Id": "broken", "Names": [], "State": "exited", "NetworkSettings": networks}]
+        a.home.engine.answers["/containers/broken/json"] = lambda call: call.whole(b"{}", "500 Error")
+        await a.watcher.reconcile()
+        assert a.state["Running"]
+
+    story(tmp_path, scenario)
+
+
+def test_legacy_container_keeps_its_settings_and_frees_its_port(tmp_path):
+    async def scenario(a):
+        port = PortConfig(protocol="tcp", target_port=80, published_port=8080, publish_mode="host")
+        await a.ask(AttachContainer(NODE_ID, "plain", (WantedNetwork("open", "", ("nick",)),), "", (port,)))
+        before = a.view()
+        a.created = [RUN]
+        a.endpoints = {
+            "swarm_gateway": {"IPAMConfig": {"IPv4Address": before.local[0].address}},
+            f"swarm-{before.overlays[0].network_id}": {
+                "IPAMConfig": {"IPv4Address": before.endpoints[0].address}
+            },
         }
-        engine = a.home.engine
-        engine.version = "1.51"
-        engine.answers["/containers/broken/json"] = lambda call: call.whole(
-            b'{"message":"no layer"}', "500 Error"
-        )
-        engine.answers["/containers/c1/json"] = lambda call: call.whole(json.dumps(waiting).encode())
-        with pytest.raises(EngineError, match="no layer"):
-            await a.home.backend.attachments.look()
-        assert ("/containers/c1/start", None) in a.told
+        await a.call("stop")
+        assert a.view().ports == ()
+        with pytest.raises(LeaderRefused, match="already in use"):
+            await a.client.update("x", "x", "running", [WantedNetwork("open", before.endpoints[0].address)])
+        a.network.holders["tcp", 8080] = "a program"
+        assert "port is already allocated" in (await a.home.refusal("POST", "/containers/c1/start"))[1]
+        a.network.holders.clear()
+        await a.call("start")
+        assert a.view() == before
+
+    story(tmp_path, scenario)
+
+
+def test_stopped_containers_do_not_exhaust_a_network(tmp_path):
+    async def scenario(a):
+        await a.make("small", "10.9.0.0/29")
+        wanted = [WantedNetwork("small")]
+        for number in range(10):
+            await a.client.update(f"job{number}", "job", "reclaimable", wanted)
+        assert {row.id for row in a.rows} == {"job7", "job8", "job9"}
+        for number in range(5):
+            await a.client.update(f"web{number}", "web", "running", wanted)
+        with pytest.raises(LeaderRefused, match="no free address"):
+            await a.client.update("extra", "extra", "running", wanted)
+        assert [row.name for row in a.rows] == ["web"] * 5
+
+    story(tmp_path, scenario)
+
+
+def test_refused_address_leaves_the_other_networks_attached(tmp_path):
+    async def scenario(a):
+        await a.make("second", "10.9.0.0/24")
+        before = await a.client.update("x", "x", "running", [WantedNetwork("open")])
+        with pytest.raises(LeaderRefused, match="already in use"):
+            await a.client.update("x", "x", "running", [WantedNetwork("second", "10.9.0.1")])
+        assert [(row.networks, row.refused) for row in a.rows] == [(before.networks, "")]
+
+    story(tmp_path, scenario)
+
+
+def test_stack_removal_takes_a_stopped_container_off_all_its_networks(tmp_path):
+    async def scenario(a):
+        for number in (8, 9):
+            await a.make(f"s_{number}", f"10.{number}.0.0/24", Labels={"com.docker.stack.namespace": "s"})
+        before = await a.client.update("x", "x", "reclaimable", map(WantedNetwork, ("open", "s_8", "s_9")))
+        status, answer = await a.home.ask("DELETE", "/swarm-agent/stacks/s")
+        assert (status, answer["Warnings"]) == (200, [])
+        assert a.rows[0].networks == before.networks[:1]
+
+    story(tmp_path, scenario)
+
+
+def test_attachment_of_another_node_cannot_be_changed(tmp_path):
+    async def scenario(a):
+        before = await a.client.update("x", "x", "running", [WantedNetwork("open")])
+        assert (await a.ask(AttachContainer("other", "x", (), "x", state="reclaimable"))).status == 403
+        assert a.rows == [before]
 
     story(tmp_path, scenario)

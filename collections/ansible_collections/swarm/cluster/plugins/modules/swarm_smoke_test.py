@@ -92,6 +92,7 @@ def create_container(client: _client.Client, getent: str, network: str, timeout:
     body = {
         "Image": NAME,
         "Cmd": [getent, "--service=dns", "ahostsv4", ALIAS],
+        "Labels": {NAME: ""},  # the agent then gives it the network settings of a task
         "Tty": True,  # its log is then plain text
         "HostConfig": {"NetworkMode": network, "LogConfig": {"Type": "json-file"}},
         "NetworkingConfig": {"EndpointsConfig": {network: {"Aliases": [ALIAS]}}},

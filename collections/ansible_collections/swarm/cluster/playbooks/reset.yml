@@ -43,17 +43,17 @@
       loop: "{{ cluster_own_nodes }}"
       delegate_to: "{{ cluster_manager or inventory_hostname }}"
 
-- name: Prepare the removal
-  hosts: managers:workers
-  gather_facts: false
-  any_errors_fatal: true
-  tasks:
     - name: Back up the swarm and ask for confirmation
       ansible.builtin.include_tasks: tasks/confirm_reset.yml
       when:
         - not cluster_remaining
         - not ansible_check_mode
 
+- name: Prepare the removal
+  hosts: managers:workers
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
     - name: Drain the hosts
       when:
         - cluster_remaining | length > 0

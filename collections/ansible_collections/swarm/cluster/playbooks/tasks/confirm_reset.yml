@@ -21,13 +21,21 @@
       ansible.builtin.set_fact:
         cluster_backup_note: "Backup: {{ cluster_backup_here }}, key: {{ cluster_key_here }}."
   rescue:
-    - name: Fail if the backup could not be saved
-      ansible.builtin.fail:
-        msg: >-
-          Nothing was removed, because the backup failed. Set cluster_backup_dir to a writable directory, or
-          cluster_force=true to reset without a backup
-      # A manager that cannot produce one must not prevent the reset of a broken swarm.
-      when: cluster_backup_written | default({}) is not failed
+    # This must not prevent the reset of a broken swarm.
+    - name: Record that the manager cannot provide a backup
+      ansible.builtin.set_fact:
+        cluster_backup_note: "No backup was saved: {{ cluster_backup_written.msg }}"
+      when: cluster_backup_written | default({}) is failed
+
+- name: Fail if the backup could not be saved
+  ansible.builtin.fail:
+    msg: >-
+      Nothing was removed, because the backup failed. Set cluster_backup_dir to a writable directory, or
+      cluster_force=true to reset without a backup
+  when:
+    - cluster_source != ''
+    - not cluster_force | default(false) | bool
+    - hostvars[cluster_source].cluster_backup_note is not defined
 
 - name: Confirm the reset
   swarm.cluster.swarm_inventory:

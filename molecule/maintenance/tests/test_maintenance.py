@@ -53,7 +53,7 @@ def reset_on_terminal(inventory, directory, answer):
                     answer = b""
     os.close(primary)
     print(output.decode())
-    assert b"Type yes to continue" in output
+    assert output.index(b"This destroys the swarm") < output.index(b"Type yes to continue")
     return process.returncode
 
 

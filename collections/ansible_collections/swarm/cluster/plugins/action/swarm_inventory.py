@@ -192,7 +192,7 @@ class ActionModule(ActionBase):
         )
         if arguments["confirm"]:
             self._display.warning(arguments["confirm"])
-            if not arguments["assume_yes"] and not self._confirm():
+            if not arguments["assume_yes"] and not self._confirm(arguments["confirm"]):
                 result.update(failed=True, msg="Cancelled. Nothing was removed.")
             return result
         if arguments["playbook"]:
@@ -243,13 +243,14 @@ class ActionModule(ActionBase):
             result.update(failed=True, msg="invalid inventory: " + "; ".join(found))
         return result
 
-    def _confirm(self):
+    def _confirm(self, warning):
         """Prompt on a terminal. The pause module cannot distinguish an empty answer from an unattended run."""
         # Some CI systems and ansible-runner (AWX) provide a terminal without a user.
         if os.environ.get("CI", "").lower() in ("true", "1") or "AWX_ISOLATED_DATA_DIR" in os.environ:
             return True
         try:
-            return self._display.prompt_until("Type yes to continue:").strip().lower() == b"yes"
+            # Ansible prints warnings only after the task, so the prompt repeats it.
+            return self._display.prompt_until(warning + "\nType yes to continue:").strip().lower() == b"yes"
         except AnsiblePromptNoninteractive:
             return True
         except AnsiblePromptInterrupt:

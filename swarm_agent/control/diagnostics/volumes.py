@@ -8,7 +8,7 @@ from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.volumes import claims
 from swarm_agent.objects import defaults, volumes
 from swarm_agent.objects.constraints import node_matches
-from swarm_agent.objects.records import Service, Task
+from swarm_agent.objects.records import Node, Service, Task
 from swarm_agent.objects.specs import STACK_LABEL, Mount
 from swarm_agent.store import View
 
@@ -20,7 +20,8 @@ def find_moves(view: View, service: Service) -> Iterator[Finding]:
         slot = f"{claim.service}.{claim.slot}"
         alone = all(c.id == claim.id for c in view.volume_claims.by("volume", claim.volume))
         kept = (c for c in claim.previous if not c.deleted)
-        back = (c.hostname for c in kept if volumes.has_copy(view.nodes.get(c.node_id), claim.volume))
+        nodes = (view.nodes.get(copy.node_id) for copy in kept)
+        back = (_name_uniquely(view, n) for n in nodes if n and volumes.has_copy(n, claim.volume))
         yield finding(
             "VOLUME_MOVED",
             claim.current.hostname,
@@ -32,6 +33,11 @@ def find_moves(view: View, service: Service) -> Iterator[Finding]:
             previous=next(back, "NODE"),
             scope="" if alone else f" --service {claim.service} --slot {claim.slot}",
         )
+
+
+def _name_uniquely(view: View, node: Node) -> str:
+    hostname = node.description.hostname
+    return hostname if len(list(view.nodes.by("hostname", hostname.lower()))) == 1 else node.id
 
 
 def find_ignored_options(view: View, service: Service) -> Iterator[Finding]:

@@ -197,6 +197,13 @@ def test_renamed_service_on_the_older_copy_warns(moved):
     assert "in use on n1: earlier data was left on n2" in moved.warnings("renamed")
 
 
+def test_suggested_command_avoids_an_ambiguous_host_name(moved):
+    moved.report("n1", hostname="twin")
+    assert "volume use data twin;" in moved.warnings()
+    moved.report("n3", hostname="twin")
+    assert "volume use data n1;" in moved.warnings()
+
+
 def test_first_start_away_from_an_existing_volume_warns(swarm):
     swarm.report("n3", volumes=("data",))
     swarm.change("n3", availability="drain")

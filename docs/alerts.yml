@@ -1,6 +1,6 @@
 ---
 # Alerting rules for Prometheus, for /metrics of all managers (swarm_agent_metrics_addr). Most count findings of the doctor: swarmctl doctor
-# says which nodes and services are meant, and what to do (docs/doctor.md).
+# says which nodes and services are meant, and what to do (docs/troubleshooting.md).
 groups:
   - name: swarm-agent
     rules:

@@ -1,6 +1,6 @@
 """swarm-agent: a self-healing cluster of Docker Engines.
 
-``docs/design/rooms.md`` describes the packages and which may import which.
+``docs/design/architecture.md`` describes the packages and which may import which.
 """
 
 __version__ = "0.2.0"

@@ -1,4 +1,4 @@
-"""The doctor's findings: what each code means, what follows from it, and the command that mends it. ``docs/doctor.md`` lists them. Pure."""
+"""The doctor's findings: what each code means, what follows from it, and the command that mends it. ``docs/troubleshooting.md`` lists them. Pure."""
 
 from __future__ import annotations
 

@@ -312,5 +312,5 @@ def test_every_advice_can_be_given(code: str) -> None:
 
 
 def test_the_page_lists_every_code() -> None:
-    page = (Path(__file__).parents[3] / "docs/doctor.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/troubleshooting.md").read_text()
     assert re.findall(r"^\| `([A-Z_]+)` \|", page, re.MULTILINE) == [*CODES]

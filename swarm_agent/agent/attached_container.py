@@ -15,6 +15,7 @@ import msgspec
 from swarm_agent.network.host.engine_networks import (
     ATTACHMENT,
     BESIDE,
+    CONTAINERS,
     GATEWAY,
     LINKS,
     parse_network_id,
@@ -85,7 +86,9 @@ class AttachedContainer:
         return WantedNetwork(network, request.address or address, tuple(dict.fromkeys(filter(None, names))))
 
 
-def build_endpoint(request: EndpointRequest, attachment: str, addresses: Json, *, egress: bool) -> Json:
+def build_endpoint(
+    request: EndpointRequest, attachment: str, addresses: Json, data_root: str, *, egress: bool
+) -> Json:
     """The engine's endpoint settings. ``egress``: the engine may add its gateway bridge.
 
     Aliases are withheld, because the engine would resolve them to the containers of this host alone.
@@ -94,6 +97,7 @@ def build_endpoint(request: EndpointRequest, attachment: str, addresses: Json, *
     options = {
         **_read_options(settings),
         ATTACHMENT: attachment,
+        CONTAINERS: f"{data_root}/containers",
         _REQUEST: json.dumps(msgspec.to_builtins(request)),
     }
     if egress:

@@ -58,6 +58,7 @@ class Attachments:
         self.pending: set[str] = set()  # attachments that the engine may not show yet
         self._engine = engine
         self._network = network
+        self._data_root = ""
         self._locks: weakref.WeakValueDictionary[str, asyncio.Lock] = weakref.WeakValueDictionary()
 
     async def inspect(self, wanted: str) -> AttachedContainer:
@@ -239,6 +240,7 @@ class Attachments:
         """Create the engine's networks, and return the settings of the requested endpoints."""
         addresses = {part.network_id: part.address.partition("/")[0] for part in record.networks}
         await self._network.prepare(msgspec.structs.replace(_describe(record), node_address=None))
+        self._data_root = self._data_root or (await self._engine.call("GET", "/info"))["DockerRootDir"]
         endpoints = {}
         for request in requests:
             network = self.client.find_network(request.network)
@@ -254,7 +256,7 @@ class Attachments:
                 name = name_in_engine(network.name, network.network_id)
             named = msgspec.structs.replace(request, network=network.name)
             egress = isinstance(network, Overlay) and not network.internal and not on_node_network
-            endpoints[name] = build_endpoint(named, record.id, ipam, egress=egress)
+            endpoints[name] = build_endpoint(named, record.id, ipam, self._data_root, egress=egress)
         if any(part.local for part in record.networks) and not on_node_network:
             endpoints[SHARED] = build_dns_endpoint(record.id, record.node_address)
         return endpoints

@@ -15,6 +15,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from swarm_agent.netd import engine_hosts
 from swarm_agent.network.kernel import veth
 from swarm_agent.network.kernel.netlink_format import mac_of
 from swarm_agent.network.state_files import (
@@ -35,6 +36,7 @@ INTERFACE = "swarm.interface"
 GATEWAY = "swarm.gateway"
 ATTACHMENT = "swarm.attachment"
 LINKS = "swarm.links"
+CONTAINERS = "swarm.containers"
 Request = dict[str, Any]
 Answer = dict[str, Any]
 _BY_NEXT_HOP, _ON_LINK = 0, 1  # libnetwork's types of routes
@@ -56,7 +58,7 @@ class Plugin:
             "/NetworkDriver.DeleteNetwork": self._delete_network,
             "/NetworkDriver.CreateEndpoint": self._create_endpoint,
             "/NetworkDriver.DeleteEndpoint": self._delete_endpoint,
-            "/NetworkDriver.EndpointOperInfo": lambda _: {"Value": {}},
+            "/NetworkDriver.EndpointOperInfo": self._finish_join,
             "/NetworkDriver.Join": self._join,
             "/NetworkDriver.Leave": self._leave,
             "/NetworkDriver.DiscoverNew": lambda _: {},
@@ -146,6 +148,7 @@ class Plugin:
             options.get(INTERFACE) or "eth",
             gateway=options.get(GATEWAY) or "",
             attachment=options.get(ATTACHMENT) or "",
+            containers=options.get(CONTAINERS) or "",
             links=tuple(filter(None, (options.get(LINKS) or "").split(","))),
         )
         if entry.attachment and not self._is_reserved(entry, network):
@@ -194,7 +197,23 @@ class Plugin:
             ]
         return answer
 
+    def _finish_join(self, request: Request) -> Answer:
+        """``EndpointOperInfo`` comes after the engine has written /etc/hosts, and before the program starts."""
+        key = request.get("EndpointID")
+        endpoint = self._journal.get(EndpointEntry, key) if key else None
+        if endpoint is not None and endpoint.sandbox and endpoint.containers:
+            joined = self._journal.path(EndpointEntry.folder, endpoint.endpoint).stat().st_mtime
+            # Some file systems round times to seconds.
+            path = engine_hosts.unmap(Path(endpoint.containers), endpoint.address, joined - 1)
+            self._journal.put(
+                endpoint.endpoint, dataclasses.replace(endpoint, containers="", hosts_file=path)
+            )
+        return {"Value": {}}
+
     def _leave(self, request: Request) -> Answer:
+        endpoint = self._journal.get(EndpointEntry, request["EndpointID"])
+        if endpoint is not None and endpoint.hosts_file:
+            engine_hosts.restore(Path(endpoint.hosts_file), endpoint.address)
         try:
             network = veth.network_of(self._journal, request["NetworkID"])
         except veth.NoNetwork:

@@ -124,6 +124,8 @@ class EndpointEntry(_Record):
     gateway: str = ""  # the endpoint's option ``swarm.gateway``
     attachment: str = ""  # of a container outside services: the key of its TaskEntry
     links: tuple[str, ...] = ()  # its ``--link`` options, as "name:alias"
+    containers: str = ""  # the engine's directory of containers, until the hosts file there was checked
+    hosts_file: str = ""  # that file, if netd has corrected it
 
 
 @dataclass(frozen=True, slots=True)

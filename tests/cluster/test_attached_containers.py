@@ -197,6 +197,21 @@ def test_every_form_of_publishing(lab, host, option):
     assert bool(lab.greeting(1, port)) == ("127.0.0.1" not in option)
 
 
+def test_hosts_file_has_exactly_the_overlay_addresses(host):
+    def list_own(text):
+        return [line.split()[0] for line in text.splitlines() if line.endswith("\tbox")]
+
+    create_overlay(host, "extra")
+    options = ("--network=front", f"--ip={FIXED}", "--hostname=box", SHELL)
+    assert list_own(host.swarm("run", "--rm", *options, "cat", "/etc/hosts")) == [FIXED]
+    host.swarm("run", "--detach", "--name=box", *options, "sleep", "3600")
+    host.swarm("network", "connect", "extra", "box")
+    assert list_own(host.swarm("exec", "box", "cat", "/etc/hosts")) == [FIXED, address(host, "box", "extra")]
+    host.swarm("network", "disconnect", "extra", "box")
+    if host.engine_release == "28":  # earlier engines leave the line, on any network
+        assert list_own(host.swarm("exec", "box", "cat", "/etc/hosts")) == [FIXED]
+
+
 def test_first_query_of_a_container_is_answered(host):
     options = ("--rm", "--network=front", "--link=api:other")
     for name in ("api", "other"):

@@ -38,6 +38,8 @@ On an overlay, "engine": the engine adds its gateway bridge unless another netwo
 ATTACHMENT = "swarm.attachment"
 """Option of an endpoint of a container outside services: the id of its attachment."""
 LINKS = "swarm.links"
+CONTAINERS = "swarm.containers"
+"""Further options of such an endpoint; see ``EndpointEntry``."""
 
 USUAL_BRIDGES = ("docker0", "docker_gwbridge")
 _PATIENCE_S = 10.0  # for a call

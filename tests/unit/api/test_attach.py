@@ -45,6 +45,7 @@ class Attaching:
         self.watcher = AttachmentWatcher(Attachments(self.client, engine, self.network), engine)
         self.backend.attachments = self.watcher
         home.engine.answers |= {
+            "/info": lambda call: call.whole(b'{"DockerRootDir":"/data"}'),
             "/containers/create": self._create,
             "/containers/json": self._list,
             "/containers/c1/json": lambda call: call.whole(json.dumps(self._show()).encode()),

@@ -9,6 +9,8 @@ import json
 import logging
 import math
 import re
+from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import NamedTuple
 
 from swarm_agent.agent.attached_container import AttachedContainer, Json, read_address
@@ -22,6 +24,7 @@ from swarm_agent.objects.errors import SwarmError
 
 log = logging.getLogger(__name__)
 
+CONCURRENCY = 8
 INTERVAL_S = 10.0
 RETRY_S = 1.0
 REFUSED_RETRY_S = 60.0
@@ -48,6 +51,7 @@ class AttachmentWatcher:
         self._orphans: dict[str, float] = {}  # attachment id -> when its container was first missing
         self._changed = asyncio.Event()
         self._lock = asyncio.Lock()
+        self._slots = asyncio.Semaphore(CONCURRENCY)
 
     @property
     def _active(self) -> bool:
@@ -106,15 +110,19 @@ class AttachmentWatcher:
         async with self._lock:
             unowned = self._client.held.keys() - self.attachments.pending
             owners = await self._find_owners()
-            settled = True
-            for id_, listed in owners.items():
-                try:
-                    settled &= await self._sync(id_, listed, restart=restart)
-                except (SwarmError, OSError) as err:
-                    log.info("cannot update container %s, trying again: %s", listed["Id"][:12], err)
-                    settled = False
-            await self._release(unowned - owners.keys() - self.attachments.pending)
-            return settled and not self._orphans
+            orphans = unowned - owners.keys() - self.attachments.pending
+            self._orphans = {id_: since for id_, since in self._orphans.items() if id_ in orphans}
+            steps = {id_: partial(self._release, id_) for id_ in sorted(orphans)}
+            steps |= {id_: partial(self._sync, id_, one, restart=restart) for id_, one in owners.items()}
+            return all(await asyncio.gather(*(self._attempt(id_, step) for id_, step in steps.items())))
+
+    async def _attempt(self, id_: str, step: Callable[[], Awaitable[bool]]) -> bool:
+        try:
+            async with self._slots:
+                return await step()
+        except (SwarmError, OSError) as err:
+            log.info("cannot update attachment %s, trying again: %s", id_, err)
+            return False
 
     async def _find_owners(self) -> dict[str, Json]:
         """The entries of the engine's container list by attachment id."""
@@ -181,16 +189,16 @@ class AttachmentWatcher:
         finally:
             await self.attachments.report(container.id, container.attachment)
 
-    async def _release(self, orphans: set[str]) -> None:
+    async def _release(self, id_: str) -> bool:
         now = asyncio.get_running_loop().time()
-        self._orphans = {id_: since for id_, since in self._orphans.items() if id_ in orphans}
-        for id_ in sorted(orphans):
-            if id_ not in self._orphans:
-                with contextlib.suppress(LeaderRefused):  # already released
-                    await self._client.update(id_, "", "reclaimable")
-                self._orphans[id_] = now
-            elif now - self._orphans[id_] >= RELEASE_DELAY_S:
-                await self.attachments.release(id_)
+        if id_ not in self._orphans:
+            with contextlib.suppress(LeaderRefused):  # already released
+                await self._client.update(id_, "", "reclaimable")
+            self._orphans[id_] = now
+        elif now - self._orphans[id_] >= RELEASE_DELAY_S:
+            await self.attachments.release(id_)
+            return True
+        return False
 
     async def _migrate(self, container: AttachedContainer) -> bool:
         """Move a stopped container off the legacy gateway network if this engine cannot start it there."""

@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from swarm_agent.network.host.engine_networks import (
+    ALIASES,
     ATTACHMENT,
     BESIDE,
     CONTAINERS,
@@ -97,6 +98,7 @@ def build_endpoint(
     options = {
         **_read_options(settings),
         ATTACHMENT: attachment,
+        ALIASES: ",".join(request.aliases),
         CONTAINERS: f"{data_root}/containers",
         _REQUEST: json.dumps(msgspec.to_builtins(request)),
     }

@@ -30,14 +30,23 @@ log = logging.getLogger(__name__)
 _ENGINE = "127.0.0.11"
 _SOURCE = "127.0.0.12"  # of our own queries, which must reach the engine
 _PORT = 61053  # above the ephemeral range; fixed, so that tracked flows survive a restart
-_CLEAR = "add table ip swarm_dns\ndelete table ip swarm_dns\n"
-_REDIRECT = f"""{_CLEAR}table ip swarm_dns {{
-  chain output {{ type nat hook output priority -105; policy accept;
-    ip daddr {_ENGINE} ip saddr != {_SOURCE} meta l4proto {{ tcp, udp }} th dport 53 dnat to {_ENGINE}:{_PORT}
+_POLL_S, _POLL_FOR_S, _RETRY_S = 0.003, 30.0, 2.0
+
+
+class _Redirect:
+    """The rule that leads queries to one of our servers. The standby's applies only while netd has none."""
+
+    def __init__(self, *, standby: bool) -> None:
+        table, priority = ("swarm_dns_standby", -104) if standby else ("swarm_dns", -105)
+        self.port = _PORT + 1 if standby else _PORT
+        self.clear = f"add table ip {table}\ndelete table ip {table}\n"
+        queries = f"ip daddr {_ENGINE} ip saddr != {_SOURCE} meta l4proto {{ tcp, udp }} th dport 53"
+        self.add = f"""{self.clear}table ip {table} {{
+  chain output {{ type nat hook output priority {priority}; policy accept;
+    {queries} dnat to {_ENGINE}:{self.port}
   }}
 }}
 """
-_POLL_S, _POLL_FOR_S, _RETRY_S = 0.003, 30.0, 2.0
 
 
 class _EngineForwarder(Forwarder):
@@ -83,10 +92,18 @@ class _ContainerZone:
         tasks = [task for id_ in attachments if (task := self.zone.get_task(id_))]
         networks = [network for task in tasks for network in task.networks]
         networks += [endpoint.network for endpoint in self.endpoints]
-        known = self.zone.answer_on(question, networks, limit)
+        known = self.zone.answer_on(question, networks, limit) or self._answer_own(question, limit)
         if known is None and tasks and all(task.internal for task in tasks) and not self._has_other_links():
             return dnswire.failure(question, dnswire.NXDOMAIN)  # a query could carry data out
         return known
+
+    def _answer_own(self, question: dnswire.Question, limit: int) -> bytes | None:
+        """After a restart by the engine, a program may look up its own alias before that is published."""
+        for endpoint in self.endpoints:
+            if question.name in endpoint.aliases:
+                records = [(dnswire.A, dnswire.pack_address(endpoint.address))]
+                return dnswire.answer(question, records if question.kind == dnswire.A else [], limit=limit)
+        return None
 
     def _has_other_links(self) -> bool:
         with contextlib.suppress(OSError), namespaces.entered_at(self.sandbox), Netlink() as kernel:
@@ -98,7 +115,8 @@ class _ContainerZone:
 class ContainerDNS:
     """One name server for each standalone container, and each that is beside the engine's own networks."""
 
-    def __init__(self, files: StateFiles, zone: Zone) -> None:
+    def __init__(self, files: StateFiles, zone: Zone, *, standby: bool = False) -> None:
+        self._redirect = _Redirect(standby=standby)
         self._files = files
         self._zone = zone
         self._lock = asyncio.Lock()
@@ -160,12 +178,14 @@ class ContainerDNS:
             try:
                 async with contextlib.AsyncExitStack() as stack:
                     with namespaces.entered_at(sandbox):
-                        sockets = open_sockets("", _ENGINE, _PORT)
+                        sockets = open_sockets("", _ENGINE, self._redirect.port)
                     server = NameServer(zone, _EngineForwarder(sandbox))
                     stack.push_async_callback(server.close)
                     stack.callback(await server.serve(*sockets))
-                    stack.push_async_callback(asyncio.to_thread, _clear_rules, loaders, sandbox)
-                    _load_rules(loaders, sandbox, _REDIRECT)
+                    stack.push_async_callback(
+                        asyncio.to_thread, _clear_rules, loaders, sandbox, self._redirect.clear
+                    )
+                    _load_rules(loaders, sandbox, self._redirect.add)
                     tried.set()
                     await loop.create_future()
             except Exception as error:  # one container must not block the plugin's calls
@@ -182,6 +202,6 @@ def _load_rules(loaders: Loaders, sandbox: Path, text: str) -> None:
         nft.run(text)
 
 
-def _clear_rules(loaders: Loaders, sandbox: Path) -> None:
+def _clear_rules(loaders: Loaders, sandbox: Path, text: str) -> None:
     with contextlib.suppress(OSError, NftError):  # the container may be gone
-        _load_rules(loaders, sandbox, _CLEAR)
+        _load_rules(loaders, sandbox, text)

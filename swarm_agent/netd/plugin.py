@@ -35,6 +35,7 @@ BESIDE = "swarm.beside"
 INTERFACE = "swarm.interface"
 GATEWAY = "swarm.gateway"
 ATTACHMENT = "swarm.attachment"
+ALIASES = "swarm.aliases"
 LINKS = "swarm.links"
 CONTAINERS = "swarm.containers"
 Request = dict[str, Any]
@@ -149,6 +150,7 @@ class Plugin:
             gateway=options.get(GATEWAY) or "",
             attachment=options.get(ATTACHMENT) or "",
             containers=options.get(CONTAINERS) or "",
+            aliases=tuple(filter(None, (options.get(ALIASES) or "").lower().split(","))),
             links=tuple(filter(None, (options.get(LINKS) or "").split(","))),
         )
         if entry.attachment and not self._is_reserved(entry, network):

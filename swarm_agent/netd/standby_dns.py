@@ -15,6 +15,7 @@ import socket
 import sys
 from pathlib import Path
 
+from swarm_agent.netd.container_dns import ContainerDNS
 from swarm_agent.network.dns.dnsserver import IP_FREEBIND, Forwarder, NameServer
 from swarm_agent.network.dns.resolver import Zone
 from swarm_agent.network.kernel import namespaces
@@ -38,7 +39,10 @@ async def serve(files: StateFiles) -> None:
 
         server.datagram(data, source, reply)
 
-    with contextlib.ExitStack() as stack:
+    async with contextlib.AsyncExitStack() as stack:
+        containers = ContainerDNS(files, zone, standby=True)
+        stack.push_async_callback(containers.close)
+        await containers.refresh()
         for netns, address in listeners:
             if not namespaces.usable(netns):
                 continue

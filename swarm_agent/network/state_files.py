@@ -124,6 +124,7 @@ class EndpointEntry(_Record):
     gateway: str = ""  # the endpoint's option ``swarm.gateway``
     attachment: str = ""  # of a container outside services: the key of its TaskEntry
     links: tuple[str, ...] = ()  # its ``--link`` options, as "name:alias"
+    aliases: tuple[str, ...] = ()  # in lower case
     containers: str = ""  # the engine's directory of containers, until the hosts file there was checked
     hosts_file: str = ""  # that file, if netd has corrected it
 

@@ -2,11 +2,14 @@
 
 import json
 import os
+import signal
+import subprocess
+import sys
 
 import pytest
 
 from devtools.hosts import releases
-from tests.cluster.network.lab import CLIENT, probe, run, until
+from tests.cluster.network.lab import CLIENT, ROOT, probe, run, until
 from tests.cluster.swarm_lab import IMAGE, SHELL, swarm_lab
 
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
@@ -303,11 +306,33 @@ def test_restart_policy_works_without_the_agent(lab, host):
     start(host, "kept", "--network=front", "--restart=on-failure", "-p8080:7000")
     pid = inspect(host, "kept")["State"]["Pid"]
     host.kill_agent()
-    os.kill(pid, 9)
+    os.kill(pid, signal.SIGKILL)
     until(lambda: inspect(host, "kept")["State"]["Pid"] not in (0, pid), "the restart")
     await_port(lab, 8080, "kept")
     (found,) = host.resolve("kept", "api")
     assert responds(host.in_container("kept"), found)
+
+
+def test_own_alias_resolves_before_it_is_published(host):
+    options = ("--name=early", "--network=front", f"--ip={FIXED}", "--network-alias=Nick")
+    host.swarm("create", *options, SERVE[0], "/task", "resolve", "nick")
+    host.kill_agent()
+    assert host.docker("start", "--attach", "early").split() == [FIXED]
+
+
+def test_standby_resolves_names_while_the_plugin_restarts(host):
+    start(host, "asker", "--network=front", f"--dns={host.address}")
+    expected = {"api": [vip(host)], "outside.example": [OUTSIDE]}
+    command = (sys.executable, "-m", "swarm_agent.netd.standby_dns", str(host.state))
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    with host.spawn(
+        *command, log="standby.log", env={**os.environ, "PYTHONPATH": str(ROOT)}, **pipes
+    ) as standby:
+        assert standby.stdout.readline() == "ready\n"
+        host.kill_netd(signal.SIGTERM)
+        meanwhile = {name: host.resolve("asker", name) for name in expected}
+        host.start_netd()
+    assert meanwhile == {name: host.resolve("asker", name) for name in expected} == expected
 
 
 def test_container_survives_an_engine_restart(lab, host):

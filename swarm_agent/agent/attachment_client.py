@@ -67,6 +67,9 @@ class AttachmentClient:
         found = found or [one for one in known if one.network_id.startswith(wanted)]
         return found[0] if len(found) == 1 else None
 
+    async def wait_for_view(self) -> None:
+        await self._wait(lambda: self.view() is not None)
+
     async def update(
         self, id_: str, name: str, state: AttachmentState, networks: Iterable[WantedNetwork] = ()
     ) -> Attachment:

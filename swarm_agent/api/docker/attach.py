@@ -18,6 +18,7 @@ from swarm_agent.agent.attachment_watcher import AttachmentWatcher
 from swarm_agent.agent.engine_client import Answer, EngineError
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.docker.other_swarm import engine_network
+from swarm_agent.api.readiness import START_S
 from swarm_agent.http.proxy import HOP_HEADERS, pass_through
 from swarm_agent.http.server import HttpError, Request, Response
 from swarm_agent.network.dns import resolvconf
@@ -25,7 +26,7 @@ from swarm_agent.network.host.engine_networks import DRIVER, parse_network_id
 from swarm_agent.network.model.contract import NetworkView, Overlay
 from swarm_agent.network.model.gateway_networks import SHARED
 from swarm_agent.network.state_files import RESOLV
-from swarm_agent.objects.errors import SwarmError, Unavailable
+from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.ipv6 import is_of
 from swarm_agent.objects.local_networks import BRIDGE
 from swarm_agent.objects.normalise import parse_json
@@ -46,9 +47,8 @@ _UNPUBLISHED = (
 
 
 async def create(backend: Backend, request: Request) -> object:
-    watcher = backend.attachments
-    raw = parse_json(await request.body()) if watcher is not None else None
-    if watcher is None or not isinstance(raw, dict):
+    raw = parse_json(await request.body()) if _is_member(backend) else None
+    if not isinstance(raw, dict):
         return await pass_through(request, backend.engine.socket_path)
     host = _read(raw, "HostConfig", Json) or {}
     mode = _read(host, "NetworkMode", str) or ""
@@ -62,6 +62,7 @@ async def create(backend: Backend, request: Request) -> object:
         raise _unsupported(mode, "--mac-address")
     requests = [_parse_endpoint(name, one, own_mode) for name, one in asked.items() if name not in others]
 
+    watcher = await _await_watcher(backend)
     attachments, id_ = watcher.attachments, backend.new_id()
     name = request.query.get("name", "").lstrip("/") or id_[:12]
     like_task = _SMOKE_TEST in (_read(raw, "Labels", Json) or {})
@@ -95,10 +96,10 @@ async def create(backend: Backend, request: Request) -> object:
 
 
 async def connect(backend: Backend, request: Request, wanted: str) -> object:
-    watcher = backend.attachments
     raw = parse_json(await request.body())
-    if watcher is None or not isinstance(raw, dict) or not await _is_swarms(backend, wanted):
+    if not _is_member(backend) or not isinstance(raw, dict) or not await _is_swarms(backend, wanted):
         return await pass_through(request, backend.engine.socket_path)
+    watcher = await _await_watcher(backend)
     attachments = watcher.attachments
 
     async def attempt() -> object:
@@ -122,10 +123,10 @@ async def connect(backend: Backend, request: Request, wanted: str) -> object:
 
 
 async def disconnect(backend: Backend, request: Request, wanted: str) -> object:
-    watcher = backend.attachments
     raw = parse_json(await request.body())
-    if watcher is None or not isinstance(raw, dict) or not await _is_swarms(backend, wanted):
+    if not _is_member(backend) or not isinstance(raw, dict) or not await _is_swarms(backend, wanted):
         return await pass_through(request, backend.engine.socket_path)
+    watcher = await _await_watcher(backend)
     async with watcher.attachments.lock(await _identify(watcher, raw)) as container:
         name = _find_network(watcher, container, wanted)
         if name in container.requests or (name and container.legacy):
@@ -172,6 +173,21 @@ async def change(backend: Backend, request: Request, wanted: str) -> object:
     return response
 
 
+def _is_member(backend: Backend) -> bool:
+    return backend.attachments is not None or backend.state == "pending"
+
+
+async def _await_watcher(backend: Backend) -> AttachmentWatcher:
+    """Wait for an agent that is starting. The engine would accept the network's name and never find it."""
+    if backend.attachments is None:
+        await backend.started(START_S)
+    watcher = backend.attachments
+    if watcher is None:
+        raise HttpError(503, "this node is still starting and cannot use the swarm's networks yet: try again")
+    await watcher.attachments.client.wait_for_view()
+    return watcher
+
+
 async def _retry_after_flush(watcher: AttachmentWatcher, attempt: Callable[[], Awaitable[object]]) -> object:
     """The holder of a fixed address may have exited a moment ago."""
     try:
@@ -197,8 +213,6 @@ async def _identify(watcher: AttachmentWatcher, raw: Json) -> str:
     wanted = _read(raw, "Container", str)
     if not wanted:
         raise HttpError(400, "Container: a name or id is required")
-    if watcher.attachments.client.view() is None:
-        raise Unavailable("this node has not received its networks from a manager yet")
     return (await watcher.attachments.inspect(wanted)).id
 
 

@@ -196,6 +196,18 @@ def test_lost_record_of_a_running_container_is_rebuilt(tmp_path):
     story(tmp_path, scenario)
 
 
+def test_create_waits_for_a_starting_agent(tmp_path):
+    async def scenario(a):
+        async def finish_start(_timeout):
+            a.backend.state, a.backend.attachments = "active", a.watcher
+
+        a.backend.state, a.backend.attachments, a.backend.started = "pending", None, finish_start
+        assert (await a.create())[0] == 201
+        assert [row.name for row in a.rows] == ["plain"]
+
+    story(tmp_path, scenario)
+
+
 def test_released_when_the_engine_refuses(tmp_path):
     async def scenario(a):
         a.status = "409 Conflict"

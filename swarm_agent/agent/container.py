@@ -108,7 +108,10 @@ def _host_config(
         "RestartPolicy": {"Name": "no"},
         "ReadonlyRootfs": bool(spec.read_only),
         "Mounts": [_mount(m) for m in spec.mounts or ()],
-        "ExtraHosts": _extra_hosts(spec.hosts or ()),
+        "ExtraHosts": _extra_hosts(spec.hosts or ()) or None,
+        "Isolation": "default",
+        "PortBindings": {},
+        "Ulimits": [],
         **_resources(revision.template.resources, nano_cpus),
     }
     optional = {
@@ -190,7 +193,7 @@ def _security(spec: ContainerSpec) -> list[str]:
             if value:
                 out.append(f"label={word}:{value}")
     if privileges.no_new_privileges:
-        out.append("no-new-privileges")
+        out.append("no-new-privileges=true")
     if (privileges.app_armor or {}).get("Mode") == "disabled":
         out.append("apparmor=unconfined")
     seccomp = privileges.seccomp or {}

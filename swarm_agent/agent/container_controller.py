@@ -288,10 +288,10 @@ class ContainerController:
         try:
             with self._lease.permit_start(name) if self._lease is not None else contextlib.nullcontext():
                 await self._engine.call("POST", f"/containers/{name}/start", timeout_s=120)
-        except EngineError:
+        except EngineError as err:
             if self._lease is not None:
                 self._lease.ended(container_id)  # the engine refuses, so nothing runs
-            raise
+            raise EngineError(err.status, f"starting container failed: {err}") from err
 
     async def wait(self, runs: Callable[[str], None] = lambda _trouble: None) -> None:
         """Return when the container has exited with 0; raise TaskFailed if it ends in any other way. ``runs`` is called whenever the engine

@@ -232,6 +232,7 @@ class TaskView(StoredView, frozen=True, kw_only=True):
     reasons: Maybe[list[ReasonView]] = UNSET
     generic_resources: Maybe[list[Json]] = UNSET
     networks_attachments: Maybe[list[NetworkAttachmentView]] = UNSET
+    volumes: Maybe[list[Json] | None] = UNSET
 
 
 class SecretView(StoredView, frozen=True, kw_only=True):
@@ -281,7 +282,7 @@ class AnyNetworkView(msgspec.Struct, frozen=True, kw_only=True, rename="pascal")
 # --- answers to changes -------------------------------------------------------------------------------------------------------
 class CreatedView(ApiAnswer, frozen=True, kw_only=True):
     id: str = _id()
-    warnings: Maybe[list[str]] = UNSET
+    warnings: Maybe[list[str] | None] = UNSET
 
 
 class NetworkCreatedView(ApiAnswer, frozen=True, kw_only=True):

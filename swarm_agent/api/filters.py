@@ -27,7 +27,7 @@ def parse_filters(text: str, known: Iterable[str]) -> Filters:
     out: Filters = {}
     for key, values in raw.items():
         if key not in known:
-            raise HttpError(400, f"Invalid filter '{key}'")
+            raise HttpError(400, f"invalid filter '{key}'")
         if isinstance(values, dict):
             out[key] = [v for v, wanted in values.items() if wanted]
         elif isinstance(values, list):

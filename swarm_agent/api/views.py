@@ -12,9 +12,10 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from swarm_agent.api.template_view import render_template
 from swarm_agent.ca.ca import Issuer, as_issuer
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.objects import defaults, encryption, go_types, name_servers
+from swarm_agent.objects import defaults, encryption, features, go_types
 from swarm_agent.objects.driver_options import VNI_OPTION
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.ipv6 import ipv6_of, subnet_for
@@ -194,11 +195,17 @@ def _generic(resources: tuple[Generic, ...]) -> Json:
 
 
 # --- services --------------------------------------------------------------------------------------------------------
-def service(record: Service, *, nowhere: Container[PortKey] = (), insert_defaults: bool = False) -> Json:
+def service(
+    record: Service,
+    *,
+    nowhere: Container[PortKey] = (),
+    insert_defaults: bool = False,
+    level: int = features.FIRST,
+) -> Json:
     """``nowhere``: published ports that no node serves; they are left out of the endpoint, whatever the spec says."""
-    out = {**_meta(record), "Spec": service_spec(record.spec, insert_defaults=insert_defaults)}
+    out = {**_meta(record), "Spec": service_spec(record.spec, insert_defaults=insert_defaults, level=level)}
     if record.previous_spec is not None:
-        out["PreviousSpec"] = service_spec(record.previous_spec)
+        out["PreviousSpec"] = service_spec(record.previous_spec, level=level)
     out["Endpoint"] = _endpoint(record, nowhere)
     if record.update_status is not None:
         status = record.update_status
@@ -223,11 +230,9 @@ def _iteration(number: int) -> Json:
     return {"Index": number} if number else {}
 
 
-def service_spec(spec: ServiceSpec, *, insert_defaults: bool = False) -> Json:
-    spec = msgspec.structs.replace(spec, task_template=name_servers.hide_invalid(spec.task_template))
-    shown: Json = builtins(
-        defaults.with_defaults(spec) if insert_defaults else defaults.with_enum_defaults(spec)
-    )
+def service_spec(spec: ServiceSpec, *, insert_defaults: bool = False, level: int = features.FIRST) -> Json:
+    spec = defaults.with_defaults(spec) if insert_defaults else defaults.with_enum_defaults(spec)
+    shown: Json = builtins(spec) | {"TaskTemplate": render_template(spec.task_template, level)}
     shown["TaskTemplate"].setdefault("Runtime", "container")
     if defaults.is_replicated(spec):
         shown["Mode"] = {"Replicated": {"Replicas": defaults.replicas(spec)}}
@@ -236,9 +241,6 @@ def service_spec(spec: ServiceSpec, *, insert_defaults: bool = False) -> Json:
         shown["Mode"] = {
             "ReplicatedJob": {"MaxConcurrent": job.max_concurrent, "TotalCompletions": job.total}
         }
-    container = shown["TaskTemplate"].get("ContainerSpec")
-    if container is not None:
-        container.setdefault("Isolation", "default")
     return shown
 
 
@@ -291,11 +293,9 @@ def service_status(record: Service, store: Store) -> Json:
 # --- tasks -----------------------------------------------------------------------------------------------------------
 def task(record: Task, revision: Revision | None, store: Store, not_taken: str = "") -> Json:
     """``revision``: the task's. ``not_taken``: the problem with its service's published ports, shown as the error of a running task that has none."""
-    spec: Json = builtins(name_servers.hide_invalid(revision.template)) if revision is not None else {}
+    spec: Json = render_template(revision.template, store.feature_level) if revision is not None else {}
     spec.pop("Runtime", None)
-    if spec.get("ContainerSpec") is not None:
-        spec["ContainerSpec"].setdefault("Isolation", "default")
-    out = {**_meta(record), "Labels": {}, "Spec": spec, "ServiceID": record.service_id}
+    out = {**_meta(record), "Labels": {}, "Spec": spec, "ServiceID": record.service_id, "Volumes": None}
     if record.slot:
         out["Slot"] = record.slot
     if record.node_id or record.preset:
@@ -312,7 +312,7 @@ def task(record: Task, revision: Revision | None, store: Store, not_taken: str =
     attachments = [_attachment(a.network_id, record.address_on(a.network_id), store) for a in record.networks]
     if attachments:
         out["NetworksAttachments"] = [a for a in attachments if a]
-    if revision is not None and revision.endpoint.ports and record.node_address:
+    if revision is not None and defaults.publishes_on_ingress(revision.endpoint) and record.node_address:
         found = ingress_network(store.networks)
         if found is not None and store.cluster is not None:
             attachment = _ingress_attachment(found, store.cluster.underlay.node_network, record.node_address)
@@ -348,6 +348,8 @@ def _task_status(record: Task, revision: Revision | None) -> Json:
             "PID": status.container.pid,
             "ExitCode": status.container.exit_code,
         }
+    elif status.state == TaskState.REJECTED:
+        out["ContainerStatus"] = {"ContainerID": "", "PID": 0, "ExitCode": 0}
     running = status.state == TaskState.RUNNING and revision is not None
     ports = [*_host_ports(revision), *map(_port, status.ports)] if running and revision is not None else []
     out["PortStatus"] = {"Ports": ports} if ports else {}
@@ -367,28 +369,43 @@ def _attachment(network_id: str, address: str, store: Store) -> Json | None:
     found = store.networks.get(network_id)
     if found is None:
         return None
-    driver = found.spec.driver or "overlay"
+    spec = found.spec
+    driver = spec.driver or "overlay"
+    configs = [
+        _omit_empty(Subnet=c["Subnet"], Range=c.get("IPRange"), Gateway=c["Gateway"]) for c in _ipam(found)
+    ]
     return {
         "Network": {
             **_meta(found),
             "Spec": {
                 "Name": found.spec.name,
                 "Labels": found.spec.labels or {},
-                "DriverConfiguration": {"Name": driver},
-                "IPAMOptions": {"Driver": {"Name": "default"}},
+                "DriverConfiguration": _omit_empty(Name=driver, Options=spec.options),
+                **_omit_empty(
+                    IPv6Enabled=spec.enable_ipv6, Internal=spec.internal, Attachable=spec.attachable
+                ),
+                "IPAMOptions": _omit_empty(
+                    Driver={"Name": "default"}, Configs=spec.ipam and spec.ipam.config and configs
+                ),
                 "Scope": "swarm",
             },
             "DriverState": {
                 "Name": driver,
-                "Options": {} if is_local(found.spec) else {VNI_OPTION: str(found.vni)},
+                "Options": {}
+                if is_local(found.spec)
+                else {VNI_OPTION: str(found.vni), **(spec.options or {})},
             },
             "IPAMOptions": {
                 "Driver": {"Name": "default"},
-                "Configs": [{"Subnet": c["Subnet"], "Gateway": c["Gateway"]} for c in _ipam(found)],
+                "Configs": configs,
             },
         },
         "Addresses": [address, *_ipv6_address(found, address)] if address else [],
     }
+
+
+def _omit_empty(**fields: Any) -> Json:
+    return {key: value for key, value in fields.items() if value}
 
 
 def _ipv6_address(network: Network, address: str) -> list[str]:
@@ -460,7 +477,11 @@ def network(record: Network, by: Carrier | None = None) -> Json:
         "Driver": spec.driver or "overlay",
         "EnableIPv4": True,
         "EnableIPv6": bool(ipv6_subnets(record.subnets)),
-        "IPAM": {"Driver": "default", "Options": None, "Config": _ipam(record)},
+        "IPAM": {
+            "Driver": "default",
+            "Options": (spec.ipam and spec.ipam.options) or None,
+            "Config": _ipam(record),
+        },
         "Internal": bool(spec.internal),
         "Attachable": bool(spec.attachable),
         "Ingress": bool(spec.ingress),

@@ -26,7 +26,7 @@ from swarm_agent.network.model.contract import (
     VirtualIP,
 )
 from swarm_agent.network.model.view_parts import INGRESS, SWARM, Own, SentPart, network_part, node_part
-from swarm_agent.objects import defaults, encryption, local_networks
+from swarm_agent.objects import defaults, encryption, features, local_networks
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.options import options
 from swarm_agent.objects.records import Attachment, Cluster, Network, Node, Revision, Service, Task
@@ -196,7 +196,8 @@ class ClusterNetworkState:
                     self._attachment_changed(old, new)
                 case Cluster():
                     self._derive_underlay()
-                    if encryption.of_all(old) != encryption.of_all(new):
+                    raised = old is not None and new is not None and old.feature_level != new.feature_level
+                    if raised or encryption.of_all(old) != encryption.of_all(new):
                         for network_id, part in self._by_network.items():
                             self._put(part, "overlay", self._overlay(network_id))
                 case _:
@@ -369,6 +370,7 @@ class ClusterNetworkState:
         network = self._store.networks.get(network_id)
         if network is None or not network.subnets:
             return None
+        detailed = self._store.feature_level >= features.LEVEL_4
         return Overlay(
             network_id=network.id,
             name=network.spec.name or "",
@@ -377,6 +379,8 @@ class ClusterNetworkState:
             mtu=int((network.spec.options or {}).get(MTU_OPTION, 0)),
             internal=bool(network.spec.internal),
             encrypted=encryption.of_network(network, self._store.cluster),
+            spec=network.spec if detailed else None,
+            created_at=network.created_at if detailed else 0,
         )
 
     def _local_network(self, network_id: str) -> LocalNetwork | None:

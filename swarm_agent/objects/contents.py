@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from swarm_agent.objects import templates
 from swarm_agent.objects.errors import InvalidSpec, Unimplemented, UserError
+from swarm_agent.objects.implied import FILE_MODE
 from swarm_agent.objects.records import Revision
 from swarm_agent.objects.specs import (
     ConfigReference,
@@ -23,7 +24,7 @@ from swarm_agent.objects.specs import (
 
 LIMITS = {"secret": 500 * 1024, "config": 1000 * 1024}  # bytes; the size must be below the limit
 SECRETS_FOLDER = "/run/secrets"
-DEFAULT_MODE = 0o444
+DEFAULT_MODE = FILE_MODE
 _NAME = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9-_.]*[a-zA-Z0-9])?")
 
 

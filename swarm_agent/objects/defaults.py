@@ -216,6 +216,10 @@ def _fill_update(config: UpdateConfig) -> UpdateConfig:
     return msgspec.structs.replace(config, failure_action=settings.failure_action, order=settings.order)
 
 
+def _fill_monitor(config: UpdateConfig) -> UpdateConfig:
+    return msgspec.structs.replace(config, monitor=update(config).monitor)
+
+
 def with_defaults(spec: ServiceSpec) -> ServiceSpec:
     """The spec as ``insertDefaults=true`` shows it."""
     replace = msgspec.structs.replace
@@ -250,8 +254,8 @@ def with_defaults(spec: ServiceSpec) -> ServiceSpec:
     return replace(
         spec,
         task_template=template,
-        update_config=spec.update_config or _UPDATE_SHOWN,
-        rollback_config=spec.rollback_config or _UPDATE_SHOWN,
+        update_config=_fill_monitor(spec.update_config or _UPDATE_SHOWN),
+        rollback_config=_fill_monitor(spec.rollback_config or _UPDATE_SHOWN),
         endpoint_spec=replace(endpoint, mode=endpoint_mode(endpoint)),
     )
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.objects import defaults
+from swarm_agent.objects import defaults, implied
 from swarm_agent.objects.specs import USER_MAPS, ServiceSpec
 
 _NAMED = (
@@ -42,6 +42,7 @@ def changed_paths(before: Any, after: Any) -> list[str]:
 def _plain(spec: ServiceSpec | None) -> Any:
     if spec is None:
         return None
+    spec = msgspec.structs.replace(spec, task_template=implied.fill(spec.task_template))
     plain = msgspec.to_builtins(defaults.with_defaults(spec))
     if defaults.is_replicated(spec):
         plain["Mode"] = {"Replicated": {"Replicas": defaults.replicas(spec)}}

@@ -45,6 +45,8 @@ LEVELS: dict[int, Level] = {
             "announced restarts of agents, and tasks that serve until their replacement runs",
             "rejection of writes that leave a service without its secret, config or network",
             "whether a container on attachable networks is running",
+            "implied values in task templates, as Docker shows them",
+            "the labels and options of overlays on workers",
             # one line for each addition
         ),
         in_spec=lambda spec: "an endpoint sysctl" if get_sysctls(spec.task_template) else "",

@@ -395,7 +395,7 @@ def test_lists_and_their_filters(lab: Lab, cli: Any) -> None:
     )
     assert row.startswith("li.1 Running")
     assert cli("service", "ps", "li", "-f", "desired-state=shutdown", "-q") == ""
-    assert "Invalid filter 'bogus'" in refused(lab, "service", "ls", "-f", "bogus=1")
+    assert "invalid filter 'bogus'" in refused(lab, "service", "ls", "-f", "bogus=1")
     assert "li.1" in cli("node", "ps", "self", "--format", "{{.Name}}")
 
 

@@ -19,7 +19,7 @@ from swarm_agent.network.model.contract import (
     TaskAddress,
     VirtualIP,
 )
-from swarm_agent.objects import defaults, encryption
+from swarm_agent.objects import defaults, encryption, features
 from swarm_agent.objects.local_networks import config_of, is_local
 from swarm_agent.objects.options import options
 from swarm_agent.objects.records import Attachment, Cluster, Network, Node, Service, Task
@@ -249,6 +249,7 @@ def _picked(task: Task, port: PortConfig, addresses: tuple[str, ...]) -> Publish
 
 
 def _overlay(network: Network, cluster: Cluster | None) -> Overlay:
+    detailed = cluster is not None and cluster.feature_level >= features.LEVEL_4
     return Overlay(
         network_id=network.id,
         name=network.spec.name or "",
@@ -257,4 +258,6 @@ def _overlay(network: Network, cluster: Cluster | None) -> Overlay:
         mtu=int((network.spec.options or {}).get(MTU_OPTION, 0)),
         internal=bool(network.spec.internal),
         encrypted=encryption.of_network(network, cluster),
+        spec=network.spec if detailed else None,
+        created_at=network.created_at if detailed else 0,
     )

@@ -8,24 +8,33 @@ from urllib.parse import urlencode
 import msgspec
 
 from swarm_agent.api.backend import Backend
+from swarm_agent.api.docker.container_filters import ContainerFilters
 from swarm_agent.api.docker.given_names import GivenNames, given_names
+from swarm_agent.api.docker.task_containers import restore_task_settings
 from swarm_agent.http.proxy import HOP_HEADERS, pass_through
 from swarm_agent.http.server import Request, Response
 
 
 async def list_(backend: Backend, request: Request) -> Any:
     names = given_names(backend)
-    query = dict(request.query)
+    filters = ContainerFilters(request.query)
+    query = filters.query
     if "filters" in query:
         query["filters"] = names.asked(query["filters"])
-    return await _renamed(backend, request, names, query)
+    return await _renamed(backend, request, names, query, filters if filters.active else None)
 
 
 async def inspect(backend: Backend, request: Request, wanted: str) -> Any:  # noqa: ARG001 - the path has it
     return await _renamed(backend, request, given_names(backend), request.query)
 
 
-async def _renamed(backend: Backend, request: Request, names: GivenNames, query: dict[str, str]) -> Any:
+async def _renamed(
+    backend: Backend,
+    request: Request,
+    names: GivenNames,
+    query: dict[str, str],
+    filters: ContainerFilters | None = None,
+) -> Any:
     if backend.network_view() is None:
         return await pass_through(request, backend.engine.socket_path)
     target = f"{request.path}?{urlencode(query)}" if query else request.path
@@ -33,9 +42,12 @@ async def _renamed(backend: Backend, request: Request, names: GivenNames, query:
     headers = tuple(
         (k.decode(), v.decode("latin-1")) for k, v in answer.headers if k.lower() not in HOP_HEADERS
     )
-    if answer.status != 200 or not names.concern(answer.body):
+    if answer.status != 200 or not (filters or names.concern(answer.body)):
         return Response(answer.status, answer.body, headers)
     found = answer.json()
     for container in found if isinstance(found, list) else [found]:
         names.container(container)
+        restore_task_settings(container, backend.network_view())
+    if filters:
+        found = filters.apply(found)
     return Response(200, msgspec.json.encode(found) + b"\n", headers)

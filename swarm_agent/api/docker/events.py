@@ -20,6 +20,7 @@ from swarm_agent.api.docker.other_swarm import is_other_swarms
 from swarm_agent.api.filters import Filters, label_matches, parse_filters
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.http.server import HttpError, Request, Streamed
+from swarm_agent.network.model.gateway_networks import is_gateway
 
 _FILTERS = (
     "config",
@@ -154,13 +155,20 @@ class EventStream:
         target = f"{self._path}?{urlencode(self._query | times)}"
         async with self._backend.engine.opened("GET", target, self._headers) as (headers, pieces):
             self.content_type = headers.get("content-type", "application/json")
-            yield (event async for event in json_lines(pieces) if not is_other_swarms(event))
+            yield (event async for event in json_lines(pieces) if not _is_hidden(event))
 
     def _encoded(self, event: Event) -> bytes:
         if event.get("scope") != "swarm" and event.get("Type") == "network":
             given_names(self._backend).event(event)
         begins = b"\x1e" if self.content_type == "application/json-seq" else b""
         return begins + _encode(event) + b"\n"
+
+
+def _is_hidden(event: Event) -> bool:
+    """Docker has no events about a container's gateway network either."""
+    if event.get("Type") == "network" and is_gateway(event["Actor"]["Attributes"].get("name", "")):
+        return True
+    return is_other_swarms(event)
 
 
 async def _merged(engine: AsyncIterator[Event], listener: EventListener) -> AsyncGenerator[Event, None]:

@@ -105,9 +105,7 @@ class GivenNames:
             return
         actor = event["Actor"]
         name = actor["Attributes"].get("name", "")
-        if is_gateway(name):
-            actor["Attributes"]["name"] = GATEWAY_BRIDGE
-        elif name in self._networks:
+        if name in self._networks:
             network = self._networks[name]
             actor["ID"] = network.id
             actor["Attributes"] |= {
@@ -161,13 +159,15 @@ def engine_name(network: Network) -> str:
 
 
 def told(view: NetworkView | None) -> tuple[Network, ...]:
-    """The networks that this node knows, without what only managers know: labels, options and the time of their creation."""
+    """The networks that this node knows. Local ones lack their labels, options and time of creation."""
     if view is None:
         return ()
     overlays = (
         Network(
             id=overlay.network_id,
-            spec=NetworkCreate(name=overlay.name, driver="overlay", internal=overlay.internal),
+            created_at=overlay.created_at,
+            spec=overlay.spec
+            or NetworkCreate(name=overlay.name, driver="overlay", internal=overlay.internal),
             subnets=overlay.subnets,
             vni=overlay.vni,
         )

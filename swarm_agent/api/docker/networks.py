@@ -15,7 +15,7 @@ from swarm_agent.api.backend import Backend
 from swarm_agent.api.docker import prune_filters
 from swarm_agent.api.docker.given_names import GATEWAY_BRIDGE, engine_name, given_names, told
 from swarm_agent.api.docker.other_swarm import engine_network, is_other_swarms, prune_beside
-from swarm_agent.api.filters import keep, label_matches, parse_filters
+from swarm_agent.api.filters import keep, parse_filters
 from swarm_agent.api.leader.execute import at_leader
 from swarm_agent.api.query import flag, given_id
 from swarm_agent.api.readiness import STALE_HEADER, current, is_managing, must_be_manager, without_leader
@@ -37,11 +37,23 @@ _TESTS = {
     "driver": lambda n, v: v == (n.spec.driver or "overlay"),
     "id": lambda n, v: n.id.startswith(v),
     "name": lambda n, v: v in (n.spec.name or ""),
-    "label": lambda n, v: label_matches(n.spec.labels or {}, v),
+    "label": lambda n, v: _has_label(n.spec.labels or {}, v),
     "scope": lambda n, v: v == "swarm",  # noqa: ARG005
     "type": lambda n, v: v == "custom",  # noqa: ARG005
     "dangling": lambda n, v: v in ("1", "true") or v in ("0", "false"),  # noqa: ARG005
 }
+
+_BRIDGE_TESTS = {
+    **_TESTS,
+    "scope": lambda _, v: v == "local",
+    "dangling": lambda _, v: v in ("0", "false"),
+}
+
+
+def _has_label(labels: dict[str, str], wanted: str) -> bool:
+    """Unlike with other objects of the swarm, ``key=`` matches only an empty value."""
+    key, separator, value = wanted.partition("=")
+    return key in labels and (not separator or labels[key] == value)
 
 
 async def list_(backend: Backend, request: Request) -> Any:
@@ -59,13 +71,17 @@ async def list_(backend: Backend, request: Request) -> Any:
     ours = [views.network(n, by) for n in keep(known, filters, _TESTS)]
     ids = {n["Id"] for n in ours}
     names = given_names(backend)
-    dockers_own = any(n["Name"] == GATEWAY_BRIDGE for n in local)  # left by a swarm of the engine's own
     shown = [n for n in local if n["Id"] not in ids and not _is_own(n) and not is_other_swarms(n)]
+    if filters:  # the engine has matched them against the gateway network's real name and driver
+        local = await backend.engine.call("GET", "/networks", client_api=request.api_version)
+    dockers_own = any(n["Name"] == GATEWAY_BRIDGE for n in local)
     bridge = next(
         (found for found in map(names.network, filter(_is_own, local)) if isinstance(found, dict)), None
     )
     if bridge is not None and not dockers_own:
-        shown.append(bridge)
+        row = Network(id=bridge["Id"], spec=NetworkCreate(name=GATEWAY_BRIDGE, driver="bridge"))
+        if keep([row], filters, _BRIDGE_TESTS):
+            shown.append(bridge)
     answer = json_response(shown + ours)
     answer.headers += stale
     return answer
@@ -112,8 +128,19 @@ async def _inspect_here(backend: Backend, request: Request, wanted: str) -> Any:
         raise HttpError(404, f"network {wanted} not found")
     shown = names.network(found) if _is_own(found) else found
     if isinstance(shown, Network):
-        return json_response({**views.network(shown), "Containers": found.get("Containers")})
+        members = {"Containers": found.get("Containers"), **_list_peers(backend, shown)}
+        return json_response(views.network(shown) | members)
     return json_response(shown)
+
+
+def _list_peers(backend: Backend, network: Network) -> dict[str, Any]:
+    """The hosts with containers on a network. A worker knows them by id only."""
+    view = backend.network_view()
+    if view is None:
+        return {}
+    addresses = {peer.node_id: peer.data_addr for peer in view.peers} | {view.node_id: view.data_addr}
+    nodes = {endpoint.node_id for endpoint in view.endpoints if endpoint.network_id == network.id}
+    return {"Peers": [{"Name": node, "IP": addresses[node]} for node in sorted(nodes & addresses.keys())]}
 
 
 async def _containers(backend: Backend, network: Network) -> dict[str, Any] | None:
@@ -132,6 +159,7 @@ async def create(backend: Backend, request: Request) -> Response:
     body = await request.body()
     raw = parse_json(body)
     if not _is_for_the_swarm(raw):
+        _check_name_is_free(backend, raw)
         answer = await backend.engine.answer(
             "POST", "/networks/create", query=request.query, body=body, client_api=request.api_version
         )
@@ -141,6 +169,14 @@ async def create(backend: Backend, request: Request) -> Response:
         return Response(answer.status, answer.body, kept)
     await must_be_manager(backend, 500)
     return await at_leader(backend, request, CreateNetwork(_parse_spec(raw), given_id(request)))
+
+
+def _check_name_is_free(backend: Backend, raw: Any) -> None:
+    """A local network would hide the swarm's network of the same name."""
+    names = [value for key, value in raw.items() if key.lower() == "name"] if isinstance(raw, dict) else []
+    for network in backend.store.networks.all() if is_managing(backend) else told(backend.network_view()):
+        if network.spec.name in names:
+            raise HttpError(409, f"network with name {network.spec.name} already exists")
 
 
 async def parse_create(backend: Backend, request: Request) -> CreateNetwork:  # noqa: ARG001

@@ -18,17 +18,17 @@ _TESTS = {
     "name": lambda n, v: n.description.hostname.startswith(v),
     "label": lambda n, v: label_matches(n.description.engine_labels, v),
     "node.label": lambda n, v: label_matches(n.spec.labels, v),
-    "role": lambda n, v: n.spec.role == v,
-    "membership": lambda n, v: v == "accepted",  # noqa: ARG005 - there are no pending nodes
+    "role": lambda n, v: n.spec.role == v.lower(),
+    "membership": lambda n, v: v.lower() == "accepted",  # noqa: ARG005 - there are no pending nodes
 }
 
 
 async def list_(backend: Backend, request: Request) -> Response:
     filters = parse_filters(request.query.get("filters", ""), _TESTS)
     for role in filters.get("role", ()):
-        one_of(role, ("manager", "worker"), "role")
+        one_of(role.lower(), ("manager", "worker"), "role")
     for membership in filters.get("membership", ()):
-        one_of(membership, ("accepted", "pending"), "membership")
+        one_of(membership.lower(), ("accepted", "pending"), "membership")
     rows = keep(backend.store.nodes.all(), filters, _TESTS)
     roots = views.roots(the_cluster(backend.store))
     health = await backend.manager_health()

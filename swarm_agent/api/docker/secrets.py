@@ -21,8 +21,8 @@ from swarm_agent.store import Store
 
 _TESTS = {
     "id": lambda o, v: o.id.startswith(v),
-    "name": lambda o, v: (o.spec.name or "").startswith(v),
-    "names": lambda o, v: o.spec.name == v,
+    "name": lambda o, v: (o.spec.name or "").lower().startswith(v.lower()),
+    "names": lambda o, v: (o.spec.name or "").lower() == v.lower(),
     "label": lambda o, v: label_matches(o.spec.labels, v),
 }
 

@@ -35,7 +35,9 @@ async def list_(backend: Backend, request: Request) -> Response:
     with_status = flag(request, "status") and versions.has(request.api_version, versions.SERVICE_STATUS)
 
     def show(service: Service) -> views.Json:
-        shown = views.service(service, nowhere=held_everywhere(backend.store, service))
+        shown = views.service(
+            service, nowhere=held_everywhere(backend.store, service), level=backend.store.feature_level
+        )
         if with_status:
             shown["ServiceStatus"] = views.service_status(service, backend.store)
         return shown
@@ -47,7 +49,9 @@ async def inspect(backend: Backend, request: Request, wanted: str) -> Response:
     service = resolve(backend.store, Service, wanted)
     insert = flag(request, "insertDefaults")
     nowhere = held_everywhere(backend.store, service)
-    return json_response(views.service(service, nowhere=nowhere, insert_defaults=insert))
+    return json_response(
+        views.service(service, nowhere=nowhere, insert_defaults=insert, level=backend.store.feature_level)
+    )
 
 
 async def parse_create(backend: Backend, request: Request) -> CreateService:

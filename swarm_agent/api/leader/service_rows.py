@@ -21,6 +21,7 @@ from swarm_agent.objects import (
     driver_options,
     features,
     go_types,
+    implied,
     name_servers,
     ports,
     validate,
@@ -72,6 +73,9 @@ def updated(
         raise Unimplemented("renaming services is not supported")
     if defaults.mode(spec) != defaults.mode(now.spec):
         raise Unimplemented("service mode change is not allowed")
+    if backend.store.feature_level >= features.LEVEL_4:
+        template = implied.keep_stored(spec.task_template, now.spec.task_template)
+        spec = msgspec.structs.replace(spec, task_template=template)
     contents = resolve_contents(view, spec, now)
     revision = revise(view, now, spec, network_ids(view, spec), contents.contents)
     goes_on = revision.id == now.revision_id and is_unfinished(now)  # what it replaces stays the way back

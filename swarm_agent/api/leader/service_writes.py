@@ -45,7 +45,7 @@ async def create(backend: Backend, command: CreateService) -> Response:
 
     await write_until(backend, id_, decide)
     said = _warnings(backend.store, usage, id_)
-    return json_response({"ID": id_, **({"Warnings": said} if said else {})}, 201)
+    return json_response({"ID": id_, "Warnings": said or None}, 201)
 
 
 async def update(backend: Backend, command: UpdateService) -> Response:

@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from swarm_agent.objects.examination import Trouble
 from swarm_agent.objects.records import HostNet, NetworkSubnet
+from swarm_agent.objects.specs import NetworkCreate
 from swarm_agent.objects.underlay import Underlay
 
 NODE_NETWORK_ID = "node"
@@ -41,7 +42,7 @@ class Peer(Struct, frozen=True, array_like=True):
     tunnel_port: int = 0
 
 
-class Overlay(Struct, frozen=True, array_like=True):
+class Overlay(Struct, frozen=True, array_like=True, omit_defaults=True):
     network_id: str
     name: str
     vni: int
@@ -49,6 +50,9 @@ class Overlay(Struct, frozen=True, array_like=True):
     mtu: int = 0  # 0: that of the node network
     internal: bool = False  # tasks that are only on such networks reach nothing beyond them
     encrypted: bool = False
+    # For ``network inspect`` on workers, from feature level 4.
+    spec: NetworkCreate | None = None
+    created_at: int = 0
 
 
 class LocalNetwork(Struct, frozen=True, array_like=True):

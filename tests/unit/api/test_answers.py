@@ -142,7 +142,15 @@ def test_the_shape_of_a_task(tmp_path: Path) -> None:
             a_task("1" * 25, service, node_id="", status=TaskStatus(message="created")),
         )
         task = await home.get("/tasks/1")
-        assert set(task) == META | {"Labels", "Spec", "ServiceID", "Slot", "Status", "DesiredState"}
+        assert set(task) == META | {
+            "Labels",
+            "Spec",
+            "ServiceID",
+            "Slot",
+            "Status",
+            "DesiredState",
+            "Volumes",
+        }
         assert task["Labels"] == {}
         assert task["Spec"] == {"ContainerSpec": {"Image": "web:1", "Isolation": "default"}, "ForceUpdate": 0}
         assert task["Status"] == {

@@ -136,7 +136,7 @@ def test_filters(tmp_path: Path) -> None:
             ("since=x", "since"),
             ("until=-1", "until"),
             ("since=5&until=4", "cannot be after"),
-            ("filters=" + quote('{"bogus":["a"]}'), "Invalid filter"),
+            ("filters=" + quote('{"bogus":["a"]}'), "invalid filter"),
         ):
             status, said = await home.refusal("GET", f"/events?{query}")
             assert status == 400

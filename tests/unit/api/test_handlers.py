@@ -38,7 +38,7 @@ def filters(**wanted: Any) -> str:
 async def create(home: House, **changes: Any) -> str:
     status, answer = await home.ask("POST", "/services/create", {**SPEC, **changes})
     assert status == 201, answer
-    assert set(answer) == {"ID"}
+    assert set(answer) == {"ID", "Warnings"}
     return str(answer["ID"])
 
 
@@ -248,7 +248,7 @@ def test_filters(tmp_path: Path) -> None:
         for path in ("nodes", "services", "tasks"):
             assert await home.refusal("GET", f"/{path}?" + filters(bogus=["a"])) == (
                 400,
-                "Invalid filter 'bogus'",
+                "invalid filter 'bogus'",
             )
             assert (await home.refusal("GET", f"/{path}?filters=zz"))[0] == 400
         assert await home.refusal("GET", "/nodes?" + filters(role=["zz"])) == (

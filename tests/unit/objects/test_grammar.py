@@ -173,6 +173,7 @@ def test_insert_defaults_changes_nothing_that_is_there() -> None:
         "UpdateConfig": {
             "Parallelism": 0,
             "MaxFailureRatio": 0.5,
+            "Monitor": 7,
             "FailureAction": "continue",
             "Order": "start-first",
         },

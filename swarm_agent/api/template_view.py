@@ -1,0 +1,38 @@
+"""A task template as Docker's JSON."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from swarm_agent.objects import features, go_types, implied, name_servers
+from swarm_agent.objects.specs import TaskTemplate
+
+# Fields that Go encodes even when they are empty. None of these values changes a revision id.
+_ALWAYS: dict[str, dict[str, Any]] = {
+    "ContainerSpec": {"Isolation": "default"},
+    "Privileges": {"CredentialSpec": None, "SELinuxContext": None, "NoNewPrivileges": False},
+    "SELinuxContext": {"User": "", "Role": "", "Type": "", "Level": ""},
+    "Ulimits": {"Soft": 0, "Hard": 0},
+    "Secrets": {},
+    "Configs": {},
+    "File": {"UID": "", "GID": ""},
+}
+
+
+def render_template(template: TaskTemplate, level: int) -> dict[str, Any]:
+    """``level``: the swarm's feature level."""
+    if level >= features.LEVEL_4:
+        template = implied.fill(template)
+    shown: dict[str, Any] = go_types.hide_invalid(msgspec.to_builtins(name_servers.hide_invalid(template)))
+    _add_empty_fields(shown)
+    return shown
+
+
+def _add_empty_fields(parent: dict[str, Any]) -> None:
+    for name in _ALWAYS.keys() & parent.keys():
+        for section in [parent[name]] if isinstance(parent[name], dict) else parent[name]:
+            _add_empty_fields(section)
+            for key, value in _ALWAYS[name].items():
+                section.setdefault(key, value)

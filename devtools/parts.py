@@ -59,6 +59,7 @@ _PARTS = (
     _cluster("network", setup=UNPACK),
     _cluster("random", env="SWARM_KILL_ALL=100 SWARM_REAL_SEEDS=20"),
     Part("compose", "long", 10, "docker", setup="devtools.hosts.releases"),
+    _cluster("parity", env="SWARM_PARITY_SEQUENCES=100"),
     Part("install", "long", 30, HOSTS, f"{PREPARE} trixie"),
     _molecule("default", images="trixie", env="SWARM_RUNS=25"),
     _bare("bare"),

@@ -7,6 +7,7 @@ import argparse
 import contextlib
 import re
 import sys
+import tomllib
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, ClassVar
@@ -250,10 +251,27 @@ def compose() -> str:
     return "\n".join(out)
 
 
+def render_differences() -> str:
+    entries = tomllib.loads((ROOT / "tests/parity/accepted.toml").read_text())["difference"]
+    out = [
+        "# Differences from Docker Swarm\n",
+        GENERATED,
+        "The tests run the same steps on Docker Swarm and on swarm-agent, each on two hosts with Engine 28.",
+        "They compare API responses, filters, events, exit codes and what containers see, and fail on any",
+        "difference that is not listed here. Traffic through virtual IPs and the routing mesh, IPv6 and",
+        "encrypted networks are not compared.",
+    ]
+    for area in dict.fromkeys(entry["area"] for entry in entries):
+        out.append(f"\n## {area}\n\n| in swarm-agent | reason |\n|---|---|")
+        out += [f"| {entry['what']} | {entry['why']} |" for entry in entries if entry["area"] == area]
+    return "\n".join(out) + "\n"
+
+
 PAGES_BY_NAME = {
     "configuration.md": render_configuration,
     "metrics.md": render_metrics,
     "routes.md": render_routes,
+    "docker-differences.md": render_differences,
     "compose.md": compose,
     "variables.md": variables,
     "modules.md": modules,

@@ -171,6 +171,7 @@ def test_the_shape_of_a_task(tmp_path: Path) -> None:
         task = await home.get("/tasks/1")
         assert set(task) == META | {
             "Labels",
+            "Volumes",
             "Spec",
             "ServiceID",
             "Slot",

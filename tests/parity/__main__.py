@@ -1,0 +1,17 @@
+"""``python -m tests.parity [SCENARIO... | sequences]`` records Docker Swarm's results again."""
+
+import argparse
+import tempfile
+from pathlib import Path
+
+from tests.parity import suite
+from tests.parity.swarm import start_swarm
+
+parser = argparse.ArgumentParser(description=__doc__)
+parser.add_argument("names", nargs="*", default=suite.RECORDED)
+names = parser.parse_args().names
+if unknown := set(names) - set(suite.RECORDED):
+    parser.error(f"unknown: {', '.join(unknown)}; choose from {', '.join(suite.RECORDED)}")
+with tempfile.TemporaryDirectory() as folder, start_swarm(Path(folder), ours=False) as hosts:
+    for name in names:
+        suite.save(suite.run(hosts, suite.RECORDED[name]))

@@ -170,6 +170,9 @@ class Daemon:
     def attachments(self) -> AttachmentWatcher | None:
         return self.member.attachments if self.member is not None else None
 
+    def get_overlay_names(self) -> dict[str, str]:
+        return self.member.views.overlay_names if self.member is not None else {}
+
     def network_view(self) -> NetworkView | None:
         return self.member.views.told if self.member is not None else None
 

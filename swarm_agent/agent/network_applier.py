@@ -15,6 +15,7 @@ log = logging.getLogger(__name__)
 
 RECHECK_EVERY_S = 60.0
 RETRY_S = 0.5
+REMEMBERED_NAMES = 1024
 LATE_S = 15.0  # for a change, which may wait for the engine, too
 
 
@@ -25,6 +26,7 @@ class NetworkApplier:
         self._network = network
         self.prober = Prober(echoes, self._avoid)
         self.told: NetworkView | None = None  # as received, including peers that do not answer
+        self.overlay_names: dict[str, str] = {}  # by id, also of overlays that have left this host
         self._gone: frozenset[str] = frozenset()  # peers that do not answer
         self._wanted: NetworkView | None = None
         self.done: NetworkView | None = None  # the last one that was applied
@@ -34,6 +36,9 @@ class NetworkApplier:
 
     def take(self, view: NetworkView) -> None:
         self.told = view
+        self.overlay_names.update((overlay.network_id, overlay.name) for overlay in view.overlays)
+        while len(self.overlay_names) > REMEMBERED_NAMES:
+            del self.overlay_names[next(iter(self.overlay_names))]
         self.prober.peers(view)
         self._want()
 

@@ -68,6 +68,9 @@ class Backend(Protocol):
     def attachments(self) -> AttachmentWatcher | None:
         """This host's containers on the swarm's attachable networks; None if the host is not a member."""
 
+    def get_overlay_names(self) -> dict[str, str]:
+        """By id, the names of the overlays that this node has had recently. Engine events outlive them."""
+
     def network_view(self) -> NetworkView | None:
         """What managers last told this node of the swarm's networks; None if it is no member."""
 

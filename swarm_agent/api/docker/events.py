@@ -159,7 +159,7 @@ class EventStream:
 
     def _encoded(self, event: Event) -> bytes:
         if event.get("scope") != "swarm" and event.get("Type") == "network":
-            given_names(self._backend).event(event)
+            given_names(self._backend).event(event, self._backend.get_overlay_names())
         begins = b"\x1e" if self.content_type == "application/json-seq" else b""
         return begins + _encode(event) + b"\n"
 

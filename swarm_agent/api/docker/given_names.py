@@ -99,7 +99,7 @@ class GivenNames:
         if is_gateway((shown.get("HostConfig") or {}).get("NetworkMode") or ""):
             shown["HostConfig"]["NetworkMode"] = mode
 
-    def event(self, event: dict[str, Any]) -> None:
+    def event(self, event: dict[str, Any], overlay_names: dict[str, str]) -> None:
         """Rename the network that one of the engine's events is about."""
         if event.get("Type") != "network":
             return
@@ -112,6 +112,9 @@ class GivenNames:
                 "name": network.spec.name or "",
                 "type": network.spec.driver or "overlay",
             }
+        elif id_ := next((id_ for id_ in overlay_names if name_of(id_) == name), ""):
+            actor["ID"] = id_
+            actor["Attributes"] |= {"name": overlay_names[id_], "type": "overlay"}
 
     def network(self, shown: dict[str, Any]) -> dict[str, Any] | Network | None:
         """What clients are shown instead of one of the engine's networks; None if it is hidden."""

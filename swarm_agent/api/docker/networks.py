@@ -40,14 +40,10 @@ _TESTS = {
     "label": lambda n, v: _has_label(n.spec.labels or {}, v),
     "scope": lambda n, v: v == "swarm",  # noqa: ARG005
     "type": lambda n, v: v == "custom",  # noqa: ARG005
-    "dangling": lambda n, v: v in ("1", "true") or v in ("0", "false"),  # noqa: ARG005
-}
-
-_BRIDGE_TESTS = {
-    **_TESTS,
-    "scope": lambda _, v: v == "local",
     "dangling": lambda _, v: v in ("0", "false"),
 }
+
+_BRIDGE_TESTS = _TESTS | {"scope": lambda _, v: v == "local"}
 
 
 def _has_label(labels: dict[str, str], wanted: str) -> bool:
@@ -68,7 +64,9 @@ async def list_(backend: Backend, request: Request) -> Any:
     stale = await _current(backend) if is_managing(backend) else ()
     known = backend.store.networks.all() if is_managing(backend) else told(view)
     by = views.carrier(backend.store) if is_managing(backend) else None
-    ours = [views.network(n, by) for n in keep(known, filters, _TESTS)]
+    used = _find_used(backend) if "dangling" in filters else set()
+    tests = _TESTS | {"dangling": lambda n, v: (n.id in used) == (v in ("0", "false"))}
+    ours = [views.network(n, by) for n in keep(known, filters, tests)]
     ids = {n["Id"] for n in ours}
     names = given_names(backend)
     shown = [n for n in local if n["Id"] not in ids and not _is_own(n) and not is_other_swarms(n)]
@@ -85,6 +83,17 @@ async def list_(backend: Backend, request: Request) -> Any:
     answer = json_response(shown + ours)
     answer.headers += stale
     return answer
+
+
+def _find_used(backend: Backend) -> set[str]:
+    """The ids of the networks that are not dangling."""
+    used = {network.id for network in told(backend.network_view())}
+    if is_managing(backend):
+        store = backend.store
+        used |= {network.id for network in store.networks.all() if network.spec.ingress}
+        used |= {n.target or "" for s in store.services.all() for n in s.spec.task_template.networks or ()}
+        used |= {n.network_id for attachment in store.attachments.all() for n in attachment.networks}
+    return used
 
 
 async def inspect(backend: Backend, request: Request, wanted: str) -> Any:
@@ -167,7 +176,7 @@ async def create(backend: Backend, request: Request) -> Response:
             (k.decode(), v.decode("latin-1")) for k, v in answer.headers if k.lower() not in HOP_HEADERS
         )
         return Response(answer.status, answer.body, kept)
-    await must_be_manager(backend, 500)
+    await must_be_manager(backend, 403 if backend.state in ("active", "inactive") else 500)
     return await at_leader(backend, request, CreateNetwork(_parse_spec(raw), given_id(request)))
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pathlib import PurePosixPath
+from pathlib import Path
 from typing import Any
 
 from swarm_agent.agent.container import LABEL_CLUSTER, LABEL_TASK
@@ -36,7 +36,7 @@ def restore_task_settings(shown: dict[str, Any], view: NetworkView | None) -> No
 
 
 def _is_internal(mount: dict[str, Any], task_id: str) -> bool:
-    source = PurePosixPath(mount.get("Source") or "")
+    source = Path(mount.get("Source") or "")
     if mount.get("Destination", mount.get("Target")) in ("/etc/hosts", "/etc/resolv.conf") and (
         source.parts[-2:] in ((HOSTS, task_id), (RESOLV, task_id))
     ):

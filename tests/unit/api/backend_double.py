@@ -143,6 +143,9 @@ class BackendDouble:
     def past(self) -> Past:
         return self.remembered
 
+    def get_overlay_names(self) -> dict[str, str]:
+        return {}
+
     def network_view(self) -> NetworkView | None:
         return self.view
 

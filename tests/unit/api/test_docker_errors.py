@@ -74,6 +74,6 @@ def test_a_network_outside_a_swarm(tmp_path: Path) -> None:
     async def story(home: House) -> None:
         home.backend.state, home.backend.is_manager = "inactive", False
         status, message = await home.refusal("POST", "/networks/create", {"Name": "x", "Driver": "overlay"})
-        assert (status, "This node is not a swarm manager" in message) == (500, True)
+        assert (status, "This node is not a swarm manager" in message) == (403, True)
 
     play(tmp_path, story)

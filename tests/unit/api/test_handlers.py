@@ -79,7 +79,7 @@ def test_who_may_not(tmp_path: Path, state: str, manager: bool, role: str, text:
         ):
             assert await home.refusal(method, path) == (503, text)
         status, answer = await home.refusal("POST", "/networks/create", {"Name": "n", "Driver": "overlay"})
-        assert status == 500
+        assert status == (403 if home.backend.state in ("active", "inactive") else 500)
         assert answer in text
 
     play(tmp_path, story)  # fmt: skip

@@ -8,6 +8,9 @@ from typing import NamedTuple
 
 ABSENT = object()
 ACCEPTED = tomllib.loads(Path(__file__).with_name("accepted.toml").read_text())["difference"]
+_PATTERNS = [
+    re.compile("\n".join(f"(?:{part})" for part in row)) for entry in ACCEPTED for row in entry["match"]
+]
 
 
 class Difference(NamedTuple):
@@ -37,13 +40,17 @@ def _format(value):
     return "absent" if value is ABSENT else json.dumps(value, sort_keys=True)
 
 
-def find_entry(difference):
-    """Return the accepted entry that covers the path and both values, if any."""
-    for entry in ACCEPTED:
-        if any(all(map(re.fullmatch, patterns, difference)) for patterns in entry["match"]):
-            return entry
-    return None
+def is_accepted(difference):
+    """Whether an entry covers the path and both values."""
+    text = "\n".join(difference)
+    return any(pattern.fullmatch(text) for pattern in _PATTERNS)
+
+
+def ends_sequence(path, docker):
+    """Whether this result is a known failure of Docker, after which the two swarms' states differ."""
+    rows = [row for entry in ACCEPTED if entry.get("ends_sequence") for row in entry["match"]]
+    return any(re.fullmatch(row[0], path) and re.fullmatch(row[1], _format(docker)) for row in rows)
 
 
 def find_unexplained(path, docker, ours):
-    return [one for one in find_differences(path, docker, ours) if not find_entry(one)]
+    return [one for one in find_differences(path, docker, ours) if not is_accepted(one)]

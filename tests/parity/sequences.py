@@ -4,6 +4,7 @@ The sequences of a batch run side by side. They share the overlay ``front`` with
 the bridge ``local``, one engine restart and one reboot. Each has two containers and an overlay of its own.
 """
 
+import contextlib
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -60,6 +61,8 @@ class Sequence:
         session.create("networks", build_overlay(self.back, f"10.21.{self.index}.0/24", Labels=labels))
 
     def step(self):
+        if self.session.ended:
+            return
         container = self.random.choice(self.containers)
         command = self.random.choice(COMMANDS[container.state].split())
         self.count += 1
@@ -204,6 +207,8 @@ class Sequence:
 
     def recover(self, disruption):
         """Start what has no restart policy. With live-restore it still runs, which is not an error."""
+        if self.session.ended:
+            return
         self.count += 1
         for container in self.containers:
             if container.state == "running" and "always" not in container.options:
@@ -211,9 +216,16 @@ class Sequence:
                 status, body = host.request("POST", f"/containers/{container.name}/start")
                 result = 204 if status < 400 else f"{status} {body['message']}"
                 self.session.record(f"{self.count} {container.key}: start", result)
+            elif container.state == "running":
+                with contextlib.suppress(AssertionError):  # the observation shows it
+                    wait_for(lambda container=container: self._was_restarted(container), "a restart", 40)
         for container in self.containers:
             label = f"{self.count} after {disruption} {container.key}"
             self.session.watch(label, lambda container=container: self.observe(container))
+
+    def _was_restarted(self, container):
+        shown = self._inspect(container)
+        return not shown or shown["State"]["Running"] or shown["State"]["Error"]
 
     def finish(self):
         """Without its containers, the overlay can be removed."""
@@ -236,8 +248,10 @@ class Sequence:
 
     def observe(self, container):
         (other,) = (one for one in self.containers if one is not container)
-        self._inspect(other)
-        shown = self._inspect(container)
+        for one in (other, container):
+            shown = self._inspect(one)
+            if shown and one.state == "running" and not shown["State"]["Running"] and shown["State"]["Error"]:
+                return f"error {shown['State']['Error']}"
         names = {"name": container.name, "alias": f"{self.prefix}-alias"}
         if "hostname" in container.options:
             names["hostname"] = f"{self.prefix}-host-{container.key}"
@@ -323,7 +337,7 @@ def run_batch(hosts, sessions):
         for _ in range(steps):
             sequence.step()
 
-    with ThreadPoolExecutor(10) as pool:
+    with ThreadPoolExecutor(BATCH) as pool:
         for disrupt, steps in zip(disruptions, STEPS, strict=True):
             if disrupt:
                 disrupt()

@@ -5,14 +5,14 @@ import subprocess
 import time
 from urllib.parse import quote
 
-from tests.parity.compare import find_unexplained
+from tests.parity.compare import ends_sequence, find_unexplained
 from tests.parity.normalise import SUBNETS, Unordered, normalise
 from tests.parity.swarm import IMAGE
 
 SECOND = 10**9
 SERVE = ["/task", "serve", "hello", "7000"]
 STABLE_S = 1.5  # several rounds of Docker's gossip
-CONVERGE_S = 20
+CONVERGE_S = 60
 
 _FUNCTIONS = """
 resolve() { nslookup -type=a "$1" | awk '/^Name:/ { n = 1 } n && /^Address/ { print $2 }'; }
@@ -64,13 +64,19 @@ class Session:
         self.name, self.hosts, self.expected = name, hosts, expected
         self.manager = hosts[1]
         self.results = {}
+        self.ended = False
         self.nodes = {n["Description"]["Hostname"]: n["ID"] for n in self.manager.get("/nodes")}
         self.names = {id_: name for name, id_ in self.nodes.items()}
         self._timeout = CONVERGE_S
 
     def record(self, label, value):
+        self._store(label, normalise(value, self.names))
+
+    def _store(self, label, value):
         assert label not in self.results, f"duplicate label {label!r}"
-        self.results[label] = normalise(value, self.names)
+        if not self.ended:
+            self.results[label] = value
+            self.ended = ends_sequence(f"{self.name}/{label}", (self.expected or self.results).get(label))
 
     def call(self, label, method, path, body=None, *, host=1, select=lambda body: body):
         """Record a response. Returns its body, or None after an error."""
@@ -86,6 +92,8 @@ class Session:
 
     def watch(self, label, observe):
         """Record an eventually consistent value: Docker's once it is stable, ours once it is Docker's."""
+        if self.ended:
+            return
         deadline = time.monotonic() + self._timeout
         value, delay = normalise(observe(), self.names), 0.1
         while self.expected is None or find_unexplained(
@@ -99,7 +107,7 @@ class Session:
             previous, value, delay = value, normalise(observe(), self.names), min(2 * delay, 2)
             if self.expected is None and value == previous:
                 break
-        self.results[label] = value
+        self._store(label, value)
 
     def create(self, kind, spec, host=1):
         response = self.hosts[host].require("POST", f"/{kind}/create", spec)

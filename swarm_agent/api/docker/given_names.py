@@ -91,6 +91,10 @@ class GivenNames:
                 mode = request.mode or mode
             elif network is not None:
                 renamed[network.spec.name or ""] = {**endpoint, "NetworkID": network.id}
+                if (
+                    mode == "default" and _SERVICE not in labels and "Names" in shown
+                ):  # lists lack the request
+                    mode = network.spec.name or mode
             elif not is_gateway(name):
                 renamed[name] = endpoint
             elif labels.get(_SERVICE) in self._published:

@@ -132,7 +132,8 @@ class Zone:
             if records is None:
                 continue
             short = name.removesuffix("." + records.name.lower())
-            for spelling in (name, short):
+            # The engine's reverse names for containers of the same host end in its name of the network.
+            for spelling in (name, short, name.removesuffix(f".swarm-{network}")):
                 if spelling in records.names:
                     return Resolved(tuple(records.names[spelling]), records.subnets6)
         return None

@@ -298,12 +298,14 @@ def test_logs_are_followed(tmp_path: Path) -> None:
         home.backend.lines = [
             LogLine(task, 1, b"2026-12-24T03:04:05.678901234Z", b"", text) for text in texts
         ]
+        home.backend.lines.append(LogLine(task, 1, b"2026-12-24T03:04:01.000000000Z", b"", b"earlier\n"))
 
     def look(found: Browser, link: str, change: Change) -> None:
         visitor = Visitor(found.new_context(), link)
         visitor.go("logs/web")
         lines = visitor.page.locator("tbody tr:visible td:last-child")
-        expect(lines).to_have_text(["<b>hello</b>", "red alert"])
+        until(lambda: visitor.page.evaluate("rows.firstChild.nodeName == 'TR'"), "the streamed lines")
+        expect(lines).to_have_text(["earlier", "<b>hello</b>", "red alert"])
         visitor.page.get_by_label("Filter").fill("alert")
         expect(lines).to_have_text(["red alert"])
         assert not visitor.wrong

@@ -23,7 +23,11 @@ function add(lines) {
       row.append(cell);
     });
     row.hidden = !wanted(row);
-    rows.append(row);
+    // Each task's lines arrive separately, so a line may be older than the last one shown.
+    let previous = rows.lastElementChild;
+    while (previous && previous.firstChild.textContent > line[0]) previous = previous.previousElementSibling;
+    if (previous) previous.after(row);
+    else rows.prepend(row);
   }
   while (rows.childElementCount > MOST) rows.firstElementChild.remove();
 }

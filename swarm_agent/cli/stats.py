@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import argparse
 import json
+import shutil
 import sys
 from collections.abc import Callable
 from typing import Any
 from urllib.parse import urlencode
 
 from swarm_agent.cli.client import Failed, add_command, call
-from swarm_agent.cli.terminal import print_table
+from swarm_agent.cli.terminal import is_terminal, print_table
 from swarm_agent.objects.limits import USAGE_HISTORIES
 from swarm_agent.objects.units import format_bytes, format_cores, format_rate
 
@@ -45,10 +46,26 @@ def show_stats(path: str, arguments: argparse.Namespace) -> None:
         _format_row(kind, row) | {f"{key.upper()} 1H": draw_sparkline(history.get(row["ID"], []), key, 12)}
         for row in rows
     ]
+    hidden = drop_columns(table, shutil.get_terminal_size().columns) if is_terminal() else []
     print_table(tuple(table[0]), (tuple(row.values()) for row in table))
+    if hidden:
+        print(f"note: widen the terminal for {', '.join(hidden)}", file=sys.stderr)
     partial = [row["Name"] for row in rows if kind == "Services" and 0 < row["TasksSampled"] < row["Tasks"]]
     if partial:
         print(f"note: not all tasks have reported for {', '.join(partial)}", file=sys.stderr)
+
+
+def drop_columns(table: list[dict[str, str]], width: int) -> list[str]:
+    """Remove minor columns until the table fits, because wrapped numbers are unreadable. Returns them."""
+    widths = {name: 2 + max(len(name), *(len(row[name]) for row in table)) for name in table[0]}
+    dropped = []
+    for name in ("NET OUT", "NET IN", "CPU RES/LIMIT", "THROTTLED", "MEMORY 1H", "CPU 1H"):
+        if name in widths and sum(widths.values()) - 2 > width:
+            dropped.append(name)
+            del widths[name]
+            for row in table:
+                del row[name]
+    return dropped
 
 
 def fetch_history(path: str, ids: list[str]) -> dict[str, list[Json]]:

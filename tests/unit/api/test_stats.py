@@ -6,6 +6,7 @@ import subprocess
 import sys
 
 from swarm_agent.agent.container_words import end_of
+from swarm_agent.cli.stats import drop_columns
 from swarm_agent.control.diagnostics.resource_pressure import check_services
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.limits import MIB, USAGE_HISTORIES
@@ -47,6 +48,13 @@ def test_stats_lists_the_largest_service_first(tmp_path, capsys):
         assert re.search(r"host1 +9 .* 900 MiB .* 5 GiB", await swarmctl(home, capsys, "stats", "--nodes"))
 
     play(tmp_path, scenario)
+
+
+def test_narrow_terminal_drops_minor_columns():
+    table = [{"SERVICE": "web", "NET IN": "0", "NET OUT": "0"}]
+    assert drop_columns(table, 24) == []
+    assert drop_columns(table, 23) == ["NET OUT"]
+    assert table == [{"SERVICE": "web", "NET IN": "0"}]
 
 
 def test_invalid_requests_are_rejected(tmp_path):

@@ -154,13 +154,13 @@ def page(services: int, rounds: int, rows: list[str], passed: list[str]) -> str:
             "",
             f"""\
 Measured by `./run bench api` on {os.cpu_count()} shared cores: {services:,} services of {REPLICAS} tasks that wait for a node. One client with one connection sends each call
-{rounds} times to both in turns, and reads the whole answer. Milliseconds. Each is the only manager of its swarm.""",
+{rounds} times to each system, alternating. Milliseconds. Each is the only manager of its swarm.""",
             "",
             "| call | p50, ours | p50, Docker Swarm | ratio | p99, ours | p99, Docker Swarm | ratio |",
             "|---|---|---|---|---|---|---|",
             *rows,
             "",
-            "Calls that are passed on, beside the same calls at the engine's own socket:",
+            "Proxied requests, compared with the engine's own socket:",
             "",
             "| call | p50, through us | p50, engine | ratio | p99, through us | p99, engine | ratio |",
             "|---|---|---|---|---|---|---|",

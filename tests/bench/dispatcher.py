@@ -216,16 +216,14 @@ def told(session: NetworkFeed) -> int:
 
 
 METHOD = """\
-## What nodes are told of the network
+## Network updates to nodes
 
-Measured by `./run bench dispatcher`, one process per line, on one of {cores} shared cores: {nodes:,} nodes with a session each, 100,000 tasks, each service
-on an overlay of its own; {changes} tasks, one after the other, come to run or cease to. Medians. *Follow*: from the committed change until it is known which
-nodes it concerns (aim: under 1 ms). *Tell*: making and encoding the messages to all of these. *Others*: what all nodes that are not concerned were sent in the
-whole run (aim: nothing). *Whole*: one look at the whole store and one node's view of it, which a change cost before nodes were told what changed.
-*Booking*: the longest call of a new leader that makes its books and the parts its first nodes are told of, some at a time. *Start*: the whole view of a node at the
-start of its session. CPU of one thread; no streams, no nodes.
+`./run bench dispatcher`, on one of {cores} cores: {nodes:,} simulated sessions, 100,000 tasks, one overlay per service.
+Medians of {changes} task changes. *Match* finds the affected nodes, *encode* builds their messages, and *others* is what
+the rest receive. *Rebuild* computes a view from scratch, *index* is a new leader's longest call, and *start* is a
+session's first view.
 
-| services x replicas | published | follow, ms | worst, ms | nodes concerned | tell, ms | bytes to each | others, bytes | whole, ms | booking, ms | start, ms | worst, ms | start, KiB | memory, MB |
+| services x replicas | published | match, ms | worst, ms | nodes affected | encode, ms | bytes to each | others, bytes | rebuild, ms | index, ms | start, ms | worst, ms | start, KiB | memory, MB |
 |---|---|---|---|---|---|---|---|---|---|---|---|---|---|
 """
 

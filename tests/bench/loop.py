@@ -132,18 +132,16 @@ def statuses(leader: Leader) -> dict[str, float]:
 
 
 METHOD = """\
-## The whole loop
+## The control loop
 
-Measured by `./run bench loop`, one process per line, on one of {cores} shared cores: orchestrating, allocating, scheduling, encoding and applying the
-entries, and the same for what the nodes report; nodes obey at once. *CPU*: of the leader's thread, from the cause until nothing is left to do.
-*Calls*: into the controllers; *booking*: the longest time to record the changes of one entry. No Raft, no network, no engines. The aim is no call
-above 20 ms. The core is about three times as fast as the one on which these figures were first taken.
+`./run bench loop`, on one of {cores} cores: the leader's CPU time until convergence, with simulated nodes and no Raft.
+*Calls* are controller passes; *accounting* is the longest time to record one entry's changes.
 
-| what | nodes | services x replicas | CPU, s | tasks | ms a task | calls | median call, ms | worst call, ms | above 20 ms | booking, ms |
+| what | nodes | services x replicas | CPU, s | tasks | ms a task | calls | median call, ms | worst call, ms | above 20 ms | accounting, ms |
 |---|---|---|---|---|---|---|---|---|---|---|
 """
 STATUSES = """
-One status of a running task, from its entry until nothing is left to do (aim: under 0.2 ms, and less than twice as much in a service of 10,000 as in one of 10):
+Processing one task status:
 
 | services x replicas | mean, ms | median, ms | worst, ms |
 |---|---|---|---|

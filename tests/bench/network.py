@@ -61,8 +61,6 @@ def prepare(two: Cluster) -> list[Way]:
         space.run("ip", "link", "add", "bare", *tunnel)
         space.run("ip", "addr", "add", f"10.99.0.{number}/24", "dev", "bare")
         space.run("ip", "link", "set", "bare", "up")
-    two.router.run("ip", "route", "add", "10.99.0.0/24", "via", two.hosts[1].address)
-    two.hosts[2].space.run("ip", "route", "add", "10.93.0.0/24", "via", "10.99.0.1", "dev", "bare")
     two.hosts[1].space.run("iptables", "-P", "FORWARD", "ACCEPT")  # for the bare tunnel's own packets
 
     two.overlay("app", 4096, "10.0.9.0/24", subnet6=SUBNET6)
@@ -89,14 +87,7 @@ def prepare(two: Cluster) -> list[Way]:
             PUBLISHED,
             "process of a host, from outside",
         ),
-        Way("bare VXLAN, routed by the first host", two.client.enter, "10.99.0.2", PORT),
-        Way(
-            "published port, through another host",
-            two.client.enter,
-            host1.address,
-            PUBLISHED,
-            "bare VXLAN, routed by the first host",
-        ),
+        Way("published port, through another host", two.client.enter, host1.address, PUBLISHED),
     ]
 
 
@@ -123,12 +114,10 @@ def measure(rounds: int) -> tuple[list[Way], Values]:
         return ways, found
 
 
-METHOD = """## Packets of tasks
+METHOD = """## Network throughput
 
-Measured by `./run bench network` on {cores} cores. Two hosts with engines on one machine; the client on the first, or outside, the only task on the second. Each
-way stands beside its peer, which is what the kernel does by itself. All are measured in turns, {seconds} s each, in {rounds} rounds; the figures are medians of the rounds,
-the ratios medians of each round's ratio, with their minimum and maximum. Client, server and both hosts share the cores, so a longer way also takes
-CPU from the ends; between two machines the ratios of throughput are better. Client and server of connections and round trips are in Python.
+`./run bench network`, on {cores} cores: two hosts, with the task on the second. Medians of {rounds} rounds of {seconds} s.
+Bold figures are median ratios to the baseline, with their range; higher is better. Client and server are in Python.
 
 """
 
@@ -144,7 +133,7 @@ def ratio(way: Way, kind: str, found: Values) -> str:
 
 def render(ways: list[Way], found: Values) -> str:
     rounds = len(found["dns", ""])
-    lines = ["| way | beside | " + " | ".join(UNITS.values()) + " |", "|---|---|---|---|---|"]
+    lines = ["| path | baseline | " + " | ".join(UNITS.values()) + " |", "|---|---|---|---|---|"]
     for way in ways:
         cells = [
             f"{statistics.median(found[kind, way.name]):,.{1 if kind == 'stream' else 0}f}{ratio(way, kind, found)}"
@@ -152,7 +141,7 @@ def render(ways: list[Way], found: Values) -> str:
         ]
         lines.append(f"| {way.name} | {way.peer} | {' | '.join(cells)} |")
     answers = sorted(found["dns", ""])
-    last = f"The name server gives {statistics.median(answers):,.0f} answers a second to one client ({answers[0]:,.0f} to {answers[-1]:,.0f})."
+    last = f"The DNS server returns {statistics.median(answers):,.0f} responses per second to one client ({answers[0]:,.0f} to {answers[-1]:,.0f})."
     head = METHOD.format(cores=os.cpu_count(), seconds=SECONDS, rounds=rounds)
     return head + "\n".join(lines) + f"\n\n{last}\n"
 

@@ -22,11 +22,10 @@ BEGIN = "<!-- from here on: written by ./run bench playbook -->"
 PREFIX, SUBNET, PORT = "swarm-bench", ipaddress.IPv4Network("172.30.81.0/24"), 8080
 MANAGERS = 3
 METHOD = """\
-## From bare hosts to a served request
+## Installation
 
-Measured by `./run bench playbook` on {cores} cores, which all hosts, the controller and the package mirror's client share. Hosts are containers with systemd, reached
-over SSH. *First run*: `site.yml`. *Served*: from its beginning until a service of as many replicas as hosts answers at every host. *Second run*: `site.yml` again, which finds
-nothing to change. Wheels are on the controller already; a first run with an empty cache takes the time of their download longer.
+`./run bench playbook`, on {cores} cores: `site.yml` over SSH against systemd containers, with cached wheels. *Served*
+ends when a service responds on every host. The second run changes nothing.
 
 | hosts | engine | first run, s | served, s | second run, s | second run, s a host |
 |---|---|---|---|---|---|
@@ -79,7 +78,7 @@ def main(arguments: list[str]) -> None:
     rows = []
     for shape in SHAPES:
         ran, served, again = measure(shape)
-        source = "from packages" if shape.bare else "there"
+        source = "from packages" if shape.bare else "installed"
         rows.append(
             f"| {shape.hosts} | {source} | {ran:.0f} | {served:.0f} | {again:.1f} | {again / shape.hosts:.1f} |"
         )

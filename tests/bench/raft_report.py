@@ -14,14 +14,9 @@ BEGIN = "<!-- from here on: written by ./run bench raft -->"
 METHOD = """\
 ## Raft beside etcd
 
-Measured by `./run bench raft` on {cores} cores that all six members and the client share: latencies include waiting for a core, and the
-ratios count, not the rates. Both clusters run at the same time and take turns at every level, for {seconds:g} s each; figures are the
-median of {runs} run(s), with the lowest and highest rate. Real: three processes each, fdatasync before every acknowledgement, mutual TLS
-between members and to clients, our log encrypted (etcd's is not), 256-byte values. Not real: loopback instead of a network, and one
-disk for all members. Our state here is a dictionary; etcd writes its own to bbolt. The clients are the same Python code (one
-grpc.aio channel to the leader); etcd is Debian's 3.4 with its defaults except for a larger quota. The rows with one write per unary call
-are limited by that client and by our Python server, so etcd with a client in Go would achieve more there; CPU per write depends on
-the client least.
+`./run bench raft`, on {cores} cores: three processes each on loopback and one disk, with fdatasync, mutual TLS and
+256-byte values. Median of {runs} runs of {seconds:g} s. Our log is encrypted and our state is a dictionary; etcd 3.4
+uses bbolt. The shared Python client limits the unary rows, so etcd would be faster with a Go client.
 
 - **inside**: concurrent `RaftNode.propose` in the leader's process, no client. etcd has no equivalent.
 - **stream**: writes in messages of up to 64 on one bidirectional call; every write is an entry of its own.
@@ -29,7 +24,7 @@ the client least.
 - **etcd Txn**: up to 64 puts in one transaction, one entry of etcd's log: its closest equivalent of the stream.
 - **CPU**: of the three members, microseconds per write; **client**: of the client; **RSS**: the leader's, after the level.
 
-| proposers | way | writes/s (least to most) | p50, ms | p99, ms | CPU, us | client, us | RSS, MB | rate / etcd Put | rate / etcd Txn |
+| proposers | method | writes/s (range) | p50, ms | p99, ms | CPU, us | client, us | RSS, MB | rate / etcd Put | rate / etcd Txn |
 |---|---|---|---|---|---|---|---|---|---|
 """
 

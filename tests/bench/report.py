@@ -8,27 +8,29 @@ from typing import Any
 METHOD = """\
 # Benchmarks
 
-Measured by `./run bench` on {cores} cores. Both systems ran in the same run on the same kind of hosts: three pairs of network and
-mount namespaces on one machine, each with its own Docker Engine, all three managers. Docker Swarm is the engine's own swarm mode
-(with `DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1`, so that it contacts no registry). Every figure is the median of {runs} run(s), followed by
-the minimum and the maximum. All hosts share the cores, so absolute figures say little; the ratio is what counts.
+All hosts and clients share one machine, so compare ratios within a table. Sections were measured separately, on
+cores of different speeds; CPU models and engine versions were not recorded.
 
-- **50 replicas**: from the create call to 50 tasks running, as the API shows them, on the host network and on an overlay.
-  *Engine's floor*: the same 50 containers made by plain create and start calls, 8 at a time per engine (on the host network, and on the
-  engine's bridge, the closest plain equivalent of an overlay).
-- **failover**: from kill -9 of the leader (for Docker: of its engine) to the next acknowledged write at any other manager.
-- **worker loss**: from cutting a host's link to the moment all six tasks run on the others.
+## Three hosts
+
+`./run bench`, on {cores} cores: three managers in namespaces, each with its own engine, and no registry.
+Median of {runs} runs, with the range.
+
+- **50 replicas**: from the create request until all run. The *floor* starts plain containers, 8 at a time per engine.
+- **leader process killed**: from kill -9 to the next acknowledged write. This resets connections, so it is detected
+  sooner than a [silent host](#a-silent-host).
+- **worker loss**: from cutting a host's link until all six tasks run on the others.
 - **rolling update**: ten replicas, one at a time, no delay, monitor 1 s, until all ten run the new image.
 - **creates**: services without replicas created per second through the leader's API, by one client and by sixteen.
-- **memory, idle CPU**: proportional set size of the agent with netd, and its CPU over 20 s without work; for Docker, those of the whole
-  engine, because its swarm mode cannot be measured separately.
+- **memory, idle CPU**: over 20 idle seconds. Our column excludes the engine, which hosts need too;
+  [Thirty hosts](#thirty-hosts) counts it on both sides. Docker's swarm mode cannot be measured separately.
 
 """
 
 ROWS = (
     ("50 replicas, host network, s", "replicas_50_host", False),
     ("50 replicas, overlay, s", "replicas_50_overlay", False),
-    ("failover, s", "failover", False),
+    ("leader process killed, s", "failover", False),
     ("worker loss to replacement, s", "worker_loss", False),
     ("rolling update of 10, stop-first, s", "update_10_stop_first", False),
     ("rolling update of 10, start-first, s", "update_10_start_first", False),
@@ -43,7 +45,9 @@ def render(results: dict[str, Any]) -> str:
     lines += ["| what | swarm-agent | Docker Swarm | ratio (ours / Docker's) |", "|---|---|---|---|"]
     for text, key, _ in ROWS:
         a, b = ours[key], docker[key]
-        lines.append(f"| {text} | {_cell(a)} | {_cell(b)} | {a['median'] / b['median']:.2f} |")
+        share = a["median"] / b["median"]
+        ratio = f"{share:.2f}" if share >= 0.01 else "< 0.01"
+        lines.append(f"| {text} | {_cell(a)} | {_cell(b)} | {ratio} |")
     lines += [
         "",
         "| 50 replicas against the engine's floor | floor, s | ours, s | ratio |",
@@ -55,7 +59,11 @@ def render(results: dict[str, Any]) -> str:
     ):
         a, b = ours[key], ours[bottom]
         lines.append(f"| {text} | {_cell(b)} | {_cell(a)} | {a['median'] / b['median']:.2f} |")
-    lines += ["", "| footprint | swarm-agent with netd | Docker Engine in swarm mode |", "|---|---|---|"]
+    lines += [
+        "",
+        "| footprint | swarm-agent, without its engine | Docker Engine in swarm mode |",
+        "|---|---|---|",
+    ]
     for text, key in (
         ("leader, PSS, MB", "leader_pss_mb"),
         ("follower, PSS, MB", "follower_pss_mb"),

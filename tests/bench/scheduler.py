@@ -161,22 +161,13 @@ def peak_mb() -> float:
 METHOD = """\
 ## The scheduler alone
 
-Measured by `./run bench scheduler`, one process per shape, on one of {cores} shared cores. The tasks wait in the store; passes of {writes} writes place
-them. *Decide*: until the writes of a pass are known. *Commit*: encoding, applying and booking them. *Longest*: the longest single pass. Memory: the
-peak, and the value before the first pass, when the store holds all nodes and waiting tasks. No orchestrator, no Raft, no network. Constraints: two
-labels, one node in seven to eight fits; spread: over two levels of labels, 5 zones and 50 racks; reservations: seven different sizes; services x
-tasks each.
+`./run bench scheduler`, on one of {cores} cores: pending tasks are placed in passes of {writes} writes, without Raft or
+network. *Commit* encodes and applies them; *longest* is one pass. Constraints match one node in seven or eight;
+spread uses 5 zones and 50 racks. Rows with 10,000 tasks are the best of {runs} runs.
 
-For shapes with 10,000 tasks and 1,000 nodes, the best of {runs} runs, because the cores are shared.
+The last column is swarmkit's own benchmark on a core up to four times slower, so it shows only the order of magnitude.
 
-Peer: swarmkit's own benchmark, on an earlier, slower core. It needs 2.9 CPU seconds for 10,000 tasks one by one on 1,000 nodes, places 8,000
-to 12,000 per CPU second grouped, needs 193 s for 1,000 tasks on 100,000 nodes, and had not finished after 240 s with 100,000 on 100,000.
-
-To compare the cores: before orders were shared, the scheduler placed, with commit, this many tasks per CPU second on that core and on this one: plain
-11,663 and 47,300, constraints 11,027 and 36,200, spread 13,859 and 35,800, reservations 9,342 and 31,800, generic 9,711 and 34,900. Scaled by these
-ratios, every grouped shape is above the peer's range.
-
-| nodes | tasks | services | kind | decisions per CPU second | with commit | decide, s | commit, s | longest, ms | peak (before), MB | peer, s |
+| nodes | tasks | services | kind | decisions per CPU second | with commit | decide, s | commit, s | longest, ms | peak (before), MB | swarmkit, s |
 |---|---|---|---|---|---|---|---|---|---|---|
 """
 

@@ -1,4 +1,4 @@
-"""A client on another host commands the swarm with the real docker command, with certificates made as docs/api.md says."""
+"""A client on another host commands the swarm with the real docker command, with certificates made as docs/security.md says."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
 
 def test_a_client_on_another_host(tmp_path: Path) -> None:
     (script,) = re.findall(
-        r"```sh\n(mkdir -p certificates.*?)```", (ROOT / "docs/api.md").read_text(), re.DOTALL
+        r"```sh\n(mkdir -p certificates.*?)```", (ROOT / "docs/security.md").read_text(), re.DOTALL
     )
     with swarm_lab(tmp_path / "lab", (1,)) as lab:
         host = lab[1]
@@ -40,13 +40,15 @@ def test_a_client_on_another_host(tmp_path: Path) -> None:
             command = (*map(str, options), "-H", f"tcp://{host.address}:2376", *words)
             return lab.client.run("docker", *command, **more)
 
-        ann = partial(docker, folder / "ann-cert.pem", folder / "ann-key.pem")
-        until(lambda: "Leader" in ann("node", "ls", check=False), "the swarm")
-        ann("service", "create", "-d", "--no-resolve-image", "--name=far", SHELL, "sleep", "1000")
+        client = partial(docker, folder / "client-cert.pem", folder / "client-key.pem")
+        until(lambda: "Leader" in client("node", "ls", check=False), "the swarm")
+        client("service", "create", "-d", "--no-resolve-image", "--name=far", SHELL, "sleep", "1000")
         lab.running(1, "far", 1)
         sent = "x" * 1_000_000
         words = ("run", "-i", "--rm", "--network=none", SHELL, "sh", "-c", "cat; echo end")
-        assert ann(*words, input=sent) == f"{sent}end\n", "it hears the end of the input, and still answers"
+        assert client(*words, input=sent) == f"{sent}end\n", (
+            "it hears the end of the input, and still answers"
+        )
 
         node = host.state.parent / "certificates" / "swarm-node.pem"  # signed by the swarm's own CA
         with pytest.raises(AssertionError, match="tls: unknown certificate authority"):

@@ -30,7 +30,7 @@ def with_engine(
         Trouble(
             code="CONTAINER_MISSING",
             entry=f"container {runner.task.name}",
-            what="its task counts as running, but the engine does not run it",
+            what="it is not running, although its task is reported as running",
         )
         for runner in runners.values()
         if runner.status.state == TaskState.RUNNING
@@ -64,9 +64,9 @@ def with_leader(
         if task_id not in wanted:
             what = "this node has it, but the leader has not assigned it"
         elif runner is None and task_id not in waiting:
-            what = "the leader has assigned it, but this node does not know it"
+            what = "the leader has assigned it, but this node has not received it"
         elif runner is not None and runner.desired < wanted[task_id]:
-            what = f"it is to be {TaskState(wanted[task_id]).word}, which this node does not know"
+            what = f"this node has not received its desired state ({TaskState(wanted[task_id]).word})"
         else:
             continue
         troubles.append(Trouble(code="STATE_DIFFERS", entry=f"task {task_id}", what=what))

@@ -46,7 +46,7 @@ async def examine(
 
 def outdated(parts: Iterable[str]) -> list[Trouble]:
     """``parts``: of the network view, in which this node differs from the leader."""
-    what = "this node has another version of it than the leader"
+    what = "this node's copy differs from the leader's"
     return [Trouble(code="STATE_DIFFERS", entry=f"network view, part {part}", what=what) for part in parts]
 
 

@@ -91,7 +91,7 @@ class Certificate:
 
     def troubles(self) -> list[Trouble]:
         """A finding for the doctor that says why the last attempt to renew the certificate failed; none if it succeeded."""
-        what = f"the node asks for a new certificate and gets none: {self._failure}"
+        what = f"certificate renewal failed: {self._failure}"
         return [Trouble(code="CERTIFICATE_REFUSED", entry="certificate", what=what)] if self._failure else []
 
     @property

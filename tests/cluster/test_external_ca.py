@@ -134,7 +134,7 @@ def test_a_ca_of_somebody_else(tmp_path: Path, capsys: pytest.CaptureFixture[str
             assert not settings()["changed"]
         lab[1].swarm("node", "promote", lab.node_id(2))
         until(
-            lambda: "gets none: " in lab[1].ctl("doctor", check=False),
+            lambda: "renewal failed: " in lab[1].ctl("doctor", check=False),
             "the doctor to say what node 2 waits for",
         )
         with theirs.serving():

@@ -102,7 +102,7 @@ def _names(network: str, before: NamesEntry | None, wanted: NamesEntry) -> list[
         Difference(
             NAMES,
             f"name {name} of network {network}",
-            f"led to {', '.join(before.names[name]) or 'nothing'}" if name in before.names else MISSING,
+            f"resolved to {', '.join(before.names[name]) or 'nothing'}" if name in before.names else MISSING,
         )
         for name in differing
     ] or [Difference(NAMES, f"names of addresses of network {network}", "were wrong")]

@@ -297,7 +297,7 @@ class HostNetwork:
         found += [_broken("", text) for text in self._failures]
         node = self._current.node
         if node is not None and not await dns_answers(node.gateway):
-            what = "swarm-agent-net does not answer queries"
+            what = "swarm-agent-net does not respond to DNS queries"
             found.append(Trouble(code="NAMES_AWAY", entry=f"name server {node.gateway}", what=what))
         encryption = self._current.encryption
         if encryption is not None:

@@ -29,7 +29,7 @@ FORWARDING, RULES, SETTING, NAMES = "FORWARDING_CHANGED", "RULES_CHANGED", "SETT
 """Codes of the doctor's findings (``control.diagnostics.doctor``)."""
 
 MISSING: Final = "was missing"
-FOREIGN: Final = "did not belong there"
+FOREIGN: Final = "was unexpected"
 _CODES: Final = {
     RTM_NEWLINK: LINK,  # RTM_DELLINK and RTM_SETLINK only come before and after it
     RTM_NEWADDR: ADDRESS,
@@ -73,7 +73,7 @@ def of_messages(
 def _was(message: Message) -> str:
     if message.act in ("make", "add"):
         return f"{MISSING} or wrong" if message.flags & NLM_F_REPLACE else MISSING
-    return message.was or ("was set otherwise" if message.act == "set" else FOREIGN)
+    return message.was or ("was misconfigured" if message.act == "set" else FOREIGN)
 
 
 def of_settings(keys: Iterable[str], place: str) -> list[Difference]:
@@ -104,7 +104,7 @@ def of_tables(before: Mapping[str, str], after: Mapping[str, str], place: str) -
             for line in foreign:
                 tell(f"{_short(line)} in {name} of table {table}", FOREIGN)
             if not missing and not foreign and [*had[name]] != [*has[name]] and name.startswith("chain"):
-                tell(f"{name} of table {table}", "had its rules in another order")
+                tell(f"{name} of table {table}", "had its rules reordered")
     return found
 
 

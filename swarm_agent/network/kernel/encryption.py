@@ -118,7 +118,7 @@ class Encryption:
             Trouble(
                 code="TUNNEL_CLOSED",
                 entry=f"encrypted tunnel to {peer.endpoint}",
-                what=f"{peer.endpoint} does not answer in the encrypted tunnel (UDP {peer.port})",
+                what=f"{peer.endpoint} is unreachable through the encrypted tunnel (UDP {peer.port})",
             )
             for key, peer in wanted.peers.items()
             if time.time() - heard.get(key, 0) > _SILENT_S and self._made_at.get(key, settled) <= settled

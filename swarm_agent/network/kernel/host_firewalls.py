@@ -208,7 +208,7 @@ def _open_chain(nft: HostTables, chain: dict[str, Any]) -> Way | None:
         nft.run(text)
     except NftError as error:
         fault = (
-            f"chain {_place(chain)} of this host's nftables drops packets of published ports and of tasks that call the outside,"
+            f"chain {_place(chain)} of this host's nftables drops traffic to published ports and tasks' outbound traffic,"
             f" and cannot be changed: {error}"
         )
         return Way(place, fault=fault)
@@ -274,7 +274,7 @@ def _open_firewalld(nft: HostTables, chains: list[dict[str, Any]]) -> Way | None
     if not error:
         return Way(place, opened=True)
     fault = (
-        f"firewalld drops packets of tasks that call the outside. Let them through with firewall-cmd --permanent --zone={_ZONE}"
+        f"firewalld drops tasks' outbound traffic. Allow it with firewall-cmd --permanent --zone={_ZONE}"
         f" --add-interface={HOST_LINK} && firewall-cmd --reload; the agent could not: {error}"
     )
     return Way(place, fault=fault)

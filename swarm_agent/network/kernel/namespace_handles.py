@@ -41,7 +41,7 @@ class NamespaceHandles:
                 self.route, self.watch = Netlink(), Watch(None)
                 self.held = namespaces.hold()
         self.nft = WatchedLoader(loaders.open(name), self.watch)
-        self.renamed = False  # whether it had lost its name since this was reset
+        self.renamed = False  # whether it was missing from /run/netns since this was reset
         self.noted: list[Difference] | None = None  # what was wrong with rules; None: not noted
 
     @property
@@ -153,7 +153,7 @@ def noting(
         sent: list[tuple[Message, str]] = []
         for space in spaces:
             if space.renamed:
-                found.append(Difference(LINK, f"namespace {space.name}", "had lost its name"))
+                found.append(Difference(LINK, f"namespace {space.name}", "was missing from /run/netns"))
             found += space.noted or ()
             sent += ((message, space.place) for message in space.route.noted or ())
             space.noted, space.route.noted, space.renamed = None, None, False

@@ -42,10 +42,10 @@ SIZED = Message(RTM_NEWLINK, 0, b"", "set", "link br0", on=("br0", ""), was="had
         ((), []),
         ((ADDRESS,), [("ADDRESS_CHANGED", "address 10.0.9.1/24 on br0 in ov-app", "was missing")]),
         ((ROUTE,), [("ROUTE_CHANGED", "route 10.0.9.0/24 on br0 in ov-app", "was missing or wrong")]),
-        ((STRANGE,), [("ROUTE_CHANGED", "route 10.7.0.0/24 on br0 in ov-app", "did not belong there")]),
+        ((STRANGE,), [("ROUTE_CHANGED", "route 10.7.0.0/24 on br0 in ov-app", "was unexpected")]),
         ((RULE,), [("ROUTE_CHANGED", "routing rule for mark 2 in ov-app", "was missing")]),
         ((ENTRY,), [("FORWARDING_CHANGED", f"{ENTRY.entry} in ov-app", "was missing or wrong")]),
-        ((OLD,), [("FORWARDING_CHANGED", "neighbour 10.0.9.9 on vx0 in ov-app", "did not belong there")]),
+        ((OLD,), [("FORWARDING_CHANGED", "neighbour 10.0.9.9 on vx0 in ov-app", "was unexpected")]),
         ((SIZED, ROUTE), [("LINK_CHANGED", "link br0 in ov-app", "had an MTU of 1300"), ("ROUTE_CHANGED",)]),
         # the kernel took the rest with the link
         ((BRIDGE, RAISED, JOINED, ADDRESS, ROUTE), [("LINK_CHANGED", "bridge br0 in ov-app", "was missing")]),
@@ -136,7 +136,7 @@ def test_names_that_another_program_changed_are_restored_and_told(tmp_path: Path
     files.put("app", NamesEntry("app", "app", {"web": ("10.6.6.6",)}, {}))
     assert [d[1:] for d in entries.restore(files, PLAN)] == [
         ("name db of network app", "was missing"),
-        ("name web of network app", "led to 10.6.6.6"),
+        ("name web of network app", "resolved to 10.6.6.6"),
     ]
     assert files.get(NamesEntry, "app") == right
     files.drop(NamesEntry, "app")

@@ -104,8 +104,8 @@ def _list_api() -> Entries:
             for key in schema.get("properties", ()):
                 yield f"json {name}", key
                 yield "json keys", key
-    # Responses that have no schema are built from literals.
-    for path in PACKAGE.glob("api/**/*.py"):
+    # Responses that have no schema are built from literals. Those about attaching are requests to the engine.
+    for path in {*PACKAGE.glob("api/**/*.py")} - {*PACKAGE.glob("api/**/attach*.py")}:
         for node in ast.walk(ast.parse(path.read_text())):
             for key in node.keys if isinstance(node, ast.Dict) else ():
                 if isinstance(key, ast.Constant) and re.fullmatch(r"[A-Z]\w*[a-z]\w*", str(key.value)):

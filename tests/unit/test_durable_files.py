@@ -105,4 +105,4 @@ def test_a_directory_that_others_could_read_is_closed(
     folder.chmod(0o755)
     keep_private(folder)
     assert folder.stat().st_mode & 0o777 == 0o700
-    assert "was open to other users (mode 755)" in caplog.text
+    assert "was readable by other users (mode 755)" in caplog.text

@@ -33,6 +33,7 @@ class VolumeClaimView(ApiAnswer, frozen=True, kw_only=True):
     node_id: str = msgspec.field(name="NodeID")
     node: str
     pending: bool
+    deleted: bool
     previous: list[str]
 
 
@@ -50,6 +51,7 @@ def show_claim(claim: VolumeClaim) -> VolumeClaimView:
         node_id=claim.current.node_id,
         node=claim.current.hostname,
         pending=claim.pending,
+        deleted=claim.current.deleted,
         previous=[copy.hostname for copy in claim.previous],
     )
 

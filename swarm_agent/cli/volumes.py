@@ -54,7 +54,7 @@ def _select(path: str, arguments: argparse.Namespace, verb: str, body: dict[str,
     target = f"{_TARGET}/{quote(arguments.volume, safe='')}/{verb}"
     claims = call(path, "POST", target, {**body, "Service": arguments.service, "Slot": arguments.slot})
     for claim in claims:
-        action = "will start with" if claim["Pending"] else "keeps"
+        action = "will start with" if claim["Pending"] else "has lost" if claim["Deleted"] else "keeps"
         print(
             f"{claim['Service']}.{claim['Slot']} {action} the copy of {arguments.volume} on {claim['Node']}"
         )

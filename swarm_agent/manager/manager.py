@@ -28,6 +28,7 @@ from swarm_agent.manager.log_broker import LogBroker
 from swarm_agent.manager.log_reading import LogLine, LogQuery, LogReading
 from swarm_agent.manager.node_tunnels import NodeTunnels
 from swarm_agent.manager.past import Past
+from swarm_agent.manager.restored_claims import mark_restored_claims
 from swarm_agent.manager.role_manager import admit, become_only_manager, stay_manager
 from swarm_agent.manager.rpc_handlers import Execute, RpcHandlers
 from swarm_agent.manager.settings import ManagerSettings
@@ -221,6 +222,7 @@ class Manager:
         if recovery is not None:
             await self.wait_until(lambda: self.is_leader, 20.0, "to become leader of the recovered cluster")
             await become_only_manager(self.store, self.propose, recovery.node)
+            await mark_restored_claims(self.store, self.propose)
         if alone:
             await self.wait_until(lambda: self.is_leader, 20.0, "to become leader as the only manager")
             await stay_manager(self.store, self.propose, self.settings.node_id)

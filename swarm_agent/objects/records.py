@@ -469,6 +469,7 @@ class VolumeCopy(Part, frozen=True, kw_only=True):
     node_id: str
     hostname: str  # outlives the node's record
     deleted: bool = False
+    untracked: bool = False  # found after a restore, so its age is unknown
 
 
 class VolumeClaim(Record, frozen=True, kw_only=True, tag="volumeclaim"):
@@ -485,6 +486,8 @@ class VolumeClaim(Record, frozen=True, kw_only=True, tag="volumeclaim"):
     used_at: int = 0  # tasks created up to this time are accounted for, nanoseconds
     confirmed: bool = False  # the node has reported the copy, so its absence means that it was deleted
     pending: bool = False  # an operator chose ``current``, and no task has run there yet
+    retired: bool = False  # the slot was scaled away while others remained
+    restored: bool = False  # from a backup, and no operator has chosen a copy since
 
 
 AnyRecord = (

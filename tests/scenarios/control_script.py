@@ -154,7 +154,7 @@ class Script:
         self.cluster.write(*use_copy(store, usage, select_claims(store, volume), self.cluster.node(node)))
 
     def _do_accept(self, volume: str) -> None:
-        self.cluster.write(*accept_copies(select_claims(self.cluster.store, volume)))
+        self.cluster.write(*accept_copies(self.cluster.store, select_claims(self.cluster.store, volume)))
 
     # --- containers ----------------------------------------------------------------------------------------------------
     def _do_image(self, rest: str) -> None:

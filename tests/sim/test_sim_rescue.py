@@ -112,3 +112,21 @@ async def _keep_writing(c: SimCluster) -> None:
     await c.create("counter", 0, Labels={"n": "0"})
     for n in range(1, 10_000):
         await c.update("counter", partial(dict.update, Labels={"n": str(n)}))
+
+
+def test_restore_marks_volume_claims() -> None:
+    key = b"k" * 32
+
+    async def main(c: SimCluster) -> None:
+        await c.start(1, 0)
+        await c.create("db", 1, Container={"Mounts": [{"Type": "volume", "Source": "data", "Target": "/d"}]})
+        await c.until("the claim is stored", lambda: "" if len(c.store.volume_claims) else "none")
+        archive = b"".join(await unwrap(c["m1"].process).run(c["m1"].daemon.backup(key)))
+        await c["m1"].kill()
+        fresh = c.add_host("fresh")
+        options = RecoverOptions(advertise_addr=fresh.addr)
+        await unwrap(fresh.process).run(fresh.daemon.recover(options, archive, key))
+        assert [claim.restored for claim in c.store.volume_claims.all()] == [True]
+
+    with simulation(1) as sim:
+        sim.run(main(sim.cluster))

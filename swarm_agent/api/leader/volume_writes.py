@@ -27,7 +27,7 @@ async def select_copy(backend: Backend, command: SelectVolumeCopy) -> Response:
             node = resolve(store, Node, command.node)
             changed[:] = selection.use_copy(store, usage, selected, node, allow_empty=command.allow_empty)
         else:
-            changed[:] = selection.accept_copies(selected)
+            changed[:] = selection.accept_copies(store, selected)
         return [Put(claim, claim.version) for claim in changed]
 
     await write_until(backend, f"volume/{command.volume}", decide)

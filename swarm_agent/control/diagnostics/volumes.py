@@ -8,7 +8,7 @@ from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.volumes import claims
 from swarm_agent.objects import defaults, volumes
 from swarm_agent.objects.constraints import node_matches
-from swarm_agent.objects.records import Node, Service, Task
+from swarm_agent.objects.records import Node, Service, Task, VolumeCopy
 from swarm_agent.objects.specs import STACK_LABEL, Mount
 from swarm_agent.store import View
 
@@ -20,8 +20,10 @@ def find_moves(view: View, service: Service) -> Iterator[Finding]:
         slot = f"{claim.service}.{claim.slot}"
         alone = all(c.id == claim.id for c in view.volume_claims.by("volume", claim.volume))
         kept = (c for c in claim.previous if not c.deleted)
-        nodes = (view.nodes.get(copy.node_id) for copy in kept)
-        back = (_name_uniquely(view, n) for n in nodes if n and volumes.has_copy(n, claim.volume))
+        nodes = (
+            node for copy in kept for node in _list_hosts(view, copy) if node.id != claim.current.node_id
+        )
+        back = (_name_uniquely(view, n) for n in nodes if volumes.has_copy(n, claim.volume))
         yield finding(
             "VOLUME_MOVED",
             claim.current.hostname,
@@ -33,6 +35,12 @@ def find_moves(view: View, service: Service) -> Iterator[Finding]:
             previous=next(back, "NODE"),
             scope="" if alone else f" --service {claim.service} --slot {claim.slot}",
         )
+
+
+def _list_hosts(view: View, copy: VolumeCopy) -> list[Node]:
+    """The copy's node or, once that is removed, the hosts that have joined under its name."""
+    node = view.nodes.get(copy.node_id)
+    return [node] if node else list(view.nodes.by("hostname", copy.hostname.lower()))
 
 
 def _name_uniquely(view: View, node: Node) -> str:

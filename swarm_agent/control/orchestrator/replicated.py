@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import itertools
 from collections import defaultdict
+from collections.abc import Iterable
+
+from msgspec.structs import replace
 
 from swarm_agent.control.orchestrator.slot import taken
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
 from swarm_agent.control.tasks import aim, live, make
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
+from swarm_agent.control.volumes import claims
 from swarm_agent.objects import defaults
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.options import options
@@ -25,15 +29,17 @@ def scale(p: Transaction, service: Service, seen: SlotIndex) -> None:
     )
     have = len(seen.present) + len(seen.older) + len(open_taken)
     if have < wanted:
+        resumed = [] if have else _list_claimed_slots(p, service)
         free = (
             n
-            for n in range(1, wanted + have + 1)
+            for n in itertools.chain(resumed, (n for n in range(1, wanted + have + 1) if n not in resumed))
             if n not in seen.present and n not in seen.older and n not in open_taken
         )
         if wanted - have > most:
             p.more(Key(KeyKind.SERVICE, service.id))
         singleton = options(service.spec.labels).singleton  # earlier tasks must have ended first
         numbers = list(itertools.islice(free, min(wanted - have, most)))
+        _set_retired(p, service, numbers, retired=False)
         for number in numbers:
             task = make(p, service, number, ready=singleton, cause="scale" if have else "create")
             if number in seen.open:
@@ -47,7 +53,23 @@ def scale(p: Transaction, service: Service, seen: SlotIndex) -> None:
         for slot in surplus[:most]:
             for task in p.at(service.id, slot):
                 aim(p, task, TaskState.REMOVE)
+        if wanted:
+            _set_retired(p, service, surplus[:most], retired=True)
         seen.look_again(p, service, surplus[:most])
+
+
+def _list_claimed_slots(p: Transaction, service: Service) -> list[int]:
+    """The slots whose data was last in use. Scaling down can leave gaps in their numbers."""
+    stored = p.view.volume_claims.by("service", service.spec.name)
+    kept = (c for c in stored if c.slot and not c.retired)
+    return sorted({claim.slot for claim in kept if claims.is_declared(p.view, claim)})
+
+
+def _set_retired(p: Transaction, service: Service, slots: Iterable[int | str], *, retired: bool) -> None:
+    for slot in slots:
+        for claim in list(p.view.volume_claims.by("slot", (service.spec.name, slot))):
+            if claim.retired != retired:
+                p.put(replace(claim, retired=retired))
 
 
 def _surplus(seen: SlotIndex, open_taken: set[int | str], wanted: int) -> list[int | str]:

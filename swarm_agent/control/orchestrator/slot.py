@@ -392,7 +392,7 @@ def _health(p: Transaction, service: Service) -> Health:
 # --- the start -------------------------------------------------------------------------------------------------------
 def _start(p: Transaction, service: Service, task: Task, tasks: list[Task]) -> None:
     """Start a prepared task: after its restart delay, when its dependencies are met, and once the tasks before it have stopped. This is waited for
-    one minute at most, but strict singletons wait until it is certain."""
+    one minute at most, but strict singletons and tasks on the same volume wait until it is certain."""
     key = Key(KeyKind.SLOT, task.service_id, task.slot_key)
     if p.now < task.start_after:
         p.wake(key, task.start_after)
@@ -431,6 +431,10 @@ def _start(p: Transaction, service: Service, task: Task, tasks: list[Task]) -> N
             return
     leaving = [t for t in others if not live(t) and not stopped(p.view, t)]
     if leaving and not first:
+        if any(t.node_id == task.node_id for t in leaving) and any(
+            p.view.volume_claims.by("slot", (task.service_name, task.slot))
+        ):
+            return  # however long the shutdown takes: two writers could corrupt the volume
         # Counted from when they were asked to stop, which may be long after this task was created.
         since = max(task.created_at or p.now, task.start_after, *(p.changed_at(t) for t in leaving))
         patience = since + MINUTE + options(service.spec.labels).drain

@@ -17,7 +17,7 @@ from swarm_agent.control.tasks import live
 from swarm_agent.control.volumes import claims
 from swarm_agent.objects import defaults
 from swarm_agent.objects.constraints import node_matches
-from swarm_agent.objects.enums import NodeState
+from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.records import Node, Reason, Service, Task, VolumeClaim
 from swarm_agent.objects.volumes import MAINTENANCE_LABEL, has_copy
 from swarm_agent.store import View
@@ -96,7 +96,8 @@ def _list_predecessors(view: View, task: Task, node: Node) -> list[Task]:
 
 
 def _is_stopping(other: Task, task: Task) -> bool:
-    return not live(other) or other.service_id != task.service_id
+    """A task that is only to be prepared reserves its place at once: the orchestrator delays its start."""
+    return other.service_id != task.service_id or (not live(other) and task.desired_state != TaskState.READY)
 
 
 def _locate(view: View, claim: VolumeClaim) -> str:
@@ -105,6 +106,8 @@ def _locate(view: View, claim: VolumeClaim) -> str:
     node = view.nodes.get(claim.current.node_id)
     state = "no longer in the swarm" if node is None else state_of(node)
     suffix = f", which is {state}" if state else ""
+    if node is not None and node.spec.labels.get(MAINTENANCE_LABEL) == "true":
+        suffix += f" (label {MAINTENANCE_LABEL})"
     return f'volume "{claim.volume}" is on node {claim.current.hostname}{suffix}'
 
 

@@ -37,6 +37,27 @@ def has_one_slot(service: Service) -> bool:
     return (defaults.job(spec).total if defaults.is_job(spec) else defaults.replicas(spec)) <= 1
 
 
+def is_borrowed(view: View, service: Service | None, volume: str) -> bool:
+    """Whether a job mounts the volume of a one-replica service. It then follows that service's claim."""
+    if service is None or not defaults.is_job(service.spec):
+        return False
+    constraints = defaults.constraints(service.spec.task_template)
+    for claim in view.volume_claims.by("volume", volume):
+        owner, node = find_service(view, claim), view.nodes.get(claim.current.node_id)
+        if owner is None or node is None or defaults.is_job(owner.spec):
+            continue
+        if has_one_slot(owner) and is_active(view, claim) and node_matches(constraints, node):
+            return True
+    return False
+
+
+def list_owned(view: View, task: Task) -> list[str]:
+    """The volumes on which a task's slot has claims of its own."""
+    service = view.services.get(task.service_id)
+    writable = (name for name, mount in get_mounts(view, task).items() if not mount.read_only)
+    return [name for name in writable if not is_borrowed(view, service, name)]
+
+
 def get_mounts(view: View, task: Task) -> dict[str, Mount]:
     revision = view.revisions.get(task.revision_id)
     return {} if revision is None else volumes.resolve_mounts(revision.template, task)
@@ -66,7 +87,7 @@ def sketch_task(service: Service, slot: int) -> Task:
 def is_declared(view: View, claim: VolumeClaim) -> bool:
     """Whether the claim's service exists and still writes to the volume, with however many replicas."""
     service = find_service(view, claim)
-    if service is None or not is_tracked(service):
+    if service is None or not is_tracked(service) or is_borrowed(view, service, claim.volume):
         return False
     tasks = (sketch_task(service, claim.slot), *(task for task in list_tasks(view, claim) if task.ready))
     return any((m := get_mounts(view, task).get(claim.volume)) and not m.read_only for task in tasks)
@@ -91,9 +112,9 @@ def derive_claims(view: View, task: Task) -> list[VolumeClaim]:
     ran = [t for t in slot if t.ready or t.status.started_at or t.status.state == TaskState.COMPLETE]
     ran.sort(key=lambda t: (t.ready, t.created_at, t.version))
     found = []
-    for name, mount in get_mounts(view, task).items():
+    for name in list_owned(view, task):
         users = [t for t in ran if name in get_mounts(view, t)]
-        if not mount.read_only and (claim := _derive_claim(view, task, name, users)):
+        if claim := _derive_claim(view, task, name, users):
             found.append(claim)
     return found
 
@@ -149,7 +170,9 @@ def _record_use(view: View, claim: VolumeClaim, task: Task) -> VolumeClaim:
     if same_node and not (claim.current.deleted and task.created_at > claim.used_at):
         return replace(claim, used_at=used_at)
     current = make_copy(view, task.node_id)
-    left = [c for c in dict.fromkeys((*claim.previous, claim.current)) if c != current]
+    left = [
+        c for c in dict.fromkeys((*claim.previous, claim.current)) if replace(c, untracked=False) != current
+    ]
     del left[1 : 1 - MAX_PREVIOUS]  # the first one has the original data
     return replace(claim, current=current, previous=tuple(left), confirmed=False, used_at=used_at)
 
@@ -167,6 +190,27 @@ def refresh(view: View, claim: VolumeClaim) -> VolumeClaim | None:
     deleted = claim.current.deleted or (claim.confirmed and not exists)
     current = replace(make_copy(view, node.id), deleted=deleted)
     return replace(claim, current=current, confirmed=claim.confirmed or exists)
+
+
+def add_untracked_copies(view: View, claim: VolumeClaim, holders: Iterable[str]) -> VolumeClaim:
+    """After a restore, any copy that no slot accounts for may be the newer one. ``holders``: node ids."""
+    if not claim.restored:
+        return claim
+    # by host name, because hosts rejoin a restored swarm under new ids
+    known = {other.current.hostname for other in view.volume_claims.by("volume", claim.volume)}
+    known |= {copy.hostname for copy in (claim.current, *claim.previous)}
+    found = [
+        replace(copy, untracked=True)
+        for copy in (make_copy(view, node_id) for node_id in sorted(holders))
+        if copy.hostname not in known and not _is_in_use(view, claim, copy.node_id)
+    ]
+    return replace(claim, previous=(*claim.previous, *found)[:MAX_PREVIOUS])
+
+
+def _is_in_use(view: View, claim: VolumeClaim, node_id: str) -> bool:
+    """Whether the service has a task on the node. A new replica creates its volume before it has a claim."""
+    tasks = view.tasks.by("node", node_id)
+    return any(task.service_name == claim.service and not task.status.state.terminal for task in tasks)
 
 
 def _find_rejoined(view: View, claim: VolumeClaim) -> Node | None:
@@ -188,12 +232,14 @@ def _find_rejoined(view: View, claim: VolumeClaim) -> Node | None:
 
 def format_warning(claims: Iterable[VolumeClaim]) -> str:
     """The warning for claims with an unresolved move; "" if there are none."""
-    return "; ".join(
-        f'empty or older copy of volume "{claim.volume}" in use on {claim.current.hostname}: '
-        f"earlier data {' and '.join(map(_format_previous, claim.previous))}"
-        for claim in claims
-        if claim.previous
-    )
+    parts = []
+    for claim in claims:
+        used = f'copy of volume "{claim.volume}" in use on {claim.current.hostname}'
+        if left := [_format_previous(copy) for copy in claim.previous if not copy.untracked]:
+            parts.append(f"empty or older {used}: earlier data {' and '.join(left)}")
+        if hosts := " or ".join(sorted({copy.hostname for copy in claim.previous if copy.untracked})):
+            parts.append(f"unverified {used} after a restore: {hosts} has a copy that may be newer")
+    return "; ".join(parts)
 
 
 def _format_previous(copy: VolumeCopy) -> str:

@@ -83,7 +83,7 @@ class VolumeClaimController(PerServiceController):
                     p.put(claim)
                 if claim.pending:
                     chosen = claim.current.node_id
-            if task.ready and any(not m.read_only for m in claims.get_mounts(p.view, task).values()):
+            if task.ready and claims.list_owned(p.view, task):
                 _set_warning(p, task, claims.format_warning(found))
         if chosen and service is not None:
             _move_slot(p, service, key.slot_key, chosen)
@@ -124,7 +124,9 @@ class VolumeController(Controller):
         if isinstance(row, VolumeClaim):
             # a node's report may have been committed between the decision and this write
             if change.new and (
-                claims.refresh(self.store, row) != row or not claims.find_service(self.store, row)
+                (row.restored and not (change.old and change.old.restored))
+                or claims.refresh(self.store, row) != row
+                or not claims.find_service(self.store, row)
             ):
                 names = {row.volume}
         elif isinstance(row, Service):
@@ -146,7 +148,9 @@ class VolumeController(Controller):
             fresh = claims.refresh(p.view, claim)
             if fresh is None or claim.service in removed[MAX_REMOVED_SERVICES:] or _is_obsolete(p, claim):
                 p.delete(claim)
-            elif fresh != claim:
+                continue
+            fresh = claims.add_untracked_copies(p.view, fresh, p.usage.volumes.get(key.id, ()))
+            if fresh != claim:
                 p.put(fresh)
 
 
@@ -162,4 +166,8 @@ def _is_obsolete(tx: Transaction, claim: VolumeClaim) -> bool:
     service = claims.find_service(tx.view, claim)
     if service is not None and not claims.is_tracked(service):
         return True
+    if claims.is_borrowed(tx.view, service, claim.volume):
+        return True
+    if service is None and tx.view.nodes.get(claim.current.node_id) is None and not claim.current.deleted:
+        return False  # the data may still exist, and a redeployed service would start without it
     return claim.volume not in tx.usage.volumes and not claims.is_declared(tx.view, claim)

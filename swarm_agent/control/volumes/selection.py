@@ -27,9 +27,16 @@ def select_claims(store: Store, volume: str, service: str = "", slot: int | None
     return sorted(found, key=lambda claim: (claim.service, claim.slot))
 
 
-def accept_copies(selected: list[VolumeClaim]) -> list[VolumeClaim]:
+def accept_copies(store: Store, selected: list[VolumeClaim]) -> list[VolumeClaim]:
     """The changed claims after their current copies are accepted."""
-    return [replace(claim, previous=()) for claim in selected if claim.previous]
+    changed = []
+    for claim in selected:
+        accepted = replace(claim, previous=(), restored=False)
+        if claims.find_service(store, claim) is None and store.nodes.get(claim.current.node_id) is None:
+            changed.append(replace(accepted, current=replace(claim.current, deleted=True)))  # accept the loss
+        elif claim.previous:
+            changed.append(accepted)
+    return changed
 
 
 def use_copy(
@@ -61,22 +68,23 @@ def use_copy(
 
 def _switch(store: Store, claim: VolumeClaim, node: Node, *, allow_empty: bool) -> VolumeClaim:
     target = claims.make_copy(store, node.id)
+    claim = replace(claim, previous=(), restored=False)
     if target == claim.current:
-        return replace(claim, previous=())
+        return claim
     exists = has_copy(node, claim.volume)
     if not exists and not allow_empty:
         raise FailedPrecondition(
             f"node {target.hostname} has no copy of volume {claim.volume}, which {claim.service} uses. "
             "No data is transferred: copy it there first, or pass --allow-empty to start with an empty volume"
         )
-    return replace(claim, current=target, previous=(), confirmed=exists, pending=True, used_at=store.now)
+    return replace(claim, current=target, confirmed=exists, pending=True, used_at=store.now)
 
 
 def _check_node(store: Store, usage: ClusterUsage, claim: VolumeClaim, node: Node) -> None:
-    """Refuse to stop a task whose replacement could not be scheduled."""
+    """Refuse a node on which the slot's next task would stay pending."""
     service = claims.find_service(store, claim)
     revision = store.revisions.get(service.revision_id) if service else None
-    placed = {task.node_id for task in claims.list_tasks(store, claim) if at_work(task) and task.node_id}
+    placed = {task.node_id for task in claims.list_tasks(store, claim) if at_work(task)}
     if revision is None or not placed or node.id in placed:
         return
     found = explain(store, usage, revision, service, preset=node.id)

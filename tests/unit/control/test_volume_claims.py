@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 from msgspec.structs import replace
 
 from swarm_agent.control.diagnostics import volumes, what_if
 from swarm_agent.control.volumes.controllers import MAX_REMOVED_SERVICES
-from swarm_agent.control.volumes.selection import select_claims, use_copy
+from swarm_agent.control.volumes.selection import accept_copies, select_claims, use_copy
+from swarm_agent.manager.restored_claims import mark_restored_claims
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.objects.normalise import normalise
@@ -317,3 +320,125 @@ def test_whatif_reports_the_loss_of_the_current_copy(moved, lost, texts):
     outcome = what_if.answer(moved, what_if.present(moved.store), what_if.Supposition(lose=(lost,)), 3)
     assert [volume.text.partition("; ")[2] for volume in outcome.volumes] == texts
     assert outcome.harm == bool(texts)
+
+
+def test_update_waits_for_a_slow_shutdown(swarm):
+    swarm.deploy()
+    (old,) = swarm.tasks(swarm.find().id)
+    swarm.frozen.add("n1")
+    swarm.deploy()
+    new = swarm.tasks(swarm.find().id)[-1]
+    swarm.fail(new, TaskState.READY)
+    swarm.advance(300)
+    assert swarm.store.tasks.get(old.id).desired_state == TaskState.SHUTDOWN
+    assert swarm.store.tasks.get(new.id).desired_state == TaskState.READY
+    swarm.frozen.clear()
+    swarm.settle()
+    assert swarm.store.tasks.get(new.id).ready
+
+
+def test_new_replica_does_not_take_the_place_of_a_waiting_one(swarm):
+    spec = {"mounts": [mount("data{{.Task.Slot}}")], "labels": REQUIRE, "Placement": {"MaxReplicas": 1}}
+    swarm.deploy(**spec)
+    for name in ("n1", "n2", "n3"):
+        swarm.change(name, state=NodeState.DOWN)
+    swarm.deploy(replicas=2, **spec)
+    for name in ("n1", "n2"):
+        swarm.change(name, state=NodeState.READY)
+    assert swarm.hosts() == ["n1", "n2"]
+
+
+@pytest.mark.parametrize("stop", [Swarm.undeploy, lambda s: s.deploy(replicas=0)])
+def test_slot_that_survived_scaling_down_is_resumed(swarm, stop):
+    swarm.deploy(replicas=2)
+    swarm.fail(swarm.tasks(swarm.find().id)[0])
+    swarm.deploy()
+    assert swarm.hosts() == ["n2"]
+    stop(swarm)
+    swarm.deploy()
+    assert swarm.hosts() == ["n2"]
+    swarm.deploy(replicas=2)
+    swarm.deploy()
+    stop(swarm)
+    swarm.deploy()
+    assert swarm.hosts() == ["n1"]
+
+
+def run_job(swarm):
+    template = {"ContainerSpec": {"Image": "dump", "Mounts": [mount()]}}
+    raw = {"Name": "dump", "Mode": {"ReplicatedJob": {}}, "TaskTemplate": template}
+    job = swarm.create(normalise(raw, ServiceSpec))
+    swarm.advance(1)
+    (task,) = swarm.tasks(job)
+    swarm.undeploy("dump")
+    return task
+
+
+def test_job_follows_the_service_after_a_move(swarm):
+    assert run_job(swarm).node_id == "n1"
+    swarm.deploy()
+    assert run_job(swarm).node_id == "n1"
+    swarm.cycle("n1")
+    assert run_job(swarm).node_id == "n2"
+    swarm.change("n2", availability="pause")
+    assert "older copy on n1" in run_job(swarm).reasons[0].text
+
+
+def accept(swarm):
+    swarm.write(*accept_copies(swarm.store, select_claims(swarm.store, "data")))
+    swarm.advance(60)
+
+
+@pytest.mark.parametrize("accepted", [False, True])
+def test_redeploy_after_the_only_node_was_removed_warns(swarm, accepted):
+    swarm.deploy()
+    swarm.undeploy()
+    swarm.remove_node("n1")
+    if accepted:
+        accept(swarm)
+    swarm.deploy()
+    assert swarm.hosts() == ["n2"]
+    assert ("left on n1" in swarm.warnings()) != accepted
+
+
+def restore(swarm):
+    async def propose(groups):
+        swarm.commit(groups)
+
+    asyncio.run(mark_restored_claims(swarm.store, propose))
+    swarm.advance(60)
+
+
+@pytest.mark.parametrize("known", [False, True])
+@pytest.mark.parametrize(("resolve", "host"), [(accept, "n1"), (lambda s: s.use("n3"), "n3")])
+def test_second_copy_after_a_restore_warns(swarm, known, resolve, host):
+    swarm.deploy()
+    swarm.report("n3", volumes=("data",) if known else ())
+    restore(swarm)
+    assert bool(swarm.warnings()) == known
+    swarm.report("n3", volumes=("data",))
+    assert "n3 has a copy that may be newer" in swarm.warnings()
+    assert "volume use data n3;" in swarm.warnings()
+    resolve(swarm)
+    assert (swarm.hosts(), swarm.warnings()) == ([host], "")
+
+
+def test_copies_of_other_replicas_raise_no_warning_after_a_restore(swarm):
+    swarm.deploy(replicas=2)
+    restore(swarm)
+    swarm.deploy(replicas=3)
+    assert not swarm.warnings()
+
+
+def test_suggested_command_names_the_rejoined_host(moved):
+    moved.remove_node("n1")
+    moved.add_node("again")
+    moved.report("again", hostname="n1", volumes=("data",))
+    assert "volume use data n1;" in moved.warnings()
+
+
+def test_use_rejects_a_full_node_for_a_pending_task(swarm):
+    swarm.deploy(replicas=2, labels=REQUIRE, Placement={"MaxReplicas": 1})
+    swarm.change("n1", state=NodeState.DOWN)
+    with pytest.raises(FailedPrecondition, match="cannot run on n2"):
+        swarm.use("n2", slot=1)

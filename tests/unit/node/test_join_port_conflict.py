@@ -19,7 +19,11 @@ def join(port, engine_swarm, propose):
     cluster = init(AgentConfig(), data_path_port=port).bootstrap[0]
     environment = Environment(address=mock.AsyncMock(return_value="192.0.2.2"))
     issuer = CertificateIssuer(
-        mock.MagicMock(cluster=cluster), propose, lambda: "new", environment.certificates, None
+        mock.MagicMock(cluster=cluster, feature_level=cluster.feature_level),
+        propose,
+        lambda: "new",
+        environment.certificates,
+        None,
     )
 
     async def issue(_transport, _address, _root, request):

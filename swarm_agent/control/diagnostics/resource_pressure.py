@@ -60,7 +60,7 @@ def check_service(
         newest = _describe(view, max(killed, key=lambda task: task.created_at))
         what = (
             f"service {name} ran out of memory ({limit}): "
-            f"{kills} OOM kill{'' if kills == 1 else 's'} in the last hour ({newest})"
+            f"at least {kills} OOM kill{'' if kills == 1 else 's'} in the last hour ({newest})"
         )
         yield finding("OOM_KILLED", "", f"service {name}", what, service=name)
     if throttled:

@@ -58,7 +58,7 @@ def show_stats(path: str, arguments: argparse.Namespace) -> None:
 def drop_columns(table: list[dict[str, str]], width: int) -> list[str]:
     """Remove minor columns until the table fits, because wrapped numbers are unreadable. Returns them."""
     widths = {name: 2 + max(len(name), *(len(row[name]) for row in table)) for name in table[0]}
-    dropped = []
+    dropped: list[str] = []
     for name in ("NET OUT", "NET IN", "CPU RES/LIMIT", "THROTTLED", "MEMORY 1H", "CPU 1H"):
         if name in widths and sum(widths.values()) - 2 > width:
             dropped.append(name)

@@ -61,6 +61,8 @@ _PARTS = (
     Part("compose", "long", 10, "docker", setup="devtools.hosts.releases"),
     _cluster("parity", env="SWARM_PARITY_SEQUENCES=100"),
     Part("install", "long", 30, HOSTS, f"{PREPARE} trixie"),
+    Part("upgrade-format-1", "long", 30, HOSTS, PREPARE, timeout=3600),
+    Part("upgrade-format-2", "long", 30, HOSTS, PREPARE, timeout=3600),
     _molecule("default", images="trixie", env="SWARM_RUNS=25"),
     _bare("bare"),
     _bare("cuts-odd", env="SWARM_CUT_ALL=odd"),

@@ -38,7 +38,7 @@ def test_the_first_play_is_about_the_inventory_and_none_about_somebody_elses_hos
 def test_nothing_is_restored_beside_a_swarm_that_lives() -> None:
     """A host that refuses ends the whole run: otherwise the first manager would go on without it."""
     plays = yaml.safe_load((COLLECTION / "playbooks/restore.yml").read_text())
-    assert any("Fail if one is" in task["name"] for task in plays[0]["tasks"])
+    assert any("Fail if another host is" in task["name"] for task in plays[0]["tasks"])
     assert plays[0]["any_errors_fatal"] is True
 
 

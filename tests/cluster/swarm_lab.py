@@ -51,8 +51,8 @@ class SwarmHost(Host):
         )
         self.state.parent.mkdir(exist_ok=True)
         self.agent = self.spawn(
-            sys.executable, *(["-X", "dev"] if self.checked else []), "-m", module, "--config", str(config),
-            log="agent.log", env={**os.environ, "PYTHONPATH": str(ROOT)},
+            sys.executable, *(["-X", "dev"] if self.checked else []), "-P", "-m", module, "--config", str(config),
+            log="agent.log", env={**os.environ, "PYTHONPATH": str(self.source)},
         )  # fmt: skip
         # netd answers other calls in the agent's place
         until(lambda: self.call_api("GET", "/info")[0] == 200, f"agent of host {self.number}", 30)
@@ -278,6 +278,7 @@ def swarm_lab(
     checked: bool = False,
     measured: bool = False,
     engines: Mapping[int, str] | None = None,
+    source: Path = ROOT,
 ) -> Iterator[Lab]:
     """Hosts with engine, netd and agent running, in no swarm yet. ``checked``: see ``SwarmHost``. ``measured``: log little, as in production.
 
@@ -302,6 +303,7 @@ def swarm_lab(
         for number in numbers:
             host = lab.hosts[number] = SwarmHost(number, folder / f"host{number}")
             host.checked = checked
+            host.source = source
             host.engine_release = engines.get(number, host.engine_release)
             host.log_level = "info" if measured else host.log_level
             # no resolver: looking a registry up must fail at once, not after a time-out

@@ -116,7 +116,7 @@ class Case:
 
 CASES = {
     "agent.toml": Case(
-        "Point the docker command at the swarm",
+        "Configure DOCKER_HOST",
         _nothing,
         {"swarm_agent_metrics_addr": _OTHER_METRICS},
         lambda world: world.metrics() == _OTHER_METRICS,
@@ -135,10 +135,10 @@ CASES = {
         lambda world: world.is_experimental(),
     ),
     "a unit": Case(
-        "Point the docker command at the swarm", _old_unit, {}, lambda world: not world.is_of_old_unit()
+        "Configure DOCKER_HOST", _old_unit, {}, lambda world: not world.is_of_old_unit()
     ),
     "a new version": Case(
-        "Write its configuration and units",
+        "Write the configuration and unit files",
         _nothing,
         {"swarm_agent_source": _OTHER},
         lambda world: world.is_new_version(),

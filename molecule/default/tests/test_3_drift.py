@@ -11,7 +11,7 @@ from devtools.hosts.shell import wait_for
 from devtools.hosts.swarm import Swarm, play, play_with
 
 NODE = "Set the node's role, availability and labels"
-UNITS = "Write its configuration and units"
+UNITS = "Write the configuration and unit files"
 RESTART = "Restart services with an outdated program, unit or configuration"
 # The worker's drain is not reverted: the inventory sets no availability.
 EXPECTED = {

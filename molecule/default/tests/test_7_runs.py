@@ -59,14 +59,18 @@ def test_an_upgrade_costs_no_request(swarm: Swarm, inventory: Path, other_versio
 
 
 def test_a_version_that_does_not_start_is_taken_back(swarm: Swarm, inventory: Path, tmp_path: Path) -> None:
-    """On each host before the next one tries it, so that the managers keep their majority."""
+    """It passes the state check. No host is restarted after the first."""
     before = _versions(swarm, [1, 2, 3])
-    broken = _copy(tmp_path, "\nraise RuntimeError('this version does not start')\n", "daemon.py")
+    broken = _copy(
+        tmp_path,
+        "\nif __name__ != '__main__': raise RuntimeError('this version does not start')\n",
+        "daemon.py",
+    )
     done = play(inventory, "--extra-vars", f"swarm_agent_source={broken}")
     assert done.code != 0
     words = " ".join(done.said.split())
     assert "RuntimeError: this version does not start" in words
-    assert f"What ran before, version {min(before)} with its configuration, was put back and runs" in words
+    assert f"Rolled back to version {min(before)} and its configuration" in words
     assert _versions(swarm, [1, 2, 3]) == before
     assert {node["Status"]["State"] for node in swarm.nodes(1).values()} == {"ready"}
 

@@ -211,6 +211,7 @@ class Host:
 
     def __init__(self, number: int, folder: Path, *, library: bool = True) -> None:
         self.number = number
+        self.source = ROOT  # the checkout whose programs it runs
         self.node_id = f"node{number}"
         self.address = f"10.92.0.{number}"
         self.folder = folder
@@ -305,8 +306,8 @@ class Host:
             notify.bind(str(ready))
             notify.settimeout(20)
             self.netd = self.spawn(
-                sys.executable, "-m", "swarm_agent.netd.process", "--state-dir", str(self.state), "--log-level", "debug",
-                log="netd.log", env={**os.environ, "NOTIFY_SOCKET": str(ready), "PYTHONPATH": str(ROOT)},
+                sys.executable, "-P", "-m", "swarm_agent.network.netd", "--state-dir", str(self.state), "--log-level", "debug",
+                log="netd.log", env={**os.environ, "NOTIFY_SOCKET": str(ready), "PYTHONPATH": str(self.source)},
             )  # fmt: skip
             assert notify.recv(100) == b"READY=1"
 

@@ -11,6 +11,13 @@ scale:
     type: int
     default: 600
 upgrade:
+  cluster_backup:
+    description: For a migration from state format 1, the backup to write first, as in C(backup.yml).
+    type: path
+  cluster_backup_key:
+    description: The file with that backup's key. It is created if it does not exist.
+    type: path
+    default: backups/swarm.key
   cluster_engine:
     description: Whether engines are upgraded too, to the newest packages.
     type: bool

@@ -23,11 +23,11 @@
         (cluster_backup | default('') | ansible.builtin.expanduser) is not ansible.builtin.file
         or (cluster_backup_key | default('') | ansible.builtin.expanduser) is not ansible.builtin.file
 
-    - name: Ask each host whether it is in a swarm
+    - name: Get the swarm membership
       swarm.cluster.swarm_info:
       register: cluster_before
 
-    - name: Fail if one is, and the first manager is not
+    - name: Fail if another host is still in a swarm
       ansible.builtin.fail:
         msg: >-
           {{ inventory_hostname }} is in a swarm. If it is the one of the backup, it would exist twice. Take the host out of it first
@@ -36,7 +36,7 @@
         - cluster_before.state not in ['absent', 'inactive']
         - hostvars[groups.managers[0]].cluster_before.state | default('inactive') in ['absent', 'inactive']
 
-    - name: Say that the first manager is not restored again
+    - name: Report that the first manager is already in a swarm
       ansible.builtin.debug:
         msg: >-
           {{ inventory_hostname }} is in a swarm already. If it is the one of the backup, its state stays as it is, and only the other
@@ -49,7 +49,7 @@
   hosts: managers[0]
   gather_facts: false
   pre_tasks:
-    - name: Refuse an unfit host before it is changed
+    - name: Run preflight checks
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_agent
         tasks_from: check.yml
@@ -57,15 +57,15 @@
     - role: swarm.cluster.swarm_engine
     - role: swarm.cluster.swarm_agent
 
-- name: Restore the swarm on it
+- name: Restore the swarm on the first manager
   hosts: managers[0]
   gather_facts: false
   vars:
     cluster_scratch: /var/lib/swarm-agent/backup
   tasks:
-    - name: Restore it
+    - name: Restore the backup
       block:
-        - name: Make a directory that only root can read
+        - name: Create a private temporary directory
           ansible.builtin.file:
             path: "{{ cluster_scratch }}"
             state: directory
@@ -85,38 +85,38 @@
           diff: false
           changed_when: false
 
-        - name: Make this host the swarm's only manager
+        - name: Recover the swarm from the backup
           swarm.cluster.swarm_recover:
             path: "{{ cluster_scratch }}/backup"
             key_file: "{{ cluster_scratch }}/key"
             advertise_addr: "{{ swarm_advertise_addr | default(ansible_facts.cluster_host.address) }}"
             data_path_addr: "{{ swarm_data_path_addr | default(omit) }}"
       always:
-        - name: Remove both from the host
+        - name: Remove the temporary directory
           ansible.builtin.file:
             path: "{{ cluster_scratch }}"
             state: absent
           changed_when: false
 
-- name: Let the other hosts join it
+- name: Join the other hosts
   ansible.builtin.import_playbook: site.yml
   vars:
     cluster_checked: true
     cluster_playbook: restore
 
-- name: Remove the former records of hosts that have joined again
+- name: Remove stale node records
   hosts: managers[0]
   gather_facts: false
   tasks:
     # A restored manager first gives the former nodes time to report.
-    - name: Get the nodes once it is known which are down
+    - name: Wait for the status of all nodes
       swarm.cluster.swarm_info:
       register: cluster_found
       until: cluster_found.nodes | default([]) | selectattr('Status.State', 'equalto', 'unknown') | length == 0
       retries: 60
       delay: 1
 
-    - name: Give hosts that have joined again the labels that they had
+    - name: Restore the labels of rejoined nodes
       swarm.cluster.swarm_node:
         node: "{{ (cluster_ready | selectattr('Description.Hostname', 'equalto', item.Description.Hostname) | first).ID }}"
         labels: "{{ item.Spec.Labels }}"
@@ -130,7 +130,7 @@
         # Those that the inventory states are complete.
         - hostvars[item.Description.Hostname].swarm_node_labels is not defined
 
-    - name: Remove those that are down and have a successor
+    - name: Remove replaced nodes
       swarm.cluster.swarm_node:
         node: "{{ item.ID }}"
         state: absent

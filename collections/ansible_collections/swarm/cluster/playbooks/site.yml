@@ -22,6 +22,9 @@
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_agent
         tasks_from: check.yml
+
+    - name: Migrate an earlier state format
+      ansible.builtin.import_tasks: tasks/check_format.yml
   roles:
     - role: swarm.cluster.swarm_engine
     - role: swarm.cluster.swarm_agent

@@ -1,8 +1,8 @@
 ---
-# Upgrades the agent to the version of this collection, and the engine to the newest packages, on one host after the other, each without
-# its tasks. Hosts that have both already are left unchanged; -e cluster_engine=false leaves all engines unchanged. If a new version of the
-# agent does not work, the host goes back to the one before, and the run ends there.
-# A host that then cannot run a container on an overlay network stays drained, and ends the run, too.
+# Upgrades the agent to this collection's version and the engine to the newest packages, one host at a time
+# (docs/upgrading.md). A host is drained only for a new engine; -e cluster_engine=false upgrades no engine.
+# The run stops at the first host that fails. An agent that does not work is rolled back.
+# A swarm of state format 1 is first backed up (cluster_backup, cluster_backup_key) and migrated as a whole.
 - name: Check the inventory
   hosts: managers:workers
   gather_facts: false
@@ -17,7 +17,7 @@
       run_once: true
 
 # All at once, because mirrors may be slow, or not answer.
-- name: Look for new versions
+- name: Check for updates
   hosts: workers:managers
   gather_facts: false
   tasks:
@@ -26,41 +26,82 @@
         engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
         max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
 
-    - name: Look for a new version of the agent
+    - name: Migrate an earlier state format
+      ansible.builtin.import_tasks: tasks/check_format.yml
+
+    - name: Check for an agent update
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_agent
         tasks_from: outdated.yml
 
-    - name: Look for a new version of the engine
+    - name: Check for an engine update
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_engine
         tasks_from: outdated.yml
       when: cluster_engine | default(true) | bool
 
-- name: Upgrade one host after the other
+# All agents come first: a new engine may need the new agent, and a drain uses the new feature level.
+- name: Upgrade agents one at a time
+  hosts: workers:managers
+  gather_facts: false
+  serial: 1
+  vars: &node_vars
+    cluster_leaves: true
+    cluster_node: >-
+      {{ swarm_manager_swarm.nodes | selectattr('ID', 'equalto', ansible_facts.cluster_host.swarm.node_id)
+         | first | default({}) }}
+  tasks:
+    - name: Replace the agent while its tasks keep running
+      when:
+        - swarm_agent_outdated
+        - ansible_facts.cluster_host.engine.answers
+      block:
+        - name: Look up the node
+          ansible.builtin.include_tasks: tasks/find.yml
+
+        - name: Upgrade the agent
+          ansible.builtin.include_role:
+            name: swarm.cluster.swarm_agent
+
+        - name: Wait for the host
+          ansible.builtin.include_tasks: tasks/wait.yml
+
+        - name: Gather facts about the upgraded host
+          swarm.cluster.swarm_host_info:
+            engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
+            max_clock_skew: "{{ swarm_engine_max_clock_skew | default(omit) }}"
+
+        - name: Run the smoke test
+          ansible.builtin.import_tasks: tasks/smoke_test.yml
+
+        - name: Record that the agent is up to date
+          ansible.builtin.set_fact:
+            swarm_agent_outdated: false
+
+- name: Upgrade engines one at a time
   hosts: workers:managers
   gather_facts: false
   serial: 1
   vars:
-    cluster_leaves: true
-    cluster_node: >-
-      {{ swarm_manager_swarm.nodes | selectattr('ID', 'equalto', ansible_facts.cluster_host.swarm.node_id) | first | default({}) }}
-    cluster_outdated: >-
-      {{ swarm_agent_outdated or swarm_engine_outdated | default(false)
+    <<: *node_vars
+    cluster_outdated: "{{ swarm_agent_outdated or cluster_needs_drain }}"
+    # The label is left by an interrupted run.
+    cluster_needs_drain: >-
+      {{ swarm_engine_outdated | default(false)
          or 'swarm-agent.before-maintenance' in cluster_node.Spec.Labels | default({}, true) }}
   tasks:
-    - name: Find the host in its swarm
+    - name: Look up the node
       ansible.builtin.include_tasks: tasks/find.yml
 
-    - name: Refuse an unfit host before it is changed
+    - name: Run preflight checks
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_agent
         tasks_from: check.yml
       when: cluster_outdated
 
-    - name: Empty the host
+    - name: Drain the node
       ansible.builtin.include_tasks: tasks/empty.yml
-      when: cluster_outdated
+      when: cluster_needs_drain
 
     - name: Upgrade the host
       when: cluster_outdated
@@ -76,12 +117,12 @@
           ansible.builtin.include_role:
             name: swarm.cluster.swarm_agent
       rescue:
-        - name: Store the failure, to fill the host again first if it still works
+        - name: Record the failure
           ansible.builtin.set_fact:
             cluster_upgrade_failed: true
 
     # Also after a failed upgrade: the former agent may now run on a newer engine.
-    - name: Put the host back into service if it works
+    - name: Return the host to service
       block:
         - name: Wait for the host
           ansible.builtin.include_tasks: tasks/wait.yml
@@ -96,11 +137,11 @@
         - name: Run the smoke test
           ansible.builtin.import_tasks: tasks/smoke_test.yml
 
-        - name: Fill the host again
+        - name: Restore the node's availability
           ansible.builtin.include_tasks: tasks/refill.yml
-          when: cluster_outdated
+          when: cluster_needs_drain
       always:
-        - name: End here if the upgrade has failed
+        - name: Fail if the upgrade has failed
           ansible.builtin.fail:
             msg: "{{ inventory_hostname }} was not upgraded. The reason is above"
           when: cluster_upgrade_failed is defined

@@ -14,7 +14,7 @@
 - name: Fail if the node did not reconnect
   ansible.builtin.fail:
     msg: >-
-      {{ inventory_hostname }} did not reconnect as node {{ cluster_node.ID }}, which stays drained: its state is
+      {{ inventory_hostname }} did not reconnect as node {{ cluster_node.ID }}: its state is
       {{ cluster_back.state }}. {{ cluster_advice[cluster_back.state] | default('See docker info on it') }}
   vars:
     cluster_advice:

@@ -14,11 +14,12 @@ import subprocess
 import sys
 import tarfile
 import tempfile
+import zipfile
 from pathlib import Path
 
 from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
-from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import build_wheel, list_sources
+from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import build_wheel, digest_sources, list_sources
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "swarm-agent" / "wheels"
 # How long a package index may be silent, and how long a pip command may take.
@@ -58,7 +59,12 @@ class Source:
         digest = hashlib.sha256()
         for file in [*files, self.lock]:
             digest.update(file.name.encode() + b"\0" + hashlib.sha256(file.read_bytes()).digest())
-        self.name = "%s+%s" % (self.version, digest.hexdigest()[:12])
+        try:
+            build = digest_sources(self.wheel or self.path)
+        except zipfile.BadZipFile as error:
+            raise AnsibleActionFail("%s is not a wheel: %s" % (self.wheel, error)) from None
+        # The agent's own version, then a digest that also covers its dependencies.
+        self.name = "%s+%s.%s" % (self.version, build, digest.hexdigest()[:8])
 
 
 def platforms(machine, libc):

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import re
@@ -15,6 +16,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiEr
 RECORD = "last-good.json"
 # How long a host may take to be back in its swarm after its agent has started.
 RETURN_S = 60
+QUORUM_WAIT_S = 10
 _ENGINE = re.compile(r"^engine_socket = .*$", re.MULTILINE)
 
 
@@ -142,14 +144,22 @@ def returned(client, wanted):
         time.sleep(0.2)
 
 
+def wait_for_spare_vote(client):
+    """Like ``needed``, after time for a manager that has just restarted to reconnect. Raises ApiError."""
+    deadline = time.monotonic() + QUORUM_WAIT_S
+    while time.monotonic() < deadline:
+        with contextlib.suppress(ApiError):
+            if not needed(client):
+                return []
+        time.sleep(0.5)
+    return needed(client)
+
+
 def needed(client):
     """The managers that cannot be reached, if this host is one of those that the swarm needs for its majority; otherwise none."""
-    try:
-        if not client.get("/info")["Swarm"].get("ControlAvailable"):
-            return []
-        managers = [node for node in client.get("/nodes") if node.get("ManagerStatus")]
-    except ApiError:
+    if not client.get("/info")["Swarm"].get("ControlAvailable"):
         return []
+    managers = [node for node in client.get("/nodes") if node.get("ManagerStatus")]
     away = sorted(node["Description"]["Hostname"] for node in managers if node["ManagerStatus"].get("Reachability") != "reachable")
     # With one or two managers, each restart interrupts the majority.
     return away if len(managers) > 2 and (len(managers) - len(away) - 1) * 2 <= len(managers) else []

@@ -46,6 +46,19 @@ options:
       - How many versions to keep, including the new one; at least 2, to allow a rollback.
     type: int
     default: 2
+  activate:
+    description:
+      - Whether to make the version the current one. Either way, the task fails if it cannot read the host's state.
+    type: bool
+    default: true
+    version_added: 0.2.0
+  files:
+    description:
+      - The unit files and the configuration to record with the running version, for a rollback by M(swarm.cluster.swarm_unit).
+    type: list
+    elements: path
+    default: []
+    version_added: 0.2.0
   archive:
     description:
       - Set by the action plugin.
@@ -69,12 +82,12 @@ version:
   description: The version that C(current) points to, with a digest of its sources and the tag of its Python.
   returned: success
   type: str
-  sample: 0.1.0+3f2a91c07be4-cp311
+  sample: 0.2.0+3f2a91c07be4.9c41d07e-cp311
 wanted:
   description: The version that it points to, or would point to.
   returned: success
   type: str
-  sample: 0.1.0+3f2a91c07be4-cp311
+  sample: 0.2.0+3f2a91c07be4.9c41d07e-cp311
 """
 
 import configparser
@@ -85,9 +98,10 @@ import subprocess
 import sys
 import tarfile
 import zipfile
+from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _last_good
+from ansible_collections.swarm.cluster.plugins.module_utils import _last_good, _upgrade
 
 LAUNCHER = """#!{python}
 from {module} import {attribute}
@@ -192,6 +206,32 @@ def present(directory):
     return current if is_installed(directory, current) else ""
 
 
+def prepare_switch(module, directory, wanted):
+    """Fail unless the version can take over the host's state, and record what a rollback returns to."""
+    if not _upgrade.read_membership():
+        return
+    if module.params["activate"] and _upgrade.has_format_1():
+        if (_upgrade.STATE / _upgrade.MIGRATION).exists():
+            return  # the migration has done both
+        module.fail_json(
+            msg="this host has state format 1, so all agents must be upgraded together: "
+            "run the playbook swarm.cluster.upgrade. The installed version is unchanged"
+        )
+    agent = _upgrade.connect()
+    working = _last_good.standing(agent)[0] == "member"
+    reason = _upgrade.find_incompatibility(
+        Path(directory, wanted), Path(directory, "current"), _upgrade.fetch_unlock_key(agent), working=working
+    )
+    if reason:
+        module.fail_json(
+            msg="swarm-agent %s cannot use this host's state: %s. The installed version is unchanged; "
+            "see docs/upgrading.md" % (wanted, reason)
+        )
+    last_good = _last_good.LastGood(directory, module.params["files"])
+    if working and module.params["files"] and last_good.recorded() is None:
+        last_good.record()
+
+
 def main():
     module = AnsibleModule(
         argument_spec={
@@ -199,6 +239,8 @@ def main():
             "wheels": {"type": "path"},
             "directory": {"type": "path", "default": "/opt/swarm-agent"},
             "keep": {"type": "int", "default": 2},
+            "activate": {"type": "bool", "default": True},
+            "files": {"type": "list", "elements": "path", "default": []},
             "archive": {"type": "path"},
             "wanted": {"type": "str"},
         },
@@ -222,13 +264,15 @@ def main():
         try:
             if not is_installed(directory, wanted):
                 install(archive, directory, wanted)
-            _last_good.switch(directory, wanted)
-            prune(directory, wanted, module.params["keep"])
+            prepare_switch(module, directory, wanted)
+            if module.params["activate"]:
+                _last_good.switch(directory, wanted)
+                prune(directory, wanted, module.params["keep"])
+                result["version"] = wanted
         except (OSError, ValueError, subprocess.CalledProcessError, tarfile.TarError, zipfile.BadZipFile) as error:
             if not is_installed(directory, wanted):
                 shutil.rmtree(os.path.join(directory, wanted), ignore_errors=True)
             module.fail_json(msg="swarm-agent %s could not be installed in %s: %s" % (wanted, directory, error))
-        result["version"] = wanted
     module.exit_json(**result)
 
 

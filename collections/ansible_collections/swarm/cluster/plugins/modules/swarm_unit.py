@@ -75,6 +75,11 @@ options:
     type: list
     elements: path
     default: []
+  failed_host:
+    description:
+      - Set by the action plugin. With O(program), working hosts are not restarted once the task has failed on another.
+    type: str
+    version_added: 0.2.0
   timeout:
     description:
       - Timeout for each unit, in seconds.
@@ -101,16 +106,19 @@ done:
   sample: [start swarm-agent.service]
 """
 
+import contextlib
 import os
 import subprocess
 import time
+from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _last_good, _process
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _last_good, _process, _upgrade
 
 VERBS = {"started": "start", "restarted": "restart", "reloaded": "reload", "stopped": "stop"}
 RUNNING = ("active", "activating", "reloading")
 RELOAD_TIMEOUT_S = 30
+AGENT, NETWORK = "swarm-agent.service", "swarm-agent-net.service"
 
 
 def steps(seen, state, enabled):
@@ -139,7 +147,8 @@ class UnitModule:
         self.module = module
         self.params = module.params
         self.last_good = _last_good.LastGood(module.params["program"], module.params["files"]) if module.params["program"] else None
-        self.agent = _client.Client(_client.ARGUMENTS["socket"]["default"], timeout=10, patience=0)
+        self.agent = _upgrade.connect()
+        self.unlock_key = ""
 
     def systemctl(self, *words):
         try:
@@ -205,12 +214,14 @@ class UnitModule:
         wrong, or ""."""
         before, _why = _last_good.standing(self.agent) if plan else ("", "")
         unproven = self.last_good.unproven
-        away = _last_good.needed(self.agent) if plan and unproven and before == "member" else []
-        if away:
-            return (
-                "not restarted, because the swarm needs this manager for its majority: %s cannot be reached. Get them running, or demote them, "
-                "and run the playbook again" % ", ".join(away)
-            )
+        if before == "member" and any(step == "restart" for _name, step in plan):
+            if reason := self.find_reason_to_skip(plan):
+                if self.last_good.recorded() and self.runs(self.last_good.recorded()["version"]):
+                    # Otherwise the next boot would start what was never tested here.
+                    self.last_good.restore()
+                    self.systemctl("daemon-reload")
+                return "not restarted, because " + reason
+            self.unlock_key = _upgrade.fetch_unlock_key(self.agent)
         wanted = ["member"] if before == "member" else ["member", "outside"]
         problem = self.take(plan)
         # Also if nothing had to be done: an earlier run may have been cut short before this.
@@ -218,11 +229,29 @@ class UnitModule:
             why = _last_good.returned(self.agent, wanted)
             if _last_good.standing(self.agent)[0] == "locked":
                 return "this manager is locked since its restart: unlock it (docker swarm unlock), and run the playbook again"
-            problem = "the host is not back in its swarm %d s after its agent has started: %s" % (_last_good.RETURN_S, why) if why else ""
+            problem = "the host has not rejoined its swarm %d s after its agent has started: %s" % (_last_good.RETURN_S, why) if why else ""
         if problem:
             return problem + self.go_back(names, wanted)
         if _last_good.standing(self.agent)[0] in wanted:
             self.last_good.record()
+        return ""
+
+    def runs(self, version):
+        return (_process.units([AGENT])[AGENT]["process"] or {}).get("version") == version
+
+    def find_reason_to_skip(self, plan):
+        """Why a working host must not be restarted now, or ""."""
+        if self.params["failed_host"]:
+            return "the restart has failed on %s" % self.params["failed_host"]
+        try:
+            unreachable = _last_good.wait_for_spare_vote(self.agent) if (AGENT, "restart") in plan else []
+        except _client.ApiError as error:
+            return "the state of the other managers is unknown: %s" % error
+        if unreachable:
+            return (
+                "the swarm would lose its quorum: %s cannot be reached. Start or demote them, "
+                "and run the playbook again" % ", ".join(unreachable)
+            )
         return ""
 
     def take(self, plan):
@@ -235,13 +264,24 @@ class UnitModule:
             if step in ("start", "restart"):
                 # systemd limits how often a unit may start within a short time. The earlier starts were intended, too.
                 self.systemctl("reset-failed", name, name.replace(".socket", ".service"))
-            said = self.systemctl(step, name)
+            with contextlib.ExitStack() as stack:
+                if (name, step) == (NETWORK, "restart") and self.params["program"]:
+                    stack.enter_context(_upgrade.serve_dns(Path(self.params["program"])))
+                said = self.systemctl(step, name)
             if said:
                 return "%s did not %s: %s. Its last log lines:\n%s" % (name, step, said, _process.last_words(name, 15) or "(none)")
+        _upgrade.unlock(self.agent, self.unlock_key)
         return ""
 
     def go_back(self, names, wanted):
         """Start what ran before, if there is something else to go back to. Returns a sentence about it, or ""."""
+        previous = (self.last_good.recorded() or {}).get("version")
+        current = Path(self.params["program"], "current")
+        if previous and previous != current.resolve().name:
+            # The start of the last manager raises the feature level, even if it fails afterwards.
+            reason = _upgrade.find_incompatibility(current.with_name(previous), current, self.unlock_key, working=False)
+            if reason:
+                return "\nNot rolled back to version %s: %s" % (previous, reason)
         version = self.last_good.restore()
         if not version:
             return ""
@@ -250,8 +290,8 @@ class UnitModule:
             # The next manager has to wait until this one is back.
             problem = _last_good.returned(self.agent, wanted)
         if problem:
-            return "\nWhat ran before, version %s with its configuration, was put back, but %s" % (version, problem)
-        return "\nWhat ran before, version %s with its configuration, was put back and runs" % version
+            return "\nRolled back to version %s and its configuration, but %s" % (version, problem)
+        return "\nRolled back to version %s and its configuration" % version
 
     def note(self, name, path):
         """Record the settings that the engine has applied: all of them after a start, the reloadable ones after a reload."""
@@ -277,6 +317,7 @@ def main():
             "engine_reloadable": {"type": "list", "elements": "str", "default": []},
             "program": {"type": "path"},
             "files": {"type": "list", "elements": "path", "default": []},
+            "failed_host": {"type": "str"},
             "timeout": {"type": "int", "default": 180},
         },
         supports_check_mode=True,

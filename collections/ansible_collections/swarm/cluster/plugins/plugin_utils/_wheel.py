@@ -9,15 +9,31 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import re
 import tomllib
 import zipfile
 from pathlib import Path
+
+_VERSIONED = re.compile(r"swarm_agent/((.*/)?[^./][^/]*\.py|dashboard/assets/[^./][^/]*)")
 
 
 def list_sources(checkout: Path) -> list[Path]:
     """The package's files, sorted."""
     paths = (checkout / "swarm_agent").rglob("*")
     return sorted(path for path in paths if path.is_file() and "__pycache__" not in path.parts)
+
+
+def digest_sources(source: Path) -> str:
+    """The digest in the agent's version (``swarm_agent.version``), of a checkout or a wheel."""
+    if source.is_dir():
+        files = {path.relative_to(source).as_posix(): path.read_bytes() for path in list_sources(source)}
+    else:
+        with zipfile.ZipFile(source) as wheel:
+            files = {name: wheel.read(name) for name in wheel.namelist()}
+    digest = hashlib.sha256()
+    for name in sorted(filter(_VERSIONED.fullmatch, files)):
+        digest.update(name.partition("/")[2].encode() + b"\0" + hashlib.sha256(files[name]).digest())
+    return digest.hexdigest()[:12]
 
 
 def build_wheel(checkout: Path, directory: Path) -> None:

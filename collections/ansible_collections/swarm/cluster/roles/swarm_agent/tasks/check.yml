@@ -9,7 +9,7 @@
 - name: Check the requirements
   ansible.builtin.import_tasks: requirements.yml
 
-- name: Check that there is an agent to install on a new host
+- name: Check the agent's source
   swarm.cluster.swarm_program:
     source: "{{ swarm_agent_found }}"
     directory: "{{ swarm_agent_directory }}"

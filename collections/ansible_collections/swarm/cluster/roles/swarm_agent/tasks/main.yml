@@ -1,100 +1,19 @@
 ---
-- name: Preflight
+- name: Run preflight checks
   ansible.builtin.import_tasks: preflight.yml
 
-- name: Install the program
-  swarm.cluster.swarm_program:
-    source: "{{ swarm_agent_found }}"
-    wheels: "{{ swarm_agent_wheels or omit }}"
-    directory: "{{ swarm_agent_directory }}"
-  register: swarm_agent_program
+- name: Install the agent
+  ansible.builtin.import_tasks: install.yml
 
-- name: Install the certificates of its API
-  ansible.builtin.copy:
-    src: "{{ swarm_agent_api_files }}/{{ item }}"
-    dest: /etc/swarm-agent/api/
-    mode: "0600"
-    directory_mode: "0700"
-  loop: [ca.pem, server-cert.pem, server-key.pem]
-  diff: false
-  when: swarm_agent_api_addr != ''
+# First, because the quorum may need a stopped manager before another can restart.
+- name: Start stopped services
+  ansible.builtin.import_tasks: start.yml
+  when: swarm_agent_stale | length == 0 or not ansible_facts.cluster_host.units['swarm-agent.service'].process
 
-- name: Prepare encrypted networks without the kernel's help
-  ansible.builtin.include_tasks: wireguard.yml
-  when: swarm_agent_wireguard_go
-
-- name: Write its configuration and units
-  swarm.cluster.swarm_files:
-    files:
-      - path: /etc/swarm-agent/agent.toml
-        content: "{{ swarm_agent_toml }}"
-        mode: "0600"
-      - path: /etc/systemd/system/swarm-agent.service
-        content: "{{ lookup('ansible.builtin.template', 'swarm-agent.service.j2', template_vars=swarm_agent_marks.agent) }}"
-      - path: /etc/systemd/system/swarm-agent-net.service
-        content: "{{ lookup('ansible.builtin.template', 'swarm-agent-net.service.j2', template_vars=swarm_agent_marks.net) }}"
-      - path: /etc/systemd/system/swarm-agent-wireguard.service
-        state: "{{ 'file' if swarm_agent_wireguard_go else 'absent' }}"
-        content: "{{ lookup('ansible.builtin.template', 'swarm-agent-wireguard.service.j2') }}"
-      # needrestart exempts the engine, too. Otherwise a library upgrade may restart all managers at once.
-      - path: /etc/needrestart/conf.d/swarm-agent.conf
-        content: |
-          # Written by the role swarm.cluster.swarm_agent.
-          $nrconf{override_rc}{qr(^swarm-agent)} = 0;
-      - path: /usr/local/bin/swarmctl
-        state: link
-        target: "{{ swarm_agent_directory }}/current/bin/swarmctl"
-      # A docker context is a file whose name is a digest of the context's name. The second one is for use while the agent is down.
-      - path: "/root/.docker/contexts/meta/{{ 'swarm' | ansible.builtin.hash('sha256') }}/meta.json"
-        state: "{{ 'absent' if swarm_agent_socket == 'own' else 'file' }}"
-        content: "{{ lookup('ansible.builtin.template', 'context.json.j2', template_vars=swarm_agent_contexts.swarm) }}"
-      - path: "/root/.docker/contexts/meta/{{ 'engine' | ansible.builtin.hash('sha256') }}/meta.json"
-        state: "{{ 'absent' if swarm_agent_socket == 'own' else 'file' }}"
-        content: "{{ lookup('ansible.builtin.template', 'context.json.j2', template_vars=swarm_agent_contexts.engine) }}"
-      # Where docker.socket listens, and the link at its usual path after a reboot.
-      - path: /etc/systemd/system/docker.socket.d/swarm-agent.conf
-        state: "{{ 'file' if swarm_agent_socket == 'replace' else 'absent' }}"
-        content: "{{ lookup('ansible.builtin.template', 'docker.socket.conf.j2') }}"
-      - path: /etc/tmpfiles.d/swarm-agent.conf
-        state: "{{ 'file' if swarm_agent_socket == 'replace' else 'absent' }}"
-        content: "{{ lookup('ansible.builtin.template', 'tmpfiles.conf.j2') }}"
-  register: swarm_agent_written
-
-- name: Point the docker command at the swarm
-  ansible.builtin.lineinfile:
-    path: /etc/environment
-    regexp: ^DOCKER_HOST=unix://{{ swarm_agent_api | regex_escape }}$
-    line: "{{ omit if swarm_agent_socket != 'context' else 'DOCKER_HOST=unix://' ~ swarm_agent_api }}"
-    state: "{{ 'present' if swarm_agent_socket == 'context' else 'absent' }}"
-    create: true
-    mode: "0644"
-
-- name: Move the engine's socket to where it belongs
-  ansible.builtin.include_tasks: socket.yml
-  # This depends on where the socket was found, not on what has changed in this run. So an interrupted run is continued.
-  when:
-    - swarm_agent_engine != ansible_facts.cluster_host.engine.socket
-    - ansible_facts.cluster_host.engine.answers or ansible_check_mode
-
-- name: Put the agent's socket in the engine's place, or remove what is left of the move
-  swarm.cluster.swarm_files:
-    files: ["{{ swarm_agent_place }}"]
-  when: swarm_agent_socket == 'replace' or ansible_facts.cluster_host.engine.aside
-
-# One host at a time: managers must not all be down at once. If the new version or configuration does not work, the one before is put back.
-- name: Restart services with an outdated program, unit or configuration
-  swarm.cluster.swarm_unit:
-    units: "{{ swarm_agent_stale }}"
-    state: restarted
-    program: "{{ swarm_agent_directory }}"
-    files: "{{ swarm_agent_own_files }}"
+- name: Restart outdated services
+  ansible.builtin.include_tasks: restart.yml
   when: swarm_agent_stale | length > 0
-  throttle: 1
 
-- name: Start the network plugin and the agent
-  swarm.cluster.swarm_unit:
-    units: "{{ ['swarm-agent-wireguard.service'] * (swarm_agent_wireguard_go | int) + ['swarm-agent-net.service', 'swarm-agent.service'] }}"
-    state: started
-    enabled: true
-    program: "{{ swarm_agent_directory }}"
-    files: "{{ swarm_agent_own_files }}"
+- name: Start the remaining services
+  ansible.builtin.import_tasks: start.yml
+  when: swarm_agent_stale | length > 0

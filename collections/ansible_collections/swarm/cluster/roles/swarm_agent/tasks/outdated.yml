@@ -1,6 +1,6 @@
 ---
 # Sets swarm_agent_outdated: whether the host has, or runs, another version than this role would install. Changes nothing.
-- name: Compare the agent's version with this one
+- name: Get the installed agent version
   swarm.cluster.swarm_program:
     source: "{{ swarm_agent_found }}"
     directory: "{{ swarm_agent_directory }}"
@@ -8,7 +8,7 @@
   register: swarm_agent_compared
   changed_when: false
 
-- name: Store whether it differs
+- name: Record whether the agent is outdated
   ansible.builtin.set_fact:
     swarm_agent_outdated: >-
       {{ swarm_agent_compared.diff.before != swarm_agent_compared.diff.after

@@ -1,5 +1,5 @@
 ---
-- name: Install wireguard-go, and do without if that fails
+- name: Install wireguard-go if available
   when: "'wireguard-go' in ansible_facts.cluster_host.missing"
   block:
     - name: Install wireguard-go
@@ -8,7 +8,7 @@
           wireguard-go: [wireguard-go]
         folder: "{{ swarm_engine_packages_dir | default('', true) or omit }}"
   rescue:
-    - name: Say what the host cannot do
+    - name: Warn that encrypted networks are unavailable
       ansible.builtin.debug:
         msg: >-
           {{ inventory_hostname }} runs no tasks on encrypted networks: its kernel has no WireGuard, and wireguard-go cannot be installed

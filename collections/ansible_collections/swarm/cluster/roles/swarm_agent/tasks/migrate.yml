@@ -1,0 +1,109 @@
+---
+# For playbooks/tasks/migrate.yml, which sets swarm_agent_migration. A failure on one host rolls back all.
+- name: Migrate the hosts
+  any_errors_fatal: true
+  when: inventory_hostname in swarm_agent_migration.hosts
+  module_defaults:
+    swarm.cluster.swarm_migration:
+      program: "{{ swarm_agent_directory }}"
+      files: "{{ swarm_agent_own_files }}"
+  vars:
+    swarm_agent_unlock_key: >-
+      {{ hostvars[swarm_agent_migration.coordinator].swarm_agent_held.unlock_key | default('')
+         if swarm_agent_migration.coordinator and cluster_format.host.manager else '' }}
+  block:
+    - name: Run preflight checks
+      ansible.builtin.import_tasks: preflight.yml
+
+    - name: Check that the new version can read the state
+      swarm.cluster.swarm_program:
+        source: "{{ swarm_agent_found }}"
+        wheels: "{{ swarm_agent_wheels or omit }}"
+        directory: "{{ swarm_agent_directory }}"
+        activate: false
+
+    - name: Record the previous version
+      swarm.cluster.swarm_migration:
+        step: prepare
+
+    - name: Lengthen the heartbeat period
+      swarm.cluster.swarm_migration:
+        step: hold
+      register: swarm_agent_held
+      no_log: true
+      when: inventory_hostname == swarm_agent_migration.coordinator
+
+    - name: Switch to the new version
+      block:
+        - name: Install the agent
+          ansible.builtin.import_tasks: install.yml
+
+        - name: Start wireguard-go
+          swarm.cluster.swarm_unit:
+            units: [swarm-agent-wireguard.service]
+            state: started
+            enabled: true
+          when: swarm_agent_wireguard_go
+
+        - name: Stop all agents and copy their state
+          swarm.cluster.swarm_migration:
+            step: stop
+
+        - name: Start all agents
+          swarm.cluster.swarm_migration:
+            step: start
+            unlock_key: "{{ swarm_agent_unlock_key }}"
+          register: swarm_agent_started
+
+        - name: Wait for all nodes
+          swarm.cluster.swarm_migration:
+            step: verify
+            nodes: "{{ swarm_agent_migration.nodes }}"
+      rescue:
+        - name: Check which hosts are reachable
+          swarm.cluster.swarm_migration:
+            step: inspect
+          register: swarm_agent_reached
+
+        # A host that became unreachable after the start may hold a newer log than the copies.
+        - name: Decide whether to roll back
+          ansible.builtin.set_fact:
+            swarm_agent_rolled_back: >-
+              {{ swarm_agent_migration.reversible
+                 and (swarm_agent_started is not defined
+                      or swarm_agent_migration.hosts | map('extract', hostvars)
+                         | rejectattr('swarm_agent_reached.host', 'defined') | length == 0) }}
+
+        - name: Restore the previous version and its state
+          swarm.cluster.swarm_migration:
+            step: revert
+          when: swarm_agent_rolled_back
+
+        - name: Start the agents again
+          swarm.cluster.swarm_migration:
+            step: start
+            unlock_key: "{{ swarm_agent_unlock_key }}"
+
+        - name: Wait for the swarm
+          swarm.cluster.swarm_migration:
+            step: verify
+      always:
+        - name: Restore the heartbeat period
+          swarm.cluster.swarm_migration:
+            step: release
+          when: inventory_hostname == swarm_agent_migration.coordinator
+
+    - name: Remove the copies
+      swarm.cluster.swarm_migration:
+        step: finish
+      when: swarm_agent_rolled_back | default(true)
+
+    - name: Fail if the migration has failed
+      ansible.builtin.fail:
+        msg: >-
+          The migration failed{{ ' and was rolled back on all hosts' if swarm_agent_rolled_back else '' }}.
+          Correct the error above and run the playbook again
+      when: swarm_agent_rolled_back is defined
+
+    - name: Gather facts about the migrated host
+      ansible.builtin.import_tasks: requirements.yml

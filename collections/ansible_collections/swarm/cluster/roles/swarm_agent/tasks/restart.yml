@@ -1,0 +1,42 @@
+---
+# A slow restart or a rollback must not get the node marked down: its tasks would leave their volumes.
+# Errors are ignored, because the restart may be what repairs a swarm without a leader.
+- name: Lengthen the heartbeat period
+  swarm.cluster.swarm_migration:
+    step: hold
+  delegate_to: "{{ item }}"
+  loop: "{{ groups.managers | default([]) }}"
+  loop_control:
+    break_when: swarm_agent_hold.unlock_key is defined
+  register: swarm_agent_hold
+  run_once: true
+  no_log: true
+  ignore_unreachable: true
+  changed_when: false
+  failed_when: false
+
+- name: Restart the services
+  block:
+    # One host at a time. The first that fails is rolled back, and the remaining ones keep what they run.
+    - name: Restart services with an outdated program, unit or configuration
+      swarm.cluster.swarm_unit:
+        units: "{{ swarm_agent_stale }}"
+        state: restarted
+        program: "{{ swarm_agent_directory }}"
+        files: "{{ swarm_agent_own_files }}"
+      throttle: 1
+      any_errors_fatal: true
+  always:
+    - name: Restore the heartbeat period
+      swarm.cluster.swarm_migration:
+        step: release
+      delegate_to: "{{ item }}"
+      loop: "{{ groups.managers | default([]) }}"
+      loop_control:
+        break_when: swarm_agent_release.msg is not defined
+      register: swarm_agent_release
+      run_once: true
+      ignore_unreachable: true
+      changed_when: false
+      failed_when: swarm_agent_release.msg is defined and item == groups.managers | last
+      when: swarm_agent_hold.results | default([]) | selectattr('unlock_key', 'defined') | length > 0

@@ -1,0 +1,119 @@
+"""What stops a version from replacing another, and a manager from restarting."""
+
+import json
+from types import SimpleNamespace
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils import _last_good, _process, _upgrade
+from ansible_collections.swarm.cluster.plugins.modules import swarm_migration, swarm_unit
+from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import build_wheel, digest_sources
+
+from swarm_agent.version import compute_version
+from tests.ansible.test_last_good import Api, Host
+from tests.lib.distribution import ROOT
+
+RESTART = [(swarm_unit.AGENT, "restart")]
+
+
+@pytest.fixture(autouse=True)
+def state(tmp_path, monkeypatch):
+    directory = tmp_path / "state"
+    directory.mkdir()
+    (directory / "membership.json").write_text('{"join_port": 2377}')
+    monkeypatch.setattr(_upgrade, "STATE", directory)
+    return directory
+
+
+def write_version(directory, level, required):
+    """A version that knows ``level``. Its state check reports ``required``, or fails if that is None."""
+    check = f"echo '{json.dumps({'RequiredLevel': required})}'" if required else "echo unreadable >&2; exit 1"
+    python = directory / "bin" / "python3"
+    python.parent.mkdir(parents=True, exist_ok=True)
+    python.write_text(f'#!/bin/sh\nif [ "$2" = -m ]; then {check}; else echo {level}; fi\n')
+    python.chmod(0o755)
+    return directory
+
+
+@pytest.mark.parametrize(
+    ("wanted", "current", "working", "reason"),
+    [
+        ((4, 1), (1, None), True, ""),
+        ((4, None), (1, None), True, "unreadable"),
+        ((4, None), (4, 4), False, "unreadable"),
+        ((4, None), (4, None), True, ""),  # the role may be about to correct agent.toml
+        ((4, None), (1, None), False, ""),
+        ((1, None), (4, 1), True, ""),
+        ((1, None), (4, 4), False, "it knows feature level 1, and the state needs level 4"),
+        ((0, None), (4, 1), True, "it uses another state format"),
+    ],
+)
+def test_incompatible_version_is_named(tmp_path, wanted, current, working, reason):
+    versions = write_version(tmp_path / "wanted", *wanted), write_version(tmp_path / "current", *current)
+    assert _upgrade.find_incompatibility(*versions, "", working=working) == reason
+
+
+@pytest.fixture
+def host(tmp_path):
+    installed = Host(tmp_path)
+    installed.install("1", "old")
+    return installed
+
+
+@pytest.fixture
+def unit(host, monkeypatch):
+    monkeypatch.setattr(_last_good, "QUORUM_WAIT_S", 0)
+    monkeypatch.setattr(_process, "units", lambda names: {names[0]: {"process": {"version": "1"}}})
+    params = {"program": str(host.program), "files": [str(host.file)], "failed_host": None}
+    module = swarm_unit.UnitModule(SimpleNamespace(params=params))
+    module.agent, module.commands = Api(), []
+    module.systemctl = lambda verb, *_: module.commands.append(verb)
+    return module
+
+
+def test_quorum_guard_needs_no_record(unit):
+    unit.agent = Api(managers=["reachable", "reachable", "unreachable"])
+    assert "lose its quorum: h2" in unit.take_with_a_way_back([swarm_unit.AGENT], RESTART)
+    assert unit.commands == []
+
+
+def test_host_after_a_failed_one_keeps_its_version(unit, host):
+    host.last_good.record()
+    host.install("2", "new")
+    unit.params["failed_host"] = "h1"
+    assert "failed on h1" in unit.take_with_a_way_back([swarm_unit.AGENT], RESTART)
+    assert "restart" not in unit.commands
+    assert host.present[:2] == ("1", "old")
+
+
+def test_no_rollback_once_the_level_has_risen(unit, host):
+    host.last_good.record()
+    host.install("2", "new")
+    write_version(host.program / "1", 1, None)
+    write_version(host.program / "2", 4, 4)
+    assert "Not rolled back" in unit.go_back([swarm_unit.AGENT], ["member"])
+    assert host.present[:2] == ("2", "new")
+
+
+def test_repeated_migration_reverts_to_the_latest_state(state, host, monkeypatch):
+    monkeypatch.setattr(swarm_migration, "systemctl", lambda *_: None)
+    monkeypatch.setattr(swarm_migration, "LATER_TABLES", ())
+    migration = swarm_migration.Migration({"program": str(host.program), "files": [str(host.file)]})
+    (state / "membership.json").write_text('{"front_door_port": 2377}')
+    (state / "raft").mkdir()
+    for log in ("first attempt", "second attempt"):
+        (state / "raft" / "1.wal").write_text(log)
+        migration.prepare()
+        host.install("2", "new")
+        migration.stop()
+    (state / "membership.json").write_text('{"join_port": 2377}')
+    (state / "raft" / "2.wal").write_text("migrated")
+    assert migration.inspect()["host"]["needed"]
+    migration.revert()
+    assert [path.read_text() for path in state.glob("raft/*")] == ["second attempt"]
+    assert _upgrade.has_format_1()
+    assert host.present[:2] == ("1", "old")
+
+
+def test_checkout_wheel_and_agent_agree_on_the_version(tmp_path):
+    build_wheel(ROOT, tmp_path)
+    assert digest_sources(ROOT) == digest_sources(next(tmp_path.glob("*.whl"))) == compute_version().partition("+")[2]

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _client
 
+SOCKET = "/run/swarm-agent/docker.sock"
 STATE = Path("/var/lib/swarm-agent")
 MIGRATION = "migration"  # a directory in STATE, while a migration is unfinished
 CHECK_TIMEOUT_S = 300
@@ -28,7 +29,7 @@ class StateCheck(NamedTuple):
 
 
 def connect() -> Any:
-    return _client.Client(_client.ARGUMENTS["socket"]["default"], timeout=10, patience=0)
+    return _client.Client(SOCKET, timeout=10, patience=0)
 
 
 def read_membership() -> dict[str, Any]:

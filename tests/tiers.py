@@ -59,7 +59,7 @@ PLACES = {
     "tests/cluster/test_rpc_strangers.py": "cluster-faults",
     "tests/cluster/test_silence.py": "cluster-faults",
     "tests/cluster/test_storms.py": "cluster-faults",
-    "tests/cluster/test_attached_": "cluster-network",
+    "tests/cluster/test_attached_containers.py": "cluster-network",
     "tests/cluster/test_cut_off.py": "cluster-network",
     "tests/cluster/test_doctor.py": "cluster-network",
     "tests/cluster/test_encrypted_networks.py": "cluster-network",

@@ -28,7 +28,7 @@ from swarm_agent.manager.log_broker import LogBroker
 from swarm_agent.manager.log_reading import LogLine, LogQuery, LogReading
 from swarm_agent.manager.node_tunnels import NodeTunnels
 from swarm_agent.manager.past import Past
-from swarm_agent.manager.restored_claims import mark_restored_claims
+from swarm_agent.manager.recovery import choose_log_start, mark_restored_claims
 from swarm_agent.manager.role_manager import admit, become_only_manager, stay_manager
 from swarm_agent.manager.rpc_handlers import Execute, RpcHandlers
 from swarm_agent.manager.settings import ManagerSettings
@@ -54,8 +54,6 @@ from swarm_agent.raft import (
     Retention,
     run_on,
 )
-from swarm_agent.raft.force_new_cluster import begin_from, stand_alone
-from swarm_agent.raft.node import Begin
 from swarm_agent.rpc.grpc import NotTaken, Redirect
 from swarm_agent.rpc.messages import (
     IssueFor,
@@ -68,12 +66,6 @@ log = logging.getLogger(__name__)
 
 RETRY_S = 0.05
 MARK_S = 2.0  # for an entry by which managers compare their states
-
-
-def _beginning(me: Member, recovery: Recovery | None, *, alone: bool) -> Begin | None:
-    if recovery is not None:
-        return lambda log_, found: begin_from(log_, found, me, recovery.meta, recovery.pieces)
-    return (lambda log_, found: stand_alone(log_, found, me)) if alone else None
 
 
 class Manager:
@@ -183,7 +175,7 @@ class Manager:
                 rng=self._rng,
                 bootstrap=me if bootstrap is not None else None,
                 codec=self.keys.codec,
-                begin=_beginning(me, recovery, alone=alone),
+                begin=choose_log_start(me, recovery, alone=alone),
                 home=home,
                 known=settings.has_log,
             )

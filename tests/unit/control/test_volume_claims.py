@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from swarm_agent.control.diagnostics import volumes, what_if
 from swarm_agent.control.volumes.controllers import MAX_REMOVED_SERVICES
 from swarm_agent.control.volumes.selection import accept_copies, select_claims, use_copy
-from swarm_agent.manager.restored_claims import mark_restored_claims
+from swarm_agent.manager.recovery import mark_restored_claims
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.objects.normalise import normalise

@@ -1,0 +1,30 @@
+"""Prepares a manager's log and state after a restore or ``--force-new-cluster``."""
+
+from __future__ import annotations
+
+from itertools import islice
+
+from msgspec.structs import replace
+
+from swarm_agent.manager.backup import Recovery
+from swarm_agent.manager.role_manager import Propose
+from swarm_agent.raft import Member
+from swarm_agent.raft.force_new_cluster import begin_from, stand_alone
+from swarm_agent.raft.node import Begin
+from swarm_agent.store import Group, Put, Store
+
+BATCH_SIZE = 256
+
+
+def choose_log_start(me: Member, recovery: Recovery | None, *, alone: bool) -> Begin | None:
+    if recovery is not None:
+        return lambda log_, found: begin_from(log_, found, me, recovery.meta, recovery.pieces)
+    return (lambda log_, found: stand_alone(log_, found, me)) if alone else None
+
+
+async def mark_restored_claims(store: Store, propose: Propose) -> None:
+    """Tasks may have moved since the backup was made."""
+    while batch := list(islice((c for c in store.volume_claims.all() if not c.restored), BATCH_SIZE)):
+        await propose(
+            tuple(Group(f"volume/{c.volume}", (Put(replace(c, restored=True), c.version),)) for c in batch)
+        )

@@ -108,7 +108,7 @@ class TcpAccess:
         ours.setblocking(False)
         carrying = asyncio.create_task(tunnel.carry(ours), name="api over TCP")
         try:
-            await server.serve(plain, visitor, f"{tunnel.subject()} at {visitor.source}")
+            await server.serve(plain, visitor, f"{tunnel.subject()} at {visitor.source}", tunnel.relayed)
             this = asyncio.current_task()
             if this is not None and not this.cancelling():  # the server does not pass that on
                 await carrying
@@ -162,6 +162,7 @@ class _Tunnel:
     ) -> None:
         self._reader = reader
         self._writer = writer
+        self.relayed = asyncio.Event()
         self._arrived, self._leaving = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._arrived, self._leaving, server_side=True)
 
@@ -208,6 +209,7 @@ class _Tunnel:
             await self._flush()
             self._reset_on_close(enabled=False)
         finally:
+            self.relayed.set()
             up.cancel()
             await asyncio.gather(up, return_exceptions=True)
         # The kernel throws away what the client has not got yet if the socket is closed while something of the client's is unread.

@@ -46,6 +46,7 @@ async def pass_to(
             with client.streams.track(request.head) as complete:
                 await _upgraded(request, engine)
                 if not engine.is_broken():
+                    await client.finish_output()
                     complete()
             return HANDED_OVER
         sending = asyncio.create_task(_send_body(request, engine))

@@ -152,9 +152,16 @@ class ClientConnection:
     ) -> None:
         self.client = client
         self.streams = streams
+        self.relayed: asyncio.Event | None = None  # behind a TLS tunnel: set once that has sent all output
         self.reader = reader
         self.writer = writer
         self.http = h11.Connection(h11.SERVER, max_incomplete_event_size=API_HEAD)
+
+    async def finish_output(self) -> None:
+        """Wait until the output has also left the TLS tunnel, if there is one. Nothing may be sent later."""
+        if self.relayed is not None and not self.writer.is_closing():
+            self.writer.write_eof()
+            await self.relayed.wait()
 
     async def next_event(self) -> Any:
         while True:
@@ -213,10 +220,13 @@ class HttpServer:
     async def stop(self) -> None:
         await self._gate.close()
 
-    async def serve(self, sock: socket.socket, visitor: Visitor, client: str = "") -> None:
+    async def serve(
+        self, sock: socket.socket, visitor: Visitor, client: str = "", relayed: asyncio.Event | None = None
+    ) -> None:
         """Answer the requests of one connection, until it ends. ``client``: who it is, if more is known than where it comes from."""
         reader, writer = await open_streams(sock, limit=API_HEAD)
         connection = ClientConnection(reader, writer, client or visitor.source, self._streams)
+        connection.relayed = relayed
         try:
             first = await connection.next_event()
             visitor.proved()

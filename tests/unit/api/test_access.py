@@ -21,10 +21,12 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from swarm_agent.api.access import CA, CERT, CHUNK, KEY, TcpAccess, server_context
+from swarm_agent.api.access import CA, CERT, CHUNK, KEY, TcpAccess, _Tunnel, server_context
 from swarm_agent.api.router import Api
 from swarm_agent.api.routes import ROUTES
 from swarm_agent.ca.ca import OU
+from swarm_agent.hijacked_streams import StreamLedger
+from swarm_agent.http import proxy
 from swarm_agent.http.server import HANDED_OVER, HttpServer, Request, Streamed
 from swarm_agent.objects.errors import InvalidSpec, Unavailable
 from swarm_agent.objects.options import EXEC
@@ -313,3 +315,47 @@ def test_stopping_resets_open_streams(tmp_path):
         writer.transport.abort()
 
     uvloop.run(story())
+
+
+@pytest.mark.parametrize("stopped", [False, True])
+def test_stream_is_complete_only_after_the_tls_tunnel_has_sent_it(tmp_path, monkeypatch, stopped):
+    upgrade = b"Connection: Upgrade\r\nUpgrade: tcp\r\n\r\n"
+    spliced, resumed = asyncio.Event(), asyncio.Event()
+    splice, flush = proxy.splice, _Tunnel._flush
+
+    async def note_splice(*arguments):
+        await splice(*arguments)
+        spliced.set()
+
+    async def stall(tunnel):
+        await resumed.wait()
+        await flush(tunnel)
+
+    async def serve_engine(reader, writer):
+        await reader.readuntil(b"\r\n\r\n")
+        monkeypatch.setattr(_Tunnel, "_flush", stall)
+        writer.write(b"HTTP/1.1 101 UPGRADED\r\n" + upgrade + b"dump")
+        writer.close()
+
+    async def story():
+        files(tmp_path)
+        monkeypatch.chdir(tmp_path)
+        monkeypatch.setattr(proxy, "splice", note_splice)
+        server = HttpServer(lambda request: proxy.pass_through(request, "engine"), StreamLedger("api"))
+        access = TcpAccess(server, tmp_path)
+        port, context = access.start("127.0.0.1:0"), context_of(tmp_path, "a client")
+        async with await asyncio.start_unix_server(serve_engine, "engine"):
+            reader, writer = await asyncio.open_connection(
+                "127.0.0.1", port, ssl=context, server_hostname="swarm"
+            )
+            writer.write(b"POST /containers/c/attach HTTP/1.1\r\nHost: x\r\nUser-Agent: Docker-Client/28\r\n")
+            writer.write(upgrade)
+            await spliced.wait()
+            if not stopped:
+                resumed.set()
+                assert (await reader.read()).endswith(b"dump")
+            await access.stop()
+            writer.transport.abort()
+
+    uvloop.run(story())
+    assert (tmp_path / "api.streams" / "containers-c").exists() == stopped

@@ -167,6 +167,7 @@ def _observe_names(session, containers):
     for name in ("web", "full"):
         address = containers[name]["NetworkSettings"]["Networks"]["front"]["IPAddress"]
         commands |= {f"reverse {name}": f"reverse {address}", f"connect {name}": f"greet {address}"}
+    session.watch("reverse name on another host", lambda: _resolve_reverse_name(web, containers["direct"]))
     commands["reverse vip"] = "reverse $(resolve web)"
     session.watch("names", lambda: {f"from {n}": probe(containers[n], commands) for n in ("mesh", "direct")})
 

@@ -130,12 +130,13 @@ def tasks(session):
     session.create("networks", build_overlay("back", Internal=True))
     port = {"TargetPort": 7000, "PublishedPort": 8080}
     direct = {**port, "PublishedPort": 8081, "PublishMode": "host"}
+    twin = {"Hostname": "twin"}
     specs = [
         (1, build_service("bare", 1, task=_place(session, 1))),
         (1, build_service("web", 1, task=_place(session, 1, {"Target": "front", "Aliases": ["www"]}))),
         (2, _build_full_service(session)),
-        (1, build_service("mesh", 1, task=_place(session, 1, "front"), EndpointSpec={"Ports": [port]})),
-        (2, build_service("direct", 1, task=_place(session, 2, "front"), EndpointSpec={"Ports": [direct]})),
+        (1, build_service("mesh", 1, twin, _place(session, 1, "front"), EndpointSpec={"Ports": [port]})),
+        (2, build_service("direct", 1, twin, _place(session, 2, "front"), EndpointSpec={"Ports": [direct]})),
         (2, build_service("internal", 1, task=_place(session, 2, "back"))),
     ]
     for _, spec in specs:
@@ -163,7 +164,7 @@ def _observe_names(session, containers):
     names = (
         "web WEB web. www web.front tasks.web tasks.www tasks.web.front full tasks.full full1 internal bare"
     )
-    commands = {n: f"resolve {n}" for n in [*names.split(), web["Name"][1:], web["Id"][:12]]}
+    commands = {n: f"resolve {n}" for n in [*names.split(), "twin", web["Name"][1:], web["Id"][:12]]}
     for name in ("web", "full"):
         address = containers[name]["NetworkSettings"]["Networks"]["front"]["IPAddress"]
         commands |= {f"reverse {name}": f"reverse {address}", f"connect {name}": f"greet {address}"}
@@ -306,10 +307,9 @@ def updates(session):
 
     def build(version):
         config = {"Parallelism": 1, "Monitor": SECOND // 2}
+        task = _place(session, 1, RestartPolicy={"Delay": SECOND})  # read back with defaults
         container = {"Env": [f"VERSION={version}"]}
-        return build_service(
-            "web", 1, container, _place(session, 1), UpdateConfig=config, RollbackConfig=config
-        )
+        return build_service("web", 1, container, task, UpdateConfig=config, RollbackConfig=config)
 
     def finish(state):
         wait_for(lambda: (observe()["UpdateStatus"] or {}).get("State") == state, state)
@@ -325,7 +325,11 @@ def updates(session):
     changes = [e["Actor"]["Attributes"] for e in read_events(session.manager, since, {"type": ["service"]})]
     session.record("events", [change for change in changes if len(change) > 1])
     session.update("label", "/services/web", {"Labels": {"a": "b"}})
-    session.watch("after label", lambda: observe()["UpdateStatus"])
+    session.watch("after label", observe)
+    path = "/tasks?" + encode_filters(
+        {"service": ["web"], "_up-to-date": ["true"], "desired-state": ["running"]}
+    )
+    session.call("current tasks", "GET", path, select=lambda tasks: [t["Status"]["State"] for t in tasks])
 
 
 def cli(session):

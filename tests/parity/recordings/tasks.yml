@@ -441,10 +441,10 @@ inspect full:
       Target: /scratch
       TmpfsOptions: {SizeBytes: 1048576}
   Mounts:
-    /scratch: {Type: tmpfs, Source: '', Destination: /scratch, Mode: '', RW: true, Propagation: ''}
     /data: {Type: volume, Name: data1, Source: <host>/docker/volumes/data1/_data, Destination: /data,
       Driver: local, Mode: z, RW: true, Propagation: ''}
     /shared: {Type: bind, Source: /run/shared, Destination: /shared, Mode: '', RW: false, Propagation: rprivate}
+    /scratch: {Type: tmpfs, Source: '', Destination: /scratch, Mode: '', RW: true, Propagation: ''}
   Config:
     Hostname: full1
     Domainname: ''
@@ -541,6 +541,7 @@ task mesh:
     ContainerSpec:
       Image: localhost/parity:1
       Command: [/task, serve, hello, '7000']
+      Hostname: twin
       Isolation: default
     Placement:
       Constraints: [node.hostname==host1]
@@ -620,7 +621,7 @@ inspect mesh:
       IPv6Gateway: ''
       GlobalIPv6Address: ''
       GlobalIPv6PrefixLen: 0
-      DNSNames: [mesh.1.<task of mesh>, <short mesh>]
+      DNSNames: [mesh.1.<task of mesh>, <short mesh>, twin]
     ingress:
       IPAMConfig: {IPv4Address: <mesh@ingress>}
       Links: null
@@ -636,7 +637,7 @@ inspect mesh:
       IPv6Gateway: ''
       GlobalIPv6Address: ''
       GlobalIPv6PrefixLen: 0
-      DNSNames: [mesh.1.<task of mesh>, <short mesh>]
+      DNSNames: [mesh.1.<task of mesh>, <short mesh>, twin]
   Ports: {}
   ExposedPorts: null
   HostConfig:
@@ -644,10 +645,10 @@ inspect mesh:
     PortBindings: {}
     Dns: null
 inside mesh:
-  hostname: [<short mesh>]
+  hostname: [twin]
   own address: [<mesh@front>]
   hosts: {127.0.0.1 localhost: true, '::1 localhost ip6-localhost ip6-loopback': true, 'fe00:: ip6-localnet': true,
-    'ff00:: ip6-mcastprefix': true, 'ff02::1 ip6-allnodes': true, 'ff02::2 ip6-allrouters': true, <mesh@front> <short mesh>: true}
+    'ff00:: ip6-mcastprefix': true, 'ff02::1 ip6-allnodes': true, 'ff02::2 ip6-allrouters': true, <mesh@front> twin: true}
   resolv.conf: [nameserver 127.0.0.11]
   dns options: ['options ndots:0']
   addresses: {127.0.0.1/8: true, <mesh@ingress>/24: true, <gwbridge>: true, <mesh@front>/16: true}
@@ -657,7 +658,7 @@ inside mesh:
     <gwbridge> scope link src <gwbridge>: true}
   outside: [192.0.2.254]
   lan: [reachable]
-  environment: [HOME=/, HOSTNAME=<short mesh>, 'PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin']
+  environment: [HOME=/, HOSTNAME=twin, 'PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin']
   mounts: [/ rw, /etc/hostname rw, /etc/hosts rw, /etc/resolv.conf rw]
 task direct:
   ID: <task of direct>
@@ -669,6 +670,7 @@ task direct:
     ContainerSpec:
       Image: localhost/parity:1
       Command: [/task, serve, hello, '7000']
+      Hostname: twin
       Isolation: default
     Placement:
       Constraints: [node.hostname==host2]
@@ -730,7 +732,7 @@ inspect direct:
       IPv6Gateway: ''
       GlobalIPv6Address: ''
       GlobalIPv6PrefixLen: 0
-      DNSNames: [direct.1.<task of direct>, <short direct>]
+      DNSNames: [direct.1.<task of direct>, <short direct>, twin]
   Ports:
     7000/tcp:
     - {HostIp: 0.0.0.0, HostPort: '8081'}
@@ -744,10 +746,10 @@ inspect direct:
       - {HostIp: '', HostPort: '8081'}
     Dns: null
 inside direct:
-  hostname: [<short direct>]
+  hostname: [twin]
   own address: [<direct@front>]
   hosts: {127.0.0.1 localhost: true, '::1 localhost ip6-localhost ip6-loopback': true, 'fe00:: ip6-localnet': true,
-    'ff00:: ip6-mcastprefix': true, 'ff02::1 ip6-allnodes': true, 'ff02::2 ip6-allrouters': true, <direct@front> <short direct>: true}
+    'ff00:: ip6-mcastprefix': true, 'ff02::1 ip6-allnodes': true, 'ff02::2 ip6-allrouters': true, <direct@front> twin: true}
   resolv.conf: [nameserver 127.0.0.11]
   dns options: ['options ndots:0']
   addresses: {127.0.0.1/8: true, <direct@front>/16: true, <gwbridge>: true}
@@ -756,7 +758,7 @@ inside direct:
   routes: {default via <gwbridge>: true, <subnet@front>/16 scope link src <direct@front>: true, <gwbridge> scope link src <gwbridge>: true}
   outside: [192.0.2.254]
   lan: [reachable]
-  environment: [HOME=/, HOSTNAME=<short direct>, 'PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin']
+  environment: [HOME=/, HOSTNAME=twin, 'PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin']
   mounts: [/ rw, /etc/hostname rw, /etc/hosts rw, /etc/resolv.conf rw]
   eth0: [<direct@front>/16]
 task internal:
@@ -851,6 +853,8 @@ inside internal:
   environment: [HOME=/, HOSTNAME=<short internal>, 'PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin']
   mounts: [/ rw, /etc/hostname rw, /etc/hosts rw, /etc/resolv.conf rw]
   eth0: [<internal@back>/16]
+reverse name on another host:
+  address: [<web@front>]
 names:
   from mesh:
     web: [<vip of web@front>]
@@ -866,6 +870,7 @@ names:
     full1: [<full@front>]
     internal: []
     bare: []
+    twin: [<direct@front>, <mesh@front>]
     web.1.<task of web>: [<web@front>]
     <short web>: [<web@front>]
     reverse web: [web.1.<task of web>.front]
@@ -887,6 +892,7 @@ names:
     full1: [<full@front>]
     internal: []
     bare: []
+    twin: [<direct@front>, <mesh@front>]
     web.1.<task of web>: [<web@front>]
     <short web>: [<web@front>]
     reverse web: [web.1.<task of web>.front]
@@ -957,8 +963,8 @@ network on 1:
     Labels: {a: b}
     Peers: [10.92.0.1, 10.92.0.2]
 networks on 1:
-  200: {front: overlay swarm, back: overlay swarm, ingress: overlay swarm, bridge: bridge local, docker_gwbridge: bridge
-      local, none: null local, host: host local}
+  200: {back: overlay swarm, ingress: overlay swarm, front: overlay swarm, host: host local, bridge: bridge
+      local, docker_gwbridge: bridge local, none: null local}
 ps on 1 network=front:
   200: [/mesh, /web]
 ps on 1 network=back:
@@ -1040,9 +1046,9 @@ network on 2:
     ConfigFrom: {Network: ''}
     ConfigOnly: false
     Containers:
-      <container full>: {Name: full.1.<task of full>, EndpointID: <id>, MacAddress: <mac>, IPv4Address: <full@front>/16,
-        IPv6Address: ''}
       <container direct>: {Name: direct.1.<task of direct>, EndpointID: <id>, MacAddress: <mac>, IPv4Address: <direct@front>/16,
+        IPv6Address: ''}
+      <container full>: {Name: full.1.<task of full>, EndpointID: <id>, MacAddress: <mac>, IPv4Address: <full@front>/16,
         IPv6Address: ''}
       lb-front: {Name: front-endpoint, EndpointID: <id>, MacAddress: <mac>, IPv4Address: <other@front>/16,
         IPv6Address: ''}
@@ -1050,8 +1056,8 @@ network on 2:
     Labels: {a: b}
     Peers: [10.92.0.1, 10.92.0.2]
 networks on 2:
-  200: {front: overlay swarm, back: overlay swarm, none: null local, host: host local, bridge: bridge
-      local, ingress: overlay swarm, docker_gwbridge: bridge local}
+  200: {none: null local, host: host local, bridge: bridge local, ingress: overlay swarm, docker_gwbridge: bridge
+      local, front: overlay swarm, back: overlay swarm}
 ps on 2 network=front:
   200: [/direct, /full]
 ps on 2 network=back:

@@ -58,4 +58,33 @@ events:
 - {name: web, updatestate.new: rollback_completed, updatestate.old: rollback_started}
 label:
   200: {Warnings: null}
-after label: null
+after label:
+  UpdateStatus: null
+  has previous: true
+  Tasks:
+  - Status:
+      Timestamp: <time>
+      State: shutdown
+      Message: shutdown
+      ContainerStatus: {ContainerID: <id>, PID: 0, ExitCode: 0}
+      PortStatus: {}
+    DesiredState: shutdown
+    Slot: 1
+  - Status:
+      Timestamp: <time>
+      State: shutdown
+      Message: shutdown
+      ContainerStatus: {ContainerID: <id>, PID: 0, ExitCode: 0}
+      PortStatus: {}
+    DesiredState: shutdown
+    Slot: 1
+  - Status:
+      Timestamp: <time>
+      State: running
+      Message: started
+      ContainerStatus: {ContainerID: <id>, PID: <int>, ExitCode: 0}
+      PortStatus: {}
+    DesiredState: running
+    Slot: 1
+current tasks:
+  200: [running]

@@ -43,7 +43,7 @@ def find_docker_config() -> Path:
 def _read_current_context() -> str:
     path = find_docker_config() / "config.json"
     try:
-        return str(json.loads(path.read_bytes()).get("currentContext") or "default")
+        return str(json.loads(path.read_bytes().strip() or b"{}").get("currentContext") or "default")
     except FileNotFoundError:
         return "default"
     except (OSError, ValueError, AttributeError) as err:

@@ -101,7 +101,7 @@ def _environment(arguments: argparse.Namespace, folder: Path, warnings: list[str
                 lambda place, said: warnings.append(f"{place}: {said}"),
                 ExpansionBudget(),
             )
-        except FileNotFoundError as err:
+        except (FileNotFoundError, IsADirectoryError) as err:  # .env may be a virtual environment
             if arguments.env_file:
                 raise Failed(f"there is no file {name}") from err
             continue
@@ -120,7 +120,7 @@ def _logins(helper_errors: dict[str, Failed]) -> Json:
     """
     folder = find_docker_config()
     try:
-        config: Json = json.loads((folder / "config.json").read_bytes())
+        config: Json = json.loads((folder / "config.json").read_bytes().strip() or b"{}")
     except FileNotFoundError:
         return {}
     except (OSError, ValueError) as err:

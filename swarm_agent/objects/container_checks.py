@@ -62,7 +62,9 @@ def check(spec: ContainerSpec, sample: ContainerSpec) -> None:
         )
     for i, line in enumerate(spec.env or ()):
         if not line.partition("=")[0]:
-            raise InvalidSpec(f"invalid environment variable {line!r}: it has no name", f"{_PATH}.Env[{i}]")
+            raise InvalidSpec(
+                f"invalid environment variable at index {i}: it has no name", f"{_PATH}.Env[{i}]"
+            )
     for i, line in enumerate(spec.hosts or ()):
         _host(line, f"{_PATH}.Hosts[{i}]")
     _capabilities(spec.capability_add, f"{_PATH}.CapabilityAdd")

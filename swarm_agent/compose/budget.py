@@ -7,6 +7,7 @@ MAX_BYTES = 32 << 20
 MAX_DEPTH = 64  # of values, of `extends` and of `include`
 MAX_INCLUDES = 1000
 MAX_ERRORS = 100
+SERVICE_VALUES = 16  # what the defaults of a service count as
 
 
 class ProjectTooLarge(Exception):
@@ -28,6 +29,10 @@ class ExpansionBudget:
             raise ProjectTooLarge(place, f"the project expands to more than {MAX_VALUES} values")
         if self.bytes > MAX_BYTES:
             raise ProjectTooLarge(place, f"the project expands to more than {MAX_BYTES >> 20} MiB")
+
+    def charge_copy(self, place: object, entries: int) -> None:
+        """Count a shallow copy of a mapping, which is far cheaper than reading its values."""
+        self.charge(place, 0, 4 * entries)
 
 
 def count_bytes(text: str) -> int:

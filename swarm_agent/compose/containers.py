@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from swarm_agent.compose.budget import count_bytes
 from swarm_agent.compose.env_file import parse_env_file, parse_raw_env_file
 from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.mounts import mounts
@@ -97,17 +98,24 @@ def _env_file(item: ComposeFields) -> dict[str, str | None]:
     item.finish()
     if form not in (None, "raw"):
         item.error("format", f"{form!r} is no format: leave it out, or write raw")
+    reading, variables = item.reading, item.reading.sources.environment
+    if (found := reading.env_files.get((path, form))) is not None:
+        size = count_bytes("".join(found)) + count_bytes("".join(filter(None, found.values())))
+        reading.output.charge(item.place, len(found), size)
+        return found
     try:
-        text = item.reading.text(path, item.place, required=required is not False)
+        text = reading.text(path, item.place, required=required is not False)
         if text is None:
             return {}
-        reading = item.reading
         if form == "raw":
-            return parse_raw_env_file(text, path, reading.sources.environment, reading.input)
-        return parse_env_file(text, path, reading.sources.environment, reading.warn_of_line, reading.input)
+            found = parse_raw_env_file(text, path, variables, reading.input)
+        else:
+            found = parse_env_file(text, path, variables, reading.warn_of_line, reading.input)
     except ComposeError as err:
-        item.reading.error(err.place, item.path, err.message)
+        reading.error(err.place, item.path, err.message)
         return {}
+    reading.env_files[path, form] = found
+    return found
 
 
 def _label_files(service: ComposeFields) -> dict[str, str]:

@@ -33,6 +33,7 @@ def parse_env_file(
     budget.charge(Place(file, 1), text.count("\n"))
     found: dict[str, str | None] = {}
     earlier: dict[str, str] = {}
+    budget.charge_copy(Place(file, 1), len(variables))
     known = ChainMap(dict(variables), earlier)
     at, start, line = 0, 0, 1
     while at < len(text):
@@ -101,5 +102,6 @@ def _value(text: str, at: int, scope: VariableScope) -> tuple[str, int]:
         raise ValueError(f"text follows the closing {quote}")
     if quote == "'":
         return quoted[1], end + 1
+    scope.budget.charge(scope.place, quoted[1].count("\\"))
     inner = re.sub(r"\\(.)", lambda m: _ESCAPES.get(m[1], m[0]), quoted[1], flags=re.DOTALL)
     return substitute(inner, scope), end + 1

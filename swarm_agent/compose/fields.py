@@ -70,7 +70,7 @@ class ComposeFields:
     def finish(self) -> None:
         """Refuse the fields that nobody has asked for."""
         for key in self.others():
-            close = difflib.get_close_matches(key, self._known, n=1)
+            close = difflib.get_close_matches(key[:100], self._known, n=1)
             self.error(key, f"there is no such field{f'; did you mean {close[0]}' if close else ''}")
 
     # --- values --------------------------------------------------------------------------------------------------------------

@@ -42,18 +42,31 @@ def interpolate(
     Raises:
         ComposeError: for a variable that is written wrongly, or is required and has no value.
     """
-    value = node.value
-    if isinstance(value, dict):
-        return node._replace(value={k: interpolate(v, variables, unset, budget) for k, v in value.items()})
-    if isinstance(value, list):
-        return node._replace(value=[interpolate(v, variables, unset, budget) for v in value])
-    if not isinstance(value, str) or "$" not in value:
-        return node
-    try:
-        scope = VariableScope(variables, lambda name: unset(node, name), budget, node.place)
-        return node._replace(value=substitute(value, scope))
-    except ValueError as err:
-        raise ComposeError(node.place, str(err)) from err
+    # Aliases and merge keys share their nodes, so each text is expanded once. Its bytes count for every use.
+    done: dict[int, tuple[YamlNode, int]] = {}
+
+    def visit(node: YamlNode) -> YamlNode:
+        value = node.value
+        if isinstance(value, dict):
+            return node._replace(value={key: visit(part) for key, part in value.items()})
+        if isinstance(value, list):
+            return node._replace(value=[visit(part) for part in value])
+        if not isinstance(value, str) or "$" not in value:
+            return node
+        if id(node) in done:
+            expanded, size = done[id(node)]
+            budget.charge(node.place, 0, size)
+            return expanded
+        before = budget.bytes
+        try:
+            scope = VariableScope(variables, lambda name: unset(node, name), budget, node.place)
+            expanded = node._replace(value=substitute(value, scope))
+        except ValueError as err:
+            raise ComposeError(node.place, str(err)) from err
+        done[id(node)] = expanded, budget.bytes - before
+        return expanded
+
+    return visit(node)
 
 
 def substitute(text: str, scope: VariableScope, depth: int = 0) -> str:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 
-from swarm_agent.compose.nodes import YamlNode
+from swarm_agent.compose.budget import ExpansionBudget
+from swarm_agent.compose.nodes import YamlNode, charge_tree
 
 _encode = json.JSONEncoder(sort_keys=True).encode
 
 
-def merge(base: YamlNode, over: YamlNode) -> YamlNode:
+def merge(base: YamlNode, over: YamlNode, budget: ExpansionBudget) -> YamlNode:
     """Mappings are merged key by key, lists are continued, everything else is replaced. The tags ``!reset`` and ``!override`` say otherwise."""
     if over.tag == "!reset":
         return over
@@ -18,11 +19,13 @@ def merge(base: YamlNode, over: YamlNode) -> YamlNode:
     if isinstance(base.value, dict) and isinstance(over.value, dict):
         if _is_another_driver(base, over):
             return over
+        budget.charge_copy(over.place, len(base.value))
         out = dict(base.value)
         for key, value in over.value.items():
-            out[key] = merge(out[key], value) if key in out else value
+            out[key] = merge(out[key], value, budget) if key in out else value
         return over._replace(value=out)
     if isinstance(base.value, list) and isinstance(over.value, list):
+        charge_tree(budget, base, over.place)
         known = {_encode(plain(node)) for node in base.value}
         added = (node for node in over.value if _encode(plain(node)) not in known)
         return over._replace(value=[*base.value, *added])

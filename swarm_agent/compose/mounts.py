@@ -105,6 +105,7 @@ def _named(item: ComposeFields, given: ComposeFields | None, names: StackNames, 
 def _tmpfs(service: ComposeFields, text: str) -> Mount:
     """``target[:option,...]`` with the options of the mount command."""
     target, _, rest = text.partition(":")
+    service.reading.output.charge(service.place_of("tmpfs"), 1 + rest.count(","))
     size = mode = None
     others = []
     for option in filter(None, rest.split(",")):

@@ -10,10 +10,14 @@ from typing import Any, NamedTuple
 
 import yaml
 
-from swarm_agent.compose.budget import MAX_DEPTH, ExpansionBudget, count_bytes
+from swarm_agent.compose.budget import MAX_BYTES, MAX_DEPTH, MAX_VALUES, ExpansionBudget, count_bytes
 
 Scalar = str | int | float | bool | None
 MAX_DIGITS = 3500  # also in hex, within the 4300 decimal digits that Python converts
+MAX_TAG_DIRECTIVES = 100  # libyaml compares each with all others, and blocks every thread meanwhile
+_TAG_DIRECTIVE = re.compile(r"%(?<=[\n\r\x85\u2028\u2029]%)TAG[ \t]")
+_DIGITS_PER_VALUE = 32  # printing a long integer is slow
+_DOCUMENT_VALUES = 16  # each document is merged on its own
 
 # libyaml's parser delivers events without recursion, so that no document can exhaust the stack
 _LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
@@ -66,9 +70,11 @@ def parse_documents(text: str, file: str, budget: ExpansionBudget) -> list[YamlN
     Raises:
         ComposeError: the text is not YAML, or nests too deeply.
     """
+    if len(_TAG_DIRECTIVE.findall(text)) > MAX_TAG_DIRECTIVES:
+        raise ComposeError(Place(file, 1), f"the file has more than {MAX_TAG_DIRECTIVES} %TAG directives")
     try:
-        events = yaml.parse(text, Loader=_LOADER)
-        return list(_Builder(file, events, budget).documents())
+        _measure(file, yaml.parse(text, Loader=_LOADER), budget)
+        return list(_Builder(file, yaml.parse(text, Loader=_LOADER)).documents())
     except yaml.MarkedYAMLError as err:
         mark = err.problem_mark or err.context_mark
         problem = " ".join(filter(None, (err.context, err.problem)))
@@ -77,42 +83,66 @@ def parse_documents(text: str, file: str, budget: ExpansionBudget) -> list[YamlN
         raise ComposeError(Place(file, 1), f"not valid YAML: {err}") from err
 
 
-class _Anchor(NamedTuple):
-    """An anchored value, and what each alias of it expands to."""
-
-    node: YamlNode
-    values: int
-    size: int
-    height: int
+def _measure(file: str, events: Iterator[Any], budget: ExpansionBudget) -> None:
+    """Charge a file's expanded size and check its depth, at a fraction of the cost of building the tree."""
+    anchors: dict[str, tuple[int, int, int]] = {}  # values, bytes and height
+    parents: list[tuple[str | None, int, int, int]] = []  # anchor, and the counters before the collection
+    values = size = deepest = 0
+    values_left, size_left = MAX_VALUES - budget.values, MAX_BYTES - budget.bytes
+    for event in events:
+        kind = type(event)
+        if kind is yaml.ScalarEvent:
+            text = event.value
+            extra = len(text) // _DIGITS_PER_VALUE
+            count = 1 + extra if extra and _INTEGER.fullmatch(text) else 1
+            added = (count, count_bytes(text) + len(event.tag or ""), 0)
+            if event.anchor:
+                anchors[event.anchor] = added
+        elif kind is yaml.AliasEvent:
+            added = anchors.get(event.anchor, (1, 0, 0))
+        elif kind in (yaml.SequenceStartEvent, yaml.MappingStartEvent):
+            parents.append((event.anchor, values, size, deepest))
+            added, deepest = (1, len(event.tag or ""), -1), 0
+        elif kind in (yaml.SequenceEndEvent, yaml.MappingEndEvent):
+            anchor, values_before, size_before, outer = parents.pop()
+            if anchor:
+                anchors[anchor] = (values - values_before, size - size_before, deepest - len(parents))
+            deepest = max(deepest, outer)
+            continue
+        elif kind is yaml.DocumentStartEvent:
+            added = (_DOCUMENT_VALUES, 0, 0)
+        else:
+            continue
+        values, size, deepest = values + added[0], size + added[1], max(deepest, len(parents) + added[2])
+        if values > values_left or size > size_left or deepest > MAX_DEPTH:
+            break
+    place = Place(file, event.start_mark.line + 1)
+    budget.charge(place, values, size)
+    if deepest > MAX_DEPTH:
+        raise ComposeError(place, f"values are nested more than {MAX_DEPTH} deep")
 
 
 class _Builder:
-    def __init__(self, file: str, events: Iterator[Any], budget: ExpansionBudget) -> None:
+    """For events that ``_measure`` has accepted."""
+
+    def __init__(self, file: str, events: Iterator[Any]) -> None:
         self._file = file
         self._events = events
-        self._anchors: dict[str, _Anchor] = {}
-        self._budget = budget
-        self._deepest = 0  # within the value that is being built
+        self._anchors: dict[str, YamlNode] = {}
 
     def documents(self) -> Iterator[YamlNode]:
         for event in self._events:
             if isinstance(event, yaml.DocumentStartEvent):
                 self._anchors = {}
-                yield self._node(next(self._events), 0)
+                yield self._node(next(self._events))
 
-    def _node(self, event: Any, depth: int) -> YamlNode:
+    def _node(self, event: Any) -> YamlNode:
         place = Place(self._file, event.start_mark.line + 1)
         if isinstance(event, yaml.AliasEvent):
             if event.anchor not in self._anchors:
                 # Without the name: it may be a password that begins with *.
                 raise ComposeError(place, "there is no anchor for this alias; quote text that begins with *")
-            anchor = self._anchors[event.anchor]
-            self._grow(place, anchor.values, anchor.size, depth + anchor.height)
-            return anchor.node
-        budget = self._budget
-        values, size, outer = budget.values, budget.bytes, self._deepest
-        self._deepest = depth
-        self._grow(place, 1, count_bytes(getattr(event, "value", "")), depth)
+            return self._anchors[event.anchor]
         tag = event.tag if event.tag in ("!reset", "!override") else ""
         if isinstance(event, yaml.ScalarEvent):
             plain = event.implicit[0] or (tag and not event.value)
@@ -122,31 +152,23 @@ class _Builder:
             written = event.value if plain and not isinstance(value, str) else ""
             node = YamlNode(value, place, tag, written)
         elif isinstance(event, yaml.SequenceStartEvent):
-            node = YamlNode(list(self._sequence(depth)), place, tag)
+            node = YamlNode(list(self._sequence()), place, tag)
         else:
-            node = YamlNode(self._mapping(depth), place, tag)
+            node = YamlNode(self._mapping(), place, tag)
         if event.anchor:
-            height = self._deepest - depth
-            self._anchors[event.anchor] = _Anchor(node, budget.values - values, budget.bytes - size, height)
-        self._deepest = max(self._deepest, outer)
+            self._anchors[event.anchor] = node
         return node
 
-    def _grow(self, place: Place, values: int, size: int, depth: int) -> None:
-        if depth > MAX_DEPTH:
-            raise ComposeError(place, f"values are nested more than {MAX_DEPTH} deep")
-        self._deepest = max(self._deepest, depth)
-        self._budget.charge(place, values, size)
-
-    def _sequence(self, depth: int) -> Iterator[YamlNode]:
+    def _sequence(self) -> Iterator[YamlNode]:
         while not isinstance(event := next(self._events), yaml.SequenceEndEvent):
-            yield self._node(event, depth + 1)
+            yield self._node(event)
 
-    def _mapping(self, depth: int) -> dict[str, YamlNode]:
+    def _mapping(self) -> dict[str, YamlNode]:
         own: dict[str, YamlNode] = {}
         merged: dict[str, YamlNode] = {}
         while not isinstance(event := next(self._events), yaml.MappingEndEvent):
-            key = self._node(event, depth + 1)
-            value = self._node(next(self._events), depth + 1)
+            key = self._node(event)
+            value = self._node(next(self._events))
             if key.value == "<<":
                 for source in [value] if isinstance(value.value, dict) else value.sequence:
                     merged |= {k: v for k, v in source.mapping.items() if k not in merged}
@@ -163,7 +185,7 @@ class _Builder:
 def charge_tree(budget: ExpansionBudget, node: YamlNode, place: Place) -> None:
     """Count one more use of a value."""
     text = node.value if isinstance(node.value, str) else "".join(node.mapping)
-    budget.charge(place, 1, count_bytes(text))
+    budget.charge(place, 1 + len(node.written) // _DIGITS_PER_VALUE, count_bytes(text))
     for part in (*node.mapping.values(), *node.sequence):
         charge_tree(budget, part, place)
 

@@ -45,9 +45,9 @@ class _Loader:
         for path in paths:
             for document in self._documents(path, folder, place):
                 # Each document copies the sections that were merged before it.
-                self._reading.input.charge(document.place, sum(len(_section(tree, s)) for s in SECTIONS))
+                self._reading.input.charge_copy(document.place, _count_entries(tree))
                 own = self._extended(document, tree, path, folder)
-                tree = merge(tree, self._with_included(own, folder))
+                tree = merge(tree, self._with_included(own, folder), self._reading.input)
         return tree
 
     def _documents(self, path: str, folder: Folder, place: Place) -> list[YamlNode]:
@@ -127,7 +127,8 @@ class _Loader:
             folder = folder._replace(path=posixpath.dirname(path))
             if path not in self._bases:
                 documents = self._documents(path, folder, file.place)
-                self._bases[path] = functools.reduce(merge, documents, YamlNode({}, file.place))
+                combine = functools.partial(merge, budget=self._reading.input)
+                self._bases[path] = functools.reduce(combine, documents, YamlNode({}, file.place))
             if path in self._reading.needed:
                 return own
             known = _section(self._bases[path], section)
@@ -142,7 +143,7 @@ class _Loader:
         if len(seen) > MAX_DEPTH:
             raise ProjectTooLarge(wanted.place, f"extends is nested more than {MAX_DEPTH} deep")
         charge_tree(self._reading.input, known[name.value], wanted.place)
-        return merge(self._extend(known[name.value], known, base, folder, seen), own)
+        return merge(self._extend(known[name.value], known, base, folder, seen), own, self._reading.input)
 
     # --- include -----------------------------------------------------------------------------------------------------------
     def _with_included(self, document: YamlNode, folder: Folder) -> YamlNode:
@@ -196,6 +197,7 @@ class _Loader:
 
     def _joined(self, tree: YamlNode, included: YamlNode, item: YamlNode) -> YamlNode:
         """What is included keeps its names, so that two different things of one name are an error."""
+        self._reading.input.charge_copy(item.place, _count_entries(tree))
         out = dict(tree.mapping)
         for section in SECTIONS:
             theirs = included.mapping.get(section)
@@ -214,19 +216,22 @@ class _Loader:
 
 def _enabled(tree: YamlNode, reading: Reading) -> YamlNode:
     """Without the services and jobs whose profiles are not active."""
-    active = reading.sources.profiles or tuple(
-        reading.sources.environment.get("COMPOSE_PROFILES", "").split(",")
-    )
+    sources = reading.sources
+    active = set(sources.profiles or sources.environment.get("COMPOSE_PROFILES", "").split(","))
     out = dict(tree.mapping)
     for section in WORKLOADS:
         kept = {}
         for name, workload in _section(tree, section).items():
             profiles = [node.value for node in _listed(workload.mapping.get("profiles"))]
-            if not profiles or "*" in active or any(profile in active for profile in profiles):
+            if not profiles or "*" in active or any(isinstance(p, str) and p in active for p in profiles):
                 kept[name] = workload
         if section in out:
             out[section] = out[section]._replace(value=kept)
     return tree._replace(value=out)
+
+
+def _count_entries(tree: YamlNode) -> int:
+    return sum(len(_section(tree, section)) for section in SECTIONS)
 
 
 def _section(tree: YamlNode, section: str) -> dict[str, YamlNode]:

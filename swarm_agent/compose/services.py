@@ -191,7 +191,7 @@ def _restart_policy(given: ComposeFields, deploy: ComposeFields) -> RestartPolic
     word, _, attempts = (restart or "").partition(":")
     if word in ("always", "unless-stopped") and not attempts:
         return RestartPolicy(condition="any")
-    if word == "on-failure" and (not attempts or attempts.isdecimal()):
+    if word == "on-failure" and (not attempts or (attempts.isdecimal() and len(attempts) <= 20)):
         return RestartPolicy(condition="on-failure", max_attempts=int(attempts) if attempts else None)
     if word == "no":
         return RestartPolicy(condition="none")
@@ -397,7 +397,7 @@ def _ports(given: ComposeFields) -> tuple[tuple[PortConfig, ...], tuple[str, ...
     addresses: dict[str | None, None] = {}
     for item in given.entries("ports").values():
         published = item.text("published")
-        if published is not None and not published.isdecimal():
+        if published is not None and not (published.isdecimal() and len(published) <= 20):
             item.error(
                 "published", f"{published!r} is not a port; a range has to be as long as that of the targets"
             )

@@ -239,7 +239,7 @@ def _range(item: YamlNode, text: str) -> list[int]:
 def _mounts(node: YamlNode, folder: Folder) -> YamlNode:
     out = {}
     for item in _items(node):
-        mount = item if isinstance(item.value, dict) else _short_mount(item)
+        mount = item if isinstance(item.value, dict) else _short_mount(item, folder.budget)
         parts = mount.mapping
         source, kind, target = parts.get("source"), parts.get("type"), parts.get("target")
         if kind is not None and kind.value == "bind" and source is not None:
@@ -250,10 +250,11 @@ def _mounts(node: YamlNode, folder: Folder) -> YamlNode:
     return node._replace(value=out)
 
 
-def _short_mount(item: YamlNode) -> YamlNode:
+def _short_mount(item: YamlNode, budget: ExpansionBudget) -> YamlNode:
     """``[source:]target[:options]``"""
     text = _text(item)
-    parts = text.split(":")
+    budget.charge(item.place, 3 + text.count(","))
+    parts = text.split(":", 3)
     if len(parts) > 3 or not all(parts):
         raise ComposeError(
             item.place, f"{text!r} is no mount: write target, source:target or source:target:ro"

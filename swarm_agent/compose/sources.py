@@ -50,6 +50,7 @@ class Reading:
         self.warnings: dict[Remark, None] = {}  # above all, what the files ask for and a swarm does not do
         self.needed: dict[str, None] = {}
         self.includes = 0
+        self.env_files: dict[tuple[str, str | None], dict[str, str | None]] = {}  # by path and format
         self.input = ExpansionBudget()  # of the files
         self.output = ExpansionBudget()  # of the specs, which repeat a volume's options in each mount
 

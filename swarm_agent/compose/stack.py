@@ -7,7 +7,7 @@ import re
 import msgspec
 
 from swarm_agent.compose import resources, services
-from swarm_agent.compose.budget import ProjectTooLarge
+from swarm_agent.compose.budget import SERVICE_VALUES, ProjectTooLarge
 from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.names import read_names
 from swarm_agent.compose.nodes import ComposeError
@@ -73,6 +73,7 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
         project.error("services", "there is no service")
     for both in entries.keys() & jobs.keys():
         project.error("jobs", f"{both} is a service, too: names must differ")
+    reading.output.charge(project.place_of("services"), SERVICE_VALUES * (len(entries) + len(jobs)))
     used: set[str] = set()
     specs = [services.service(entry, key, names, used) for key, entry in entries.items()]
     specs += [services.service(entry, key, names, used, mode="replicated-job") for key, entry in jobs.items()]

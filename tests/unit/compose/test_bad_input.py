@@ -43,6 +43,18 @@ OVERSIZED = {
         "include: [f0]",
         {"f30": "", **{f"f{n}": f"include: [f{n + 1}, f{n + 1}]" for n in range(30)}},
     ),
+    "aliased variables": ("32 MiB", f"x-a: &a [$A]\nx-b: [{'*a,' * 1000}]", {"env": {"A": BIG}}),
+    "nested aliases": ("200000 values", "x-0: &a0 x\n" + repeat("x-@: &a@ [*a%, *a%]", 30), {}),
+    "merged documents": ("200000 values", f"x-a: [{'a,' * 1000}]\n" + repeat("---\nx-a: [@]", 300), {}),
+    "empty documents": ("200000 values", "---\n" * 20_000, {}),
+    "mount options": ("200000 values", repeat_service(f"volumes: ['/a:/b:{'o,' * 200_000}']", 1), {}),
+    "tmpfs options": ("200000 values", repeat_service(f"tmpfs: '/a:{'o,' * 200_000}'", 1), {}),
+    "tag prefix": ("32 MiB", f"%TAG !e! {BIG}\n---\nx-a: [{'!e!a 1,' * 1000}]", {}),
+    "tag directives": ("%TAG directives", "".join(f"%TAG !e{n}! a\n" for n in range(200)), {}),
+    "aliased number": ("200000 values", f"x-a: &a {'9' * 3000}\nx-b: [{'*a,' * 3000}]", {}),
+    "escapes": ("200000 values", WITH_ENV_FILE, {"a_env": 'A="' + r"\n" * 200_000 + '"'}),
+    "published port": ("is not a port", repeat_service(f"ports: [{{published: '{'9' * 5000}'}}]", 1), {}),
+    "restart attempts": ("is not one of", repeat_service(f"restart: 'on-failure:{'9' * 5000}'", 1), {}),
     "errors": ("100 errors", repeat("unknown@: 1", 1000), {}),
     "number": ("0.yml:2: a number has more than", f"\nx-a: {'9' * 5000}", {}),
     "port number": ("is no port", repeat_service(f"ports: ['{'9' * 5000}']", 1), {}),
@@ -58,6 +70,17 @@ def test_oversized_project_is_rejected(name):
 
 def test_range_of_10000_ports_is_read():
     assert len(web("ports: ['20000-29999:20000-29999/udp']")["EndpointSpec"]["Ports"]) == 10_000
+
+
+def test_comments_of_a_shared_env_file_count_once():
+    project = read(repeat_service("env_file: a.env", 120), a_env=repeat("#\n#\n#\n\nV@=1", 350))
+    assert [len(one.task_template.container_spec.env) for one in project.spec.services] == [350] * 120
+
+
+def test_variables_of_a_shared_environment_count_once():
+    shared = "x-env: &env\n" + repeat("  V@: ${V@:-a}", 600)
+    project = read(shared + repeat_service("environment: {<<: *env}", 100))
+    assert "V600=a" in project.spec.services[-1].task_template.container_spec.env
 
 
 def test_extended_file_counts_once():

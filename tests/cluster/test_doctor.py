@@ -77,7 +77,7 @@ def test_a_name_server_that_does_not_answer(lab: Lab) -> None:
     lab[3].kill_netd()
     try:
         found = codes(lab)
-        assert "swarm-agent-net does not answer" in found[f"NAMES_AWAY {name}"]
+        assert "does not respond to DNS queries" in found[f"NAMES_AWAY {name}"]
         assert said(lab, "doctor")[0] == 3
     finally:
         lab[3].start_netd()

@@ -78,6 +78,8 @@ def parse_documents(text: str, file: str, budget: ExpansionBudget) -> list[YamlN
     except yaml.MarkedYAMLError as err:
         mark = err.problem_mark or err.context_mark
         problem = " ".join(filter(None, (err.context, err.problem)))
+        if mark and text[mark.index : mark.index + 1] == "\t":
+            problem = "indent with spaces, not tabs"
         raise ComposeError(Place(file, mark.line + 1 if mark else 1), f"not valid YAML: {problem}") from err
     except yaml.YAMLError as err:
         raise ComposeError(Place(file, 1), f"not valid YAML: {err}") from err

@@ -112,6 +112,10 @@ def test_passwords_keep_hash_and_dollar_signs():
     assert found["Env"] == ["A=#secret", "B=pa55$", "C=", "D=$2y$05$1abc"]
 
 
+def test_tab_indentation_is_named():
+    assert faults("# é\nservices:\n\ta: {}") == ["/app/0.yml:3: not valid YAML: indent with spaces, not tabs"]
+
+
 def test_unknown_mount_option_is_a_warning():
     (warning,) = read(repeat_service("volumes: ['/a:/b:r0']", 1)).warnings
     assert "option 'r0' has no effect" in str(warning)

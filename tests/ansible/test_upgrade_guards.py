@@ -8,6 +8,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _last_good, _
 from ansible_collections.swarm.cluster.plugins.modules import swarm_migration, swarm_unit
 from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import build_wheel, digest_sources
 
+from swarm_agent.durable_files import read_written, write_atomically
 from swarm_agent.version import compute_version
 from tests.ansible.test_last_good import Api, Host
 from tests.lib.distribution import ROOT
@@ -105,15 +106,19 @@ def test_repeated_migration_reverts_to_the_latest_state(state, host, monkeypatch
         migration.prepare()
         host.install("2", "new")
         migration.stop()
-    (state / "membership.json").write_text('{"join_port": 2377}')
+    write_atomically(state / "membership.json", b'{"join_port": 2377}')
     (state / "raft" / "2.wal").write_text("migrated")
     assert migration.inspect()["host"]["needed"]
     migration.revert()
     assert [path.read_text() for path in state.glob("raft/*")] == ["second attempt"]
-    assert _upgrade.has_format_1()
+    assert b"front_door_port" in read_written(state / "membership.json")
     assert host.present[:2] == ("1", "old")
 
 
 def test_checkout_wheel_and_agent_agree_on_the_version(tmp_path):
     build_wheel(ROOT, tmp_path)
-    assert digest_sources(ROOT) == digest_sources(next(tmp_path.glob("*.whl"))) == compute_version().partition("+")[2]
+    assert (
+        digest_sources(ROOT)
+        == digest_sources(next(tmp_path.glob("*.whl")))
+        == compute_version().partition("+")[2]
+    )

@@ -185,6 +185,8 @@ class Migration:
         systemctl("stop", AGENT)
         for name in STATE_FILES:
             if (self.reverting / name).exists():
+                # The next attempt would prefer the newer duplicate that the failed version has written.
+                (_upgrade.STATE / f".{name}.copy").unlink(missing_ok=True)
                 shutil.rmtree(_upgrade.STATE / name, ignore_errors=True)
                 (self.reverting / name).replace(_upgrade.STATE / name)
         shutil.rmtree(self.reverting, ignore_errors=True)

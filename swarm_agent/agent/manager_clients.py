@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Collection
 
@@ -28,6 +29,10 @@ class ManagerClients:
             if not self._users[addr]:
                 del self._users[addr]
                 await self._clients.pop(addr).close()
+
+    async def keep_open(self, addr: str, seconds: float) -> None:
+        async with self.use(addr):
+            await asyncio.sleep(seconds)
 
     async def only_to(self, managers: Collection[str]) -> None:
         """End the streams to all other addresses: who is no manager any more may read nothing here."""

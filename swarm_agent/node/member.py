@@ -69,6 +69,7 @@ LOOK_AT_PORTS_EVERY_S = 2.0
 REDIRECTS = 3
 LEAVE_TIMEOUT_S = 12.0
 ATTACH_TIMEOUT_S = 20.0
+ATTACH_IDLE_S = 10.0
 EXAMINED_TIMEOUT_S = 2.0
 STATE_DIGEST_S = 2.0  # after everything else was examined
 FORCED_S = 2.0  # time for tasks to stop when the node leaves by force
@@ -112,6 +113,7 @@ class LocalMember:
             self, lambda: self.identity, self._known_managers, self._hello, rng, environment.rpc
         )
         self._readers = ManagerClients(lambda addr: environment.rpc.client(addr, self.identity))
+        self._attach_clients = ManagerClients(lambda addr: environment.rpc.client(addr, self.identity))
         self._logs = LogSender(engine, self._readers)
         self.views = NetworkApplier(network, environment.echoes)
         attachment_client = AttachmentClient(
@@ -257,9 +259,8 @@ class LocalMember:
         for addr in dict.fromkeys(addresses):
             target = addr
             for _ in range(REDIRECTS):
-                client = self._environment.rpc.client(target, self.identity)
                 try:
-                    return await client.unary(name, request, timeout_s)
+                    return await self._call_manager(target, name, request, timeout_s)
                 except Redirect as err:
                     if not err.addr:
                         break
@@ -267,9 +268,20 @@ class LocalMember:
                 except SwarmError as err:
                     error = err
                     break
-                finally:
-                    await client.close()
         raise error
+
+    async def _call_manager(self, addr: str, name: str, request: object, timeout_s: float) -> Any:
+        if name == "Attach":  # these come in bursts, and a TLS handshake for each overloads the leader
+            async with self._attach_clients.use(addr) as client:
+                reply = await client.unary(name, request, timeout_s)
+                self._spawn(self._attach_clients.keep_open(addr, ATTACH_IDLE_S), "idle connection")
+                await asyncio.sleep(0)  # lets that task take over the connection
+                return reply
+        client = self._environment.rpc.client(addr, self.identity)
+        try:
+            return await client.unary(name, request, timeout_s)
+        finally:
+            await client.close()
 
     # --- what managers are sent --------------------------------------------------------------------------------------
     def _known_managers(self) -> tuple[ManagerAddress, ...]:

@@ -101,7 +101,7 @@ class PreStartStep:
         shaped = {
             key: value for key, value in body.items() if key not in ("Cmd", "OpenStdin", "ExposedPorts")
         }
-        shaped["HostConfig"] = {k: v for k, v in body["HostConfig"].items() if k != "PortBindings"}
+        shaped["HostConfig"] = {**body["HostConfig"], "PortBindings": {}}
         shaped["Labels"] = {**body["Labels"], LABEL: ""}
         shaped["Entrypoint"] = list(self._step.command)
         shaped["Healthcheck"] = {"Test": ["NONE"]}

@@ -161,7 +161,10 @@ def test_without_an_image_of_its_own_it_runs_the_tasks() -> None:
     ("program", "said"),
     [
         (Program(runs_s=1, exit_code=3), f"task: pre-start step: non-zero exit (3): log of {STEP}"),
-        (Program(start_error="exec: no such file"), "task: pre-start step: exec: no such file"),
+        (
+            Program(start_error="exec: no such file"),
+            "task: pre-start step: starting container failed: exec: no such file",
+        ),
         (Program(), f"task: pre-start step: not done within 60 s: log of {STEP}"),
     ],
 )

@@ -193,7 +193,7 @@ def _virtual_ip(
     if network_id in have:
         return have[network_id]
     network = ready_network(p, network_id)
-    return VirtualAddress(network_id=network_id, address=free_address(p.usage, network, given))
+    return VirtualAddress(network_id=network_id, address=_take_address(p, network, given))
 
 
 def _ports(
@@ -254,7 +254,7 @@ def allocate_task(p: Transaction, task: Task, revision: Revision) -> Task:
             networks.append(NetworkAddress(network_id=network_id, address=""))
             continue
         network = ready_network(p, network_id)
-        networks.append(NetworkAddress(network_id=network_id, address=free_address(p.usage, network, ())))
+        networks.append(NetworkAddress(network_id=network_id, address=_take_address(p, network, ())))
     node_address = ""
     if needs_node_address(revision):
         node_address = free_node_address(p, task.node_id)
@@ -263,6 +263,23 @@ def allocate_task(p: Transaction, task: Task, revision: Revision) -> Task:
         placed = msgspec.structs.replace(task, networks=tuple(networks), node_address=node_address)
     p.put(placed)
     return placed
+
+
+def _take_address(p: Transaction, network: Network, given: Container[str]) -> str:
+    """As :func:`free_address`. In a full network, stopped containers lose theirs for the caller's retry."""
+    try:
+        return free_address(p.usage, network, given)
+    except Exhausted:
+        for attachment in [a for a in p.view.attachments.all() if a.state == "reclaimable" and a.complete]:
+            left = tuple(part for part in attachment.networks if part.network_id != network.id)
+            if left != attachment.networks:
+                # The container may start before this commits, and keep its address.
+                p.write_unbooked(
+                    attachment, msgspec.structs.replace(attachment, networks=left) if left else None
+                )
+                if p.full:
+                    break
+        raise
 
 
 def _is_local(p: Transaction, network_id: str) -> bool:

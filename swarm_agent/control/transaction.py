@@ -136,6 +136,15 @@ class Transaction:
         if isinstance(row, Task):
             self._note_slot(row)
 
+    def write_unbooked(self, old: Record, new: Record | None) -> None:
+        """Replace or delete a row. What this frees stays taken in ``usage`` until the write is committed."""
+        self.puts += 1
+        self._written.add((type(old), old.id))
+        if new is None:
+            self.view.delete(old)
+        else:
+            self.view.put(new)
+
     def discount(self, task: Task) -> bool:
         """Ignore ``task`` when spreading for the rest of this pass; its reservations, ports and addresses stay. Returns False if it was already
         ignored."""

@@ -29,7 +29,7 @@ from swarm_agent.objects.specs import PortConfig
 from swarm_agent.store import Delete, Put, View
 
 ALLOCATE_S = 10.0
-# Tasks do not reclaim addresses, so stopped containers must leave most of them free.
+# Stopped containers leave most addresses free, so that a released one is not reused at once.
 STOPPED_SHARE = 0.25
 STOPPED_PER_NODE = 256
 _ID = re.compile(r"[A-Za-z0-9_-]{1,64}")

@@ -407,6 +407,25 @@ def test_who_gives_up_on_company_is_placed_without() -> None:
     assert len(cluster.running(web)) == 1
 
 
+def test_services_reclaim_the_addresses_of_stopped_containers():
+    for mode in ("vip", "dnsrr"):
+        cluster = ModelCluster()
+        cluster.add_node("n1")
+        small = (a_subnet("10.9.0.0/29"),)
+        cluster.write(Network(id="net", spec=NetworkCreate(name="net"), subnets=small, vni=9))
+        for n, state in enumerate(("running", "running", "stopped", "reclaimable", "reclaimable"), 2):
+            held = (AttachedNetwork(network_id="net", address=f"10.9.0.{n}/29"),)
+            guest = Attachment(id=f"a{n}", node_id="n1", name="guest", networks=held, state=state)
+            cluster.write(replace(guest, node_address=f"10.240.4.{n}"))
+        web = cluster.create(
+            replace(a_paper_service("web", {}), endpoint_spec=EndpointSpec(mode=mode)), ("net",)
+        )
+        cluster.settle()
+        (task,) = cluster.running(web)
+        assert task.networks[0].address in ("10.9.0.5/29", "10.9.0.6/29")
+        assert {guest.id for guest in cluster.store.attachments.all()} == {"a2", "a3", "a4"}
+
+
 def test_who_waits_for_an_address_gets_that_of_a_container_that_leaves() -> None:
     cluster = ModelCluster()
     cluster.add_node("n1")

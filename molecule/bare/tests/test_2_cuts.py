@@ -134,9 +134,7 @@ CASES = {
         {"swarm_engine_settings": {"log-driver": "local", "debug": True, "experimental": True}},
         lambda world: world.is_experimental(),
     ),
-    "a unit": Case(
-        "Configure DOCKER_HOST", _old_unit, {}, lambda world: not world.is_of_old_unit()
-    ),
+    "a unit": Case("Configure DOCKER_HOST", _old_unit, {}, lambda world: not world.is_of_old_unit()),
     "a new version": Case(
         "Write the configuration and unit files",
         _nothing,

@@ -273,9 +273,11 @@ def register(commands: Any) -> None:
     command.add_argument(
         "--port", type=int, default=0, metavar="PORT", help="the port on 127.0.0.1 (default: any free one)"
     )
-    command.add_argument("--read-only", action="store_true", help="show plans of actions, but carry none out")
+    command.add_argument(
+        "--read-only", action="store_true", help="disable actions; their plans are still shown"
+    )
     command.add_argument(
         "--fallback", action="append", default=[], metavar="URL",
-        help="another manager, through which to go on when the first one no longer answers: ssh://[USER@]HOST[:PORT], or a socket's path; may be given several times",
+        help="a manager to fail over to: ssh://[USER@]HOST[:PORT], or a socket's path; may be repeated",
     )  # fmt: skip
-    command.add_argument("--open", action="store_true", help="open the browser, too")
+    command.add_argument("--open", action="store_true", help="open a browser")

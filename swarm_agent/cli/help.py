@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import difflib
 import shutil
 import textwrap
 from collections.abc import Iterator
@@ -34,9 +35,11 @@ EXAMPLES = {
     "doctor trace": ("203.0.113.7 443",),
     "doctor mute": ("SERVICE_SHORT --service web --for 2d --reason 'waiting for a new node'",),
     "why": ("web",),
+    "history": ("web.2",),
     "drain": ("node2 --wait",),
     "exec": ("--allow", "web.1 -- ls /"),
     "whatif lose": ("node2", "--each zone"),
+    "whatif add": ("node2",),
     "completion": ("bash > /etc/bash_completion.d/swarmctl",),
 }
 
@@ -51,6 +54,13 @@ class CommandParser(argparse.ArgumentParser):
         if examples := list_examples(self):
             text += "\nexamples:\n" + "".join(f"  {example}\n" for example in examples)
         return text
+
+    def _check_value(self, action: argparse.Action, value: str) -> None:
+        if isinstance(action, argparse._SubParsersAction) and value not in action.choices:
+            similar = difflib.get_close_matches(value, action.choices.keys() - DEPRECATED.keys(), cutoff=0.7)
+            hint = f"Did you mean {' or '.join(similar)}? " if similar else ""
+            self.error(f"unknown command {value!r}\n{hint}Run '{self.prog} --help' for all commands.")
+        super()._check_value(action, value)
 
     def _format_groups(self) -> str:
         (commands,) = (action for action in self._actions if isinstance(action, argparse._SubParsersAction))

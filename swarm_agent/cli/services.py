@@ -11,6 +11,7 @@ from urllib.parse import quote, urlencode
 
 from swarm_agent.cli.client import Failed, add_command, call
 from swarm_agent.cli.progress import left_on, progress, told, wait_for_services, wait_until_empty
+from swarm_agent.cli.tasks import find_tasks
 from swarm_agent.cli.terminal import print_table
 from swarm_agent.cli.watching import add_wait, patience
 from swarm_agent.objects.text_files import decode_text
@@ -134,7 +135,8 @@ def drain(path: str, arguments: argparse.Namespace) -> None:
 # --- histories -------------------------------------------------------------------------------------------------------------
 def history(path: str, arguments: argparse.Namespace) -> None:
     """List all kept tasks of a task's slot, oldest first."""
-    answer = call(path, "GET", f"/swarm-agent/tasks/{quote(arguments.task, safe='')}/history")
+    task_id = find_tasks(path, arguments.task)[0]["ID"] if "." in arguments.task else arguments.task
+    answer = call(path, "GET", f"/swarm-agent/tasks/{quote(task_id, safe='')}/history")
     if arguments.json:
         print(json.dumps(answer, indent=2))
         return
@@ -270,7 +272,7 @@ def register(commands: Any) -> None:
         history,
         alias="story",
     )
-    command.add_argument("task", metavar="TASK", help="id or name of any task of the slot")
+    command.add_argument("task", metavar="TASK", help="a slot, such as web.2, or the id of any of its tasks")
     _json(command)
     command = add_command(commands, "revisions", "list a service's revisions", revisions)
     _service(command)

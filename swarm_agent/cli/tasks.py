@@ -36,7 +36,7 @@ HEAD = struct.Struct(">BxxxL")  # of a piece: its stream, and its length
 
 
 # --- which task ------------------------------------------------------------------------------------------------------------
-def _tasks(path: str, wanted: str) -> list[Json]:
+def find_tasks(path: str, wanted: str) -> list[Json]:
     """Those that a name means, newest first. ``wanted``: "web" for all tasks of a service, "web.2" for those of a slot (for a global service, a node's id), or a task's id."""
     service, _, slot = wanted.rpartition(".")
     for name, only in ((wanted, ""), (service, slot)):
@@ -62,7 +62,7 @@ def execute(path: str, arguments: argparse.Namespace) -> None:
     words = arguments.words[1:] if arguments.words[:1] == ["--"] else arguments.words
     if not arguments.task or not words:
         raise Failed("name a task and a command: swarmctl exec web.1 -- ls /")
-    running = [t for t in _tasks(path, arguments.task) if t["Status"]["State"] == "running"]
+    running = [t for t in find_tasks(path, arguments.task) if t["Status"]["State"] == "running"]
     if not running:
         raise Failed(
             f"no task of {arguments.task} is running: docker service ps shows why, or swarmctl why SERVICE"
@@ -173,7 +173,7 @@ def logs(path: str, arguments: argparse.Namespace) -> None:
         call(path, "GET", f"/services/{quote(arguments.task, safe='')}")
         subject = f"services/{quote(arguments.task, safe='')}"
     except Failed:
-        subject = f"tasks/{_tasks(path, arguments.task)[0]['ID']}"
+        subject = f"tasks/{find_tasks(path, arguments.task)[0]['ID']}"
     try:
         connection.request("GET", f"/{subject}/logs?{urlencode(options)}")
         answer = connection.getresponse()

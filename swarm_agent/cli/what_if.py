@@ -45,7 +45,7 @@ def lose(path: str, arguments: argparse.Namespace) -> None:
 
 def add(path: str, arguments: argparse.Namespace) -> None:
     """Say which waiting tasks would run if there were another host like this one."""
-    (outcome,) = _ask(path, {"add": arguments.host})
+    (outcome,) = _ask(path, {"add": arguments.template})
     if arguments.json:
         print(json.dumps(outcome, indent=2))
         return
@@ -143,5 +143,5 @@ def register(commands: Any) -> None:
     )
     command.add_argument("--json", action="store_true", help="print the result as JSON")
     command = add_command(verbs, "add", "show which pending tasks an additional node would run", add)
-    command.add_argument("host", metavar="HOST", help="name or id of the node to use as a template")
+    command.add_argument("template", metavar="HOST", help="name or id of the node to use as a template")
     command.add_argument("--json", action="store_true", help="print the result as JSON")

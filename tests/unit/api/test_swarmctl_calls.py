@@ -259,6 +259,7 @@ def test_the_history_of_a_slot(tmp_path: Path, capsys: pytest.CaptureFixture[str
         ]
         said = await swarmctl(home, capsys, "history", newest.id)
         assert "created by an update" in said.splitlines()[-1]
+        assert await swarmctl(home, capsys, "history", "web.1") == said
 
     play(tmp_path, story)
 

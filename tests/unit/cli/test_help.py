@@ -99,3 +99,21 @@ def test_bash_completes_commands_and_options(typed, expected):
     script = build_completion(arguments_parser(), "bash")
     script += f'\nCOMP_WORDS=(swarmctl {typed}); COMP_CWORD=2; _shtab_swarmctl; echo "${{COMPREPLY[@]}}"'
     assert subprocess.check_output(["bash"], input=script, text=True).strip() == expected
+
+
+def test_no_argument_overwrites_one_of_a_parent_command():
+    """argparse stores the arguments of all levels in one namespace."""
+    for parser in walk_commands(arguments_parser()):
+        taken = {action.dest for action in parser._actions} - {"help", argparse.SUPPRESS}
+        for command in list(walk_commands(parser))[1:]:
+            assert not taken & {action.dest for action in command._actions}, command.prog
+
+
+@pytest.mark.parametrize(
+    ("typed", "hint"),
+    [("stat", "Did you mean stats or status?"), ("stack depoy", "deploy?"), ("help", "'swarmctl --help'")],
+)
+def test_unknown_command_gets_a_hint(typed, hint, capsys):
+    with pytest.raises(SystemExit, match="2"):
+        arguments_parser().parse_args(typed.split())
+    assert hint in capsys.readouterr().err

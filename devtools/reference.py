@@ -66,9 +66,9 @@ def table(options: Options) -> str:
 # --- the inventory and the playbooks ---------------------------------------------------------------------------------
 def variables() -> str:
     out = [
-        "# Variables of the inventory, options of the playbooks\n",
+        "# Inventory variables and playbook options\n",
         GENERATED,
-        "Variables belong into the inventory, for all hosts or for single ones. A name that begins with `swarm_` and is not listed here is an error.\n",
+        "Set these in the inventory, per group or per host. A name that begins with `swarm_` and is not listed here is an error.\n",
     ]
     for path in sorted(COLLECTION.glob("roles/*/meta/argument_specs.yml")):
         spec = yaml.safe_load(path.read_text())["argument_specs"]["main"]

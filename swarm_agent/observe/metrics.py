@@ -125,7 +125,8 @@ RAFT_COMMIT_INDEX = _gauge("swarm_raft_commit_index", "Index of the last committ
 RAFT_APPLIED_INDEX = _gauge("swarm_raft_applied_index", "Index of the last Raft entry applied to the store")
 RAFT_MEMBERS = _gauge("swarm_raft_members", "Members of the Raft group, learners included")
 RAFT_MISSED_TICKS = _counter(
-    "swarm_raft_missed_ticks_total", "Raft ticks that came late or never: the host or the agent is overloaded"
+    "swarm_raft_missed_ticks_total",
+    "Raft ticks that were late or skipped: the host or the agent is overloaded",
 )
 RAFT_LATENCY = Metric(
     "swarm_raft_transaction_latency_seconds",
@@ -141,7 +142,7 @@ MANAGER_CONFIGS = _gauge("swarm_manager_configs_total", "Configs in the swarm")
 MANAGER_NODES = _gauge("swarm_manager_nodes", "Nodes in the swarm, by state")
 MANAGER_TASKS = _gauge("swarm_manager_tasks_total", "Tasks in the swarm, by observed state")
 MANAGER_UPDATES = _gauge(
-    "swarm_manager_service_updates", "Services that were updated or rolled back, by state of the last time"
+    "swarm_manager_service_updates", "Services that were updated or rolled back, by latest update state"
 )
 CERTIFICATE_EXPIRY = _gauge(
     "swarm_manager_first_certificate_expiry_timestamp_seconds",
@@ -157,9 +158,7 @@ HOSTS_THAT_MAY_BE_LOST = _gauge(
     "swarm_hosts_that_may_be_lost",
     "Hosts whose failure alone leaves quorum, every service, and capacity for every task",
 )
-HOSTS_UP = _gauge(
-    "swarm_hosts_up", "Hosts that were not down when swarm_hosts_that_may_be_lost was counted among them"
-)
+HOSTS_UP = _gauge("swarm_hosts_up", "Hosts that were up when swarm_hosts_that_may_be_lost was computed")
 
 # The leader. Its counters start at 0 with each term.
 CONTROL_PASSES = _counter("swarm_control_passes_total", "Passes of the control loop")
@@ -178,5 +177,5 @@ SERVICE_MEMORY = _gauge("swarm_service_memory_usage_bytes", "Memory usage, by se
 DOCTOR_FINDINGS = _gauge("swarm_doctor_findings", "Findings of swarmctl doctor, by code")
 DOCTOR_EXAMINED = _gauge(
     "swarm_doctor_examined_timestamp_seconds",
-    "When all nodes were last examined, as seconds since the epoch; 0 if not since this manager leads",
+    "When all nodes were last examined, as Unix time; 0 if never under this leader",
 )

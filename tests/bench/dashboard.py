@@ -144,8 +144,8 @@ def measure(host: SwarmHost, services: int, seconds: float) -> str:
             "## The dashboard",
             "",
             f"""\
-Measured by `./run bench dashboard` on {os.cpu_count()} shared cores, on which the viewers run, too: one manager, {services:,} services of {REPLICAS} tasks that wait for a node. Viewers follow the page Nodes; changes are
-labels of the node, of which the scheduler takes notice for every waiting task.""",
+Measured by `./run bench dashboard` on {os.cpu_count()} shared cores, on which the viewers run, too: one manager, {services:,} services of {REPLICAS} pending tasks. Viewers follow the Nodes page. Each change
+updates a node label, so the scheduler re-evaluates every pending task.""",
             "",
             "| page | p50, ms | p99, ms | KB |",
             "|---|---|---|---|",

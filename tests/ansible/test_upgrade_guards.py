@@ -1,5 +1,6 @@
 """What stops a version from replacing another, and a manager from restarting."""
 
+import copy
 import json
 from types import SimpleNamespace
 
@@ -113,6 +114,21 @@ def test_repeated_migration_reverts_to_the_latest_state(state, host, monkeypatch
     assert [path.read_text() for path in state.glob("raft/*")] == ["second attempt"]
     assert b"front_door_port" in read_written(state / "membership.json")
     assert host.present[:2] == ("1", "old")
+
+
+@pytest.mark.parametrize(("port_key", "seconds"), [("join_port", 7), ("front_door_port", 300)])
+def test_heartbeat_is_restored_except_on_format_1(state, host, port_key, seconds):
+    (state / "membership.json").write_text(json.dumps({port_key: 2377}))
+    stored = {"Labels": {}, "Dispatcher": {"HeartbeatPeriod": 7 * 10**9}}
+    migration = swarm_migration.Migration({"program": str(host.program), "files": []})
+    migration.agent = SimpleNamespace(
+        get=lambda _: {"Spec": copy.deepcopy(stored), "Version": {"Index": 1}, "UnlockKey": ""},
+        call=lambda *request: stored.update(request[-1]),
+    )
+    migration.hold()
+    migration.hold()
+    migration.release()
+    assert stored["Dispatcher"]["HeartbeatPeriod"] == seconds * 10**9
 
 
 def test_checkout_wheel_and_agent_agree_on_the_version(tmp_path):

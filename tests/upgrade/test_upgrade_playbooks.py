@@ -151,8 +151,7 @@ def check_failed_upgrade_is_rolled_back(swarm, commit):
             "os.system('sleep 20'); sys.exit('planted fault')\n"
         )
     before = list_versions(swarm)
-    with undisturbed(swarm):
-        output = run_playbook(swarm, "site.yml", "-e", f"swarm_agent_source={source}", fails=True)
+    output = run_playbook(swarm, "site.yml", "-e", f"swarm_agent_source={source}", fails=True)
     assert "planted fault" in output
     assert ("rolled back on all hosts" if together else f"the restart has failed on {host}") in output
     assert list_versions(swarm) == before
@@ -167,9 +166,10 @@ def check_upgrade(swarm):
             )
         )
 
-    with undisturbed(swarm):
-        run_playbook(swarm, "upgrade.yml", "-e", "cluster_engine=false")
+    run_playbook(swarm, "upgrade.yml", "-e", "cluster_engine=false")
     runs = list_completed_runs()
+    spec = swarm.get(1, "/swarm")["Spec"]
+    assert (spec["Dispatcher"]["HeartbeatPeriod"], spec["Labels"]) == (5 * 10**9, {})
     assert swarm.hosts.ssh(1, "swarmctl versions").count(compute_version()) == len(HOSTS)
     assert all(version.startswith(compute_version()) for version in list_versions(swarm))
     assert swarm.get(1, "/info")["Swarm"]["FeatureLevel"] == features.latest()
@@ -236,8 +236,9 @@ def test_upgrade_and_restore(swarm, commit):
         pytest.skip(f"not applicable: this checkout's history lacks {commit}")
     install(swarm, commit)
     deploy(swarm)
-    check_failed_upgrade_is_rolled_back(swarm, commit)
-    check_upgrade(swarm)
+    with undisturbed(swarm):  # also between and after the two runs
+        check_failed_upgrade_is_rolled_back(swarm, commit)
+        check_upgrade(swarm)
     check_downgrade_is_refused(swarm, commit)
     check_readme_examples(swarm, commit)
     check_backup_restores(swarm)

@@ -113,7 +113,7 @@
       swarm.cluster.swarm_info:
       register: cluster_found
       until: cluster_found.nodes | default([]) | selectattr('Status.State', 'equalto', 'unknown') | length == 0
-      retries: 60
+      retries: 300  # a backup may have the long heartbeat period of an unfinished upgrade
       delay: 1
 
     - name: Restore the labels of rejoined nodes

@@ -33,7 +33,7 @@ options:
       - V(inspect) reports whether the host needs the migration.
       - V(prepare) marks it as begun.
       - V(hold), on one manager, lengthens the heartbeat period, also for rolling restarts.
-        V(release) restores it.
+        V(release) restores it, except on state format 1.
       - V(stop) stops the agent and copies its state. V(revert) restores that copy and the previous version.
       - V(start) starts the installed version. V(verify) waits until it works.
       - V(finish) removes the copy.
@@ -170,6 +170,8 @@ class Migration:
         return {"unlock_key": _upgrade.fetch_unlock_key(self.agent)}
 
     def release(self) -> None:
+        if _upgrade.has_format_1():
+            return  # its open sessions would keep the long period, and every node would be marked down
         self.agent.patience = _last_good.RETURN_S
         swarm = self.agent.get("/swarm")
         if period := swarm["Spec"]["Labels"].pop(SAVED_HEARTBEAT, None):

@@ -102,7 +102,9 @@
       ansible.builtin.fail:
         msg: >-
           The migration failed{{ ' and was rolled back on all hosts' if swarm_agent_rolled_back else '' }}.
-          Correct the error above and run the playbook again
+          Correct the error above and run the playbook again.
+          {{ 'Until then the heartbeat period stays at 5 minutes, which delays the detection of failed hosts.'
+             if swarm_agent_rolled_back and swarm_agent_migration.coordinator else '' }}
       when: swarm_agent_rolled_back is defined
 
     - name: Gather facts about the migrated host

@@ -213,8 +213,8 @@ class Manager:
                 await self.propose((Group("bootstrap", tuple(Put(r, 0) for r in bootstrap)),), "swarm init")
         if recovery is not None:
             await self.wait_until(lambda: self.is_leader, 20.0, "to become leader of the recovered cluster")
+            await mark_restored_claims(self.store, self.propose)  # before any node can take a task
             await become_only_manager(self.store, self.propose, recovery.node)
-            await mark_restored_claims(self.store, self.propose)
         if alone:
             await self.wait_until(lambda: self.is_leader, 20.0, "to become leader as the only manager")
             await stay_manager(self.store, self.propose, self.settings.node_id)

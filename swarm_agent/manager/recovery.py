@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from itertools import islice
 
-from msgspec.structs import replace
-
+from swarm_agent.control.volumes.claims import mark_restored
 from swarm_agent.manager.backup import Recovery
 from swarm_agent.manager.role_manager import Propose
 from swarm_agent.raft import Member
@@ -23,8 +22,6 @@ def choose_log_start(me: Member, recovery: Recovery | None, *, alone: bool) -> B
 
 
 async def mark_restored_claims(store: Store, propose: Propose) -> None:
-    """Tasks may have moved since the backup was made."""
-    while batch := list(islice((c for c in store.volume_claims.all() if not c.restored), BATCH_SIZE)):
-        await propose(
-            tuple(Group(f"volume/{c.volume}", (Put(replace(c, restored=True), c.version),)) for c in batch)
-        )
+    """Tasks may have moved since the backup was made, and the hosts with their data have yet to rejoin."""
+    while batch := list(islice((c for c in store.volume_claims.all() if c != mark_restored(c)), BATCH_SIZE)):
+        await propose(tuple(Group(f"volume/{c.volume}", (Put(mark_restored(c), c.version),)) for c in batch))

@@ -488,6 +488,7 @@ class VolumeClaim(Record, frozen=True, kw_only=True, tag="volumeclaim"):
     pending: bool = False  # an operator chose ``current``, and no task has run there yet
     retired: bool = False  # the slot was scaled away while others remained
     restored: bool = False  # from a backup, and no operator has chosen a copy since
+    awaits_host: bool = False  # from a backup, and no task has started since
 
 
 AnyRecord = (

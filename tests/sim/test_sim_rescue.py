@@ -128,5 +128,11 @@ def test_restore_marks_volume_claims() -> None:
         await unwrap(fresh.process).run(fresh.daemon.recover(options, archive, key))
         assert [claim.restored for claim in c.store.volume_claims.all()] == [True]
 
+        def check_waiting() -> str:
+            reasons = [reason.text for task in c.store.tasks.all() for reason in task.reasons]
+            return "" if any("join its host" in text for text in reasons) else str(reasons)
+
+        await c.until("the task waits for its host", check_waiting, 120)
+
     with simulation(1) as sim:
         sim.run(main(sim.cluster))

@@ -49,6 +49,9 @@ def choose_node(
         text = f"{reason.text}: choose a copy with swarmctl volume use"
         reason = Reason(code="volume", nodes=len(usage.rows), text=text)
         return VolumePlacement(wait=(reason,) if strict else ())
+    if claim.awaits_host and node.status.state != NodeState.READY:
+        text = f"{reason.text} after a restore: join its host, or remove the node to start without the data"
+        return VolumePlacement(wait=(Reason(code="volume", nodes=len(usage.rows), text=text),))
     # a node reports a new volume with a delay, and an operator may have chosen an empty one
     claimed = {c.volume for c in own if c.current.node_id == node.id}
     preferences = preferences._replace(held=tuple(v for v in preferences.held if v not in claimed))

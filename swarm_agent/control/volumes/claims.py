@@ -165,6 +165,7 @@ def _was_moved(task: Task, name: str) -> bool:
 def _record_use(view: View, claim: VolumeClaim, task: Task) -> VolumeClaim:
     same_node = task.node_id == claim.current.node_id
     used_at = max(claim.used_at, task.created_at)
+    claim = replace(claim, awaits_host=claim.awaits_host and used_at == claim.used_at)
     if claim.pending:  # a task elsewhere is about to be replaced
         return replace(claim, pending=False, used_at=used_at) if same_node else claim
     if same_node and not (claim.current.deleted and task.created_at > claim.used_at):
@@ -190,6 +191,10 @@ def refresh(view: View, claim: VolumeClaim) -> VolumeClaim | None:
     deleted = claim.current.deleted or (claim.confirmed and not exists)
     current = replace(make_copy(view, node.id), deleted=deleted)
     return replace(claim, current=current, confirmed=claim.confirmed or exists)
+
+
+def mark_restored(claim: VolumeClaim) -> VolumeClaim:
+    return replace(claim, restored=True, awaits_host=True)
 
 
 def add_untracked_copies(view: View, claim: VolumeClaim, holders: Iterable[str]) -> VolumeClaim:

@@ -423,6 +423,21 @@ def test_second_copy_after_a_restore_warns(swarm, known, resolve, host):
     assert (swarm.hosts(), swarm.warnings()) == ([host], "")
 
 
+@pytest.mark.parametrize("rejoins", [True, False])
+def test_restored_task_waits_for_its_host(swarm, rejoins):
+    swarm.deploy()
+    restore(swarm)
+    swarm.change("n1", state=NodeState.DOWN)
+    assert swarm.hosts() == []
+    if rejoins:
+        swarm.add_node("again")
+        swarm.report("again", hostname="n1", volumes=("data",))
+    swarm.remove_node("n1")
+    (host,) = swarm.hosts()
+    assert (host == "again", not swarm.warnings()) == (rejoins, rejoins)
+    assert not any(claim.awaits_host for claim in swarm.store.volume_claims.all())
+
+
 def test_copies_of_other_replicas_raise_no_warning_after_a_restore(swarm):
     swarm.deploy(replicas=2)
     restore(swarm)

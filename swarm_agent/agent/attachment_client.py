@@ -13,7 +13,8 @@ from swarm_agent.objects.errors import UNDECODABLE, SwarmError, Unavailable
 from swarm_agent.objects.records import Attachment, AttachmentState
 from swarm_agent.rpc.messages import CommandReply
 
-APPLY_TIMEOUT_S = 15.0
+APPLY_TIMEOUT_S = 60.0  # a busy host may have to set up many overlays first
+FIRST_VIEW_TIMEOUT_S = 15.0
 _POLL_S = 0.02
 
 Ask = Callable[[AttachContainer | DetachContainer], Awaitable[CommandReply]]
@@ -68,7 +69,7 @@ class AttachmentClient:
         return found[0] if len(found) == 1 else None
 
     async def wait_for_view(self) -> None:
-        await self._wait(lambda: self.view() is not None)
+        await self._wait(lambda: self.view() is not None, FIRST_VIEW_TIMEOUT_S)
 
     async def update(
         self, id_: str, name: str, state: AttachmentState, networks: Iterable[WantedNetwork] = ()
@@ -101,14 +102,12 @@ class AttachmentClient:
         refused.http_status = 400 if reply.status == 404 else reply.status
         raise refused
 
-    async def _wait(self, done: Callable[[], bool]) -> None:
+    async def _wait(self, done: Callable[[], bool], timeout_s: float = APPLY_TIMEOUT_S) -> None:
         loop = asyncio.get_running_loop()
-        deadline = loop.time() + APPLY_TIMEOUT_S
+        deadline = loop.time() + timeout_s
         while not done():
             if loop.time() > deadline:
-                raise Unavailable(
-                    f"this node did not set up the container's networks within {APPLY_TIMEOUT_S:g} s"
-                )
+                raise Unavailable(f"this node did not set up the container's networks within {timeout_s:g} s")
             await asyncio.sleep(_POLL_S)
 
 

@@ -182,8 +182,6 @@ class Sequence:
         if old:
             endpoints = {"EndpointsConfig": old["NetworkSettings"]["Networks"]}
             body = {**old["Config"], "HostConfig": old["HostConfig"], "NetworkingConfig": endpoints}
-            for endpoint in endpoints["EndpointsConfig"].values():
-                endpoint["MacAddress"] = ""  # it follows from the address, which may change
             self._call(container, "clone", path=f"/containers/create?name={container.name}", body=body)
         self.start(container)
 
@@ -250,7 +248,7 @@ class Sequence:
         (other,) = (one for one in self.containers if one is not container)
         for one in (other, container):
             shown = self._inspect(one)
-            if shown and one.state == "running" and not shown["State"]["Running"] and shown["State"]["Error"]:
+            if shown and one.state == "running" and not shown["State"]["Running"]:
                 return f"error {shown['State']['Error']}"
         names = {"name": container.name, "alias": f"{self.prefix}-alias"}
         if "hostname" in container.options:

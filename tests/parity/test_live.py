@@ -5,6 +5,7 @@ import os
 import pytest
 
 from tests.parity import session, suite
+from tests.parity.compare import ends_sequence
 from tests.parity.sequences import BATCH
 
 pytestmark = pytest.mark.part("cluster-parity")
@@ -21,6 +22,11 @@ def test_results_match_docker(docker, ours, case, tmp_path):
     results = suite.run(ours, case, expected)
     suite.save(results, tmp_path / "ours")
     suite.check(expected, results)
+    ended = [
+        n for n, steps in expected.items() if any(ends_sequence(f"{n}/{k}", v) for k, v in steps.items())
+    ]
+    print(f"{len(ended)} of {len(expected)} ended early at a failure of Docker: {ended}")
+    assert len(ended) <= len(expected) / 2, "too few sequences were compared in full"
 
 
 def test_planted_faults_are_caught(ours, monkeypatch):

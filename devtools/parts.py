@@ -60,6 +60,7 @@ _PARTS = (
     _cluster("random", env="SWARM_KILL_ALL=100 SWARM_REAL_SEEDS=20"),
     Part("compose", "long", 10, "docker", setup="devtools.hosts.releases"),
     _cluster("parity", env="SWARM_PARITY_SEQUENCES=100"),
+    Part("applications", "long", 15, HOSTS, "devtools.hosts.images.applications"),
     Part("install", "long", 30, HOSTS, f"{PREPARE} trixie"),
     Part("upgrade-format-1", "long", 30, HOSTS, PREPARE, timeout=3600),
     Part("upgrade-format-2", "long", 30, HOSTS, PREPARE, timeout=3600),

@@ -438,7 +438,7 @@ def network(spec: NetworkCreate) -> None:
         if key == encryption.OPTION:
             encryption.asked_for(spec)
             continue
-        if key != MTU_OPTION and key.startswith(driver_options.DOCKER_PREFIX):
+        if key != MTU_OPTION and key.startswith(driver_options.DOCKER_PREFIX) and "crypt" not in key.lower():
             continue  # at most a warning; other keys may be a misspelt `encrypted`
         if key != MTU_OPTION:
             raise Unimplemented(f"network option {key} is not supported by this version of swarm-agent")

@@ -214,6 +214,7 @@ def test_the_cluster(spec: dict[str, Any], text: str, status: int) -> None:
         ({"Name": "a", "Driver": "ipvlan", "ConfigFrom": {"Network": "b"}, "IPAM": {"Config": [{"Subnet": "10.0.0.0/24"}]}}, "IPAM.Config belongs into b", 400),
         ({"Name": "a", "ConfigFrom": {"Network": "b"}}, "config-only", 501),
         ({"Name": "a", "Options": {"encrypted": "yes"}}, "leave it empty, or use true or false", 400),
+        ({"Name": "a", "Options": {"com.docker.network.driver.encrypted": ""}}, "network option com", 501),
         ({"Name": "a", "Options": {"x": ""}}, "network option x", 501),
         ({"Name": "a", "Options": {"com.docker.network.driver.mtu": "x"}}, "invalid MTU value: 'x'", 400),
         ({"Name": "a", "Options": {"com.docker.network.driver.mtu": "500"}}, "invalid MTU value: '500'", 400),

@@ -17,3 +17,7 @@ def test_no_released_name_has_disappeared(current):
 def test_removed_name_is_detected(current):
     without = {**current, "command swarmctl": current["command swarmctl"] - {"story"}}
     assert "command swarmctl: story" in interface.subtract(interface.read_record(), without)
+
+
+def test_new_names_are_recorded(current):
+    assert interface.subtract(current, interface.read_record()) == [], "run: python -m devtools.interface"

@@ -77,7 +77,8 @@ def test_a_container_that_is_restarted_by_hand_ends_and_its_task_is_replaced(lab
     until(lambda: as_assigned(lab, "plain"), "one container a node, that of its task", 30)
     until(lambda: before.isdisjoint({t["ID"] for t in lab.tasks(1, "plain")}), "their tasks are replaced", 30)
     ((number, ids),) = lab.containers("strict").items()
-    lab[number].docker("restart", "-t", "0", *ids)
+    with pytest.raises(AssertionError, match=r"Cannot restart container .*/leases/strict\."):
+        lab[number].docker("restart", "-t", "0", *ids)
     until(
         lambda: (
             [t["ID"] for t in lab.tasks(1, "strict")] not in ([], [single["ID"]])

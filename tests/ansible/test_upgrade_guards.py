@@ -116,6 +116,19 @@ def test_repeated_migration_reverts_to_the_latest_state(state, host, monkeypatch
     assert host.present[:2] == ("1", "old")
 
 
+def test_undeletable_stale_copy_stops_the_migration(state, host, monkeypatch):
+    def refuse(*_, **__):
+        raise PermissionError
+
+    migration = swarm_migration.Migration({"program": str(host.program), "files": []})
+    (state / "membership.json").write_text('{"front_door_port": 2377}')
+    migration.copy.mkdir(parents=True)
+    with monkeypatch.context() as patch:
+        patch.setattr("os.rmdir", refuse)
+        with pytest.raises(PermissionError):
+            migration.prepare()
+
+
 @pytest.mark.parametrize(("port_key", "seconds"), [("join_port", 7), ("front_door_port", 300)])
 def test_heartbeat_is_restored_except_on_format_1(state, host, port_key, seconds):
     (state / "membership.json").write_text(json.dumps({port_key: 2377}))

@@ -157,8 +157,9 @@ class Migration:
         if not self.directory.exists():
             self.last_good.record()
             self.directory.mkdir(mode=0o700)
-        if _upgrade.has_format_1():  # the agent may have run since an earlier attempt made its copy
-            shutil.rmtree(self.copy, ignore_errors=True)
+        # The agent may have run since an earlier attempt made its copy.
+        if _upgrade.has_format_1() and self.copy.exists():
+            shutil.rmtree(self.copy)
 
     def hold(self) -> dict[str, Any]:
         swarm = self.agent.get("/swarm")

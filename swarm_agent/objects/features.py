@@ -22,6 +22,7 @@ from swarm_agent.objects.specs import ServiceSpec
 
 FIRST = 1
 LEVEL_4 = 4
+LEVEL_5 = 5
 
 
 class Level(NamedTuple):
@@ -47,10 +48,15 @@ LEVELS: dict[int, Level] = {
             "whether a container on attachable networks is running",
             "implied values in task templates, as Docker shows them",
             "the labels and options of overlays on workers",
-            # one line for each addition
         ),
         in_spec=lambda spec: "an endpoint sysctl" if get_sysctls(spec.task_template) else "",
         in_task=lambda revision: bool(get_sysctls(revision.template)),
+    ),
+    LEVEL_5: Level(
+        (
+            "moving, backing up and replicating volumes",
+            # one line for each addition
+        ),
     ),
 }
 

@@ -512,11 +512,20 @@ class Dispatcher:
         taken = claims.description(description, node, self._store.nodes.all())
         if self._store.feature_level < features.LEVEL_4:
             taken = msgspec.structs.replace(taken, volume_details=None)
+        if self._store.feature_level < features.LEVEL_5:
+            taken = msgspec.structs.replace(taken, volume_tools=(), volume_port=0)
         return msgspec.structs.replace(node, description=taken)
 
     def _lacks_volume_details(self, session: NodeSession) -> bool:
         """Whether the node reported them before the feature level allowed storing them."""
         node = self._store.nodes.get(session.node_id)
+        if (
+            node is not None
+            and self._store.feature_level >= features.LEVEL_5
+            and session.description.volume_tools
+            and not node.description.volume_tools
+        ):
+            return True
         return (
             node is not None
             and node.description.volume_details is None

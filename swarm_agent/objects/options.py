@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from swarm_agent.objects import volume_options
 from swarm_agent.objects.durations import parse_duration
 from swarm_agent.objects.errors import UNDECODABLE, InvalidSpec
 
@@ -99,6 +100,7 @@ class Options(NamedTuple):
     strategy: str = "spread"
     affinities: tuple[Affinity, ...] = ()
     volume_affinity: str = "prefer"
+    volume: volume_options.VolumePolicy | None = None
     singleton: bool = False
     balance: str = "round-robin"  # or "source": connections from one address go to one task
     publish_tasks: str = "all"  # which tasks a host sends connections to its published ports to
@@ -158,7 +160,7 @@ def _parsed(labels: tuple[tuple[str, str], ...]) -> Options:
     if not labels:
         return _NONE
     given: dict[str, Any] = {}
-    parts: dict[str, dict[str, Any]] = {"schedule": {}, "pre_start": {}}
+    parts: dict[str, dict[str, Any]] = {"schedule": {}, "pre_start": {}, "volume": {}, "backup": {}}
     versions = []
     for label, value in labels:
         key = label[len(PREFIX) :]
@@ -187,6 +189,15 @@ def _parsed(labels: tuple[tuple[str, str], ...]) -> Options:
         given["schedule"] = Schedule(**parts["schedule"])
     if parts["pre_start"]:
         given["pre_start"] = PreStart(**parts["pre_start"])
+    if parts["volume"] or parts["backup"]:
+        given["volume"] = volume_options.build_policy(
+            parts["volume"], parts["backup"], singleton="singleton" in given
+        )
+        if given.setdefault("volume_affinity", "require") != "require":
+            label = f"{PREFIX}volume-affinity"
+            raise InvalidSpec(
+                f"label {label} must be require with {PREFIX}volume.* labels", f"Labels['{label}']"
+            )
     return Options(**given, versions=tuple(versions))
 
 
@@ -299,6 +310,20 @@ _KEYS: dict[str, tuple[str, Callable[[str], Any]]] = {
     "placement.strategy": ("strategy", _word(*STRATEGIES)),
     "placement.affinity": ("affinities", _affinities),
     "volume-affinity": ("volume_affinity", _word(*VOLUME_AFFINITIES)),
+    "volume.on-drain": ("volume.on_drain", _word("move", "wait")),
+    "volume.standbys": ("volume.standbys", volume_options.parse_standbys),
+    "volume.replication-interval": ("volume.interval", volume_options.parse_interval),
+    "volume.failover": ("volume.failover", _word("manual", "auto")),
+    "volume.failover.max-loss": ("volume.max_loss", _above_zero),
+    "volume.failover.grace-period": ("volume.grace_period", parse_duration),
+    "volume.backup.repository": ("backup.repository", _text),
+    "volume.backup.secret": ("backup.secret", _text),
+    "volume.backup.env-secret": ("backup.env_secret", _text),
+    "volume.backup.schedule": ("backup.schedule", _text),
+    "volume.backup.timezone": ("backup.timezone", _text),
+    "volume.backup.consistency": ("backup.consistency", _word(*volume_options.CONSISTENCIES)),
+    "volume.backup.command": ("backup.command", _command),
+    "volume.backup.keep": ("backup.keep", volume_options.parse_retention),
     "singleton": ("singleton", _strict),
     "balance": ("balance", _word(*BALANCES)),
     "publish.tasks": ("publish_tasks", _word(*PUBLISHED_TASKS)),

@@ -35,6 +35,7 @@ from swarm_agent.objects.specs import (
     TaskTemplate,
 )
 from swarm_agent.objects.underlay import DEFAULT_ADDR_POOL, Underlay
+from swarm_agent.objects.volume_records import ManagedVolume
 
 
 class Part(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
@@ -162,6 +163,9 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     volumes: tuple[str, ...] = ()  # names of its local volumes, sorted
     # by name, except plain local volumes; None: not reported (feature level 4)
     volume_details: dict[str, VolumeDetails] | None = None
+    # "rsync", "restic", and "btrfs" if it has a pool; the port of its transfer server (feature level 5)
+    volume_tools: tuple[str, ...] = ()
+    volume_port: int = 0
     cert_issuer_subject: bytes = b""  # DER
     cert_issuer_public_key: bytes = b""  # DER
     trust_root: str = ""  # ``RootCA.digest`` of the root that it trusts
@@ -505,4 +509,5 @@ AnyRecord = (
     | Stack
     | Login
     | VolumeClaim
+    | ManagedVolume
 )

@@ -12,6 +12,7 @@ from swarm_agent.objects.commands import AnyCommand, AttachContainer, DetachCont
 from swarm_agent.objects.examination import Examination
 from swarm_agent.objects.records import Node, NodeDescription, Revision, Task, TaskStatus
 from swarm_agent.objects.samples import NodeSample, UsagePoint
+from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 
 BEATS_A_PERIOD = 5  # beats that a node sends in a heartbeat period
 
@@ -88,7 +89,13 @@ class UsageReport(msgspec.Struct, frozen=True, tag="usage"):
     sample: NodeSample
 
 
-Up = Hello | Beat | Statuses | Described | Leaving | Pausing | NetworksWanted | UsageReport
+class VolumeReports(msgspec.Struct, frozen=True, tag="volume-reports"):
+    """Only sent about the steps of this session's last ``VolumeSteps``."""
+
+    reports: tuple[VolumeReport, ...]
+
+
+Up = Hello | Beat | Statuses | Described | Leaving | Pausing | NetworksWanted | UsageReport | VolumeReports
 
 
 class Welcome(msgspec.Struct, frozen=True, tag="welcome"):
@@ -202,6 +209,12 @@ class Silent(msgspec.Struct, frozen=True, tag="silent"):
     nodes: tuple[str, ...]
 
 
+class VolumeSteps(msgspec.Struct, frozen=True, tag="volume-steps"):
+    """All the node's steps. Only sent to nodes that know feature level 5."""
+
+    steps: tuple[VolumeStep, ...]
+
+
 Down = (
     Welcome
     | Assignments
@@ -216,6 +229,7 @@ Down = (
     | Leased
     | Heard
     | Silent
+    | VolumeSteps
 )
 
 

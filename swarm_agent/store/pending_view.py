@@ -22,6 +22,7 @@ from swarm_agent.objects.records import (
     Task,
     VolumeClaim,
 )
+from swarm_agent.objects.volume_records import ManagedVolume
 from swarm_agent.store.tables import INDEXES, Table
 from swarm_agent.store.writes import Delete, Group, Put, SetStatus, Write
 
@@ -210,6 +211,10 @@ class PendingView:
     @property
     def logins(self) -> _Rows[Login]:
         return self._rows[Login]
+
+    @property
+    def volumes(self) -> _Rows[ManagedVolume]:
+        return self._rows[ManagedVolume]
 
     @property
     def volume_claims(self) -> _Rows[VolumeClaim]:

@@ -29,6 +29,7 @@ from swarm_agent.objects.records import (
     Task,
     VolumeClaim,
 )
+from swarm_agent.objects.volume_records import ManagedVolume
 from swarm_agent.store.integrity import REFERENCED, keeps_references
 from swarm_agent.store.pending_view import PendingView
 from swarm_agent.store.sharing import Sharing
@@ -145,6 +146,10 @@ class Store:
     @property
     def logins(self) -> Table[Login]:
         return self.tables[Login]
+
+    @property
+    def volumes(self) -> Table[ManagedVolume]:
+        return self.tables[ManagedVolume]
 
     @property
     def volume_claims(self) -> Table[VolumeClaim]:

@@ -25,6 +25,7 @@ from swarm_agent.objects.records import (
     Task,
     VolumeClaim,
 )
+from swarm_agent.objects.volume_records import ManagedVolume
 
 _RUNNING, _COMPLETE = TaskState.RUNNING, TaskState.COMPLETE
 R = TypeVar("R", bound=Record)
@@ -54,6 +55,7 @@ INDEXES: dict[type[Record], dict[str, KeyOf]] = {
         "service": attrgetter("service"),
         "slot": attrgetter("service", "slot"),
     },
+    ManagedVolume: {},
 }
 
 MULTI_INDEXES: dict[type[Record], dict[str, KeysOf]] = {Service: {"port": published_ports}}
@@ -264,6 +266,8 @@ class View(Protocol):
     def stacks(self) -> Rows[Stack]: ...
     @property
     def logins(self) -> Rows[Login]: ...
+    @property
+    def volumes(self) -> Rows[ManagedVolume]: ...
     @property
     def volume_claims(self) -> Rows[VolumeClaim]: ...
     @property

@@ -1,0 +1,113 @@
+"""The service labels that begin with ``swarm-agent.volume.`` (feature level 5)."""
+
+from __future__ import annotations
+
+import re
+from typing import Any, NamedTuple
+
+import msgspec
+
+from swarm_agent.objects.durations import duration_text, parse_duration
+from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.objects.leases import LEASE_S
+
+PREFIX = "swarm-agent.volume."
+SECOND = 1_000_000_000
+MAX_STANDBYS = 4
+CONSISTENCIES = ("snapshot", "stop", "dump")
+_RETENTION = re.compile(r"(last|hourly|daily|weekly|monthly|yearly)=([1-9][0-9]{0,5})")
+
+
+class BackupPolicy(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
+    repository: str
+    secret: str  # name of the secret with the repository's password
+    env_secret: str = ""  # name of a secret with NAME=VALUE lines for the storage backend
+    schedule: str = ""  # cron; "": only on request
+    timezone: str = "UTC"
+    consistency: str = ""
+    command: tuple[str, ...] = ()  # consistency "dump"
+    keep: tuple[tuple[str, int], ...] = ()  # restic's --keep-* options; empty: keep everything
+
+
+class VolumePolicy(NamedTuple):
+    """Durations are nanoseconds."""
+
+    on_drain: str = "wait"
+    standbys: int = 0
+    interval: int = 60 * SECOND
+    failover: str = "manual"
+    max_loss: int = 0
+    grace_period: int = 120 * SECOND
+    backup: BackupPolicy | None = None
+
+
+def parse_standbys(value: str) -> int:
+    if not value.isdecimal() or not 1 <= int(value) <= MAX_STANDBYS:
+        raise ValueError(f"{value!r} is not a number from 1 to {MAX_STANDBYS}")
+    return int(value)
+
+
+def parse_interval(value: str) -> int:
+    interval = parse_duration(value)
+    if interval < SECOND:
+        raise ValueError("must be at least 1s")
+    return interval
+
+
+def parse_retention(value: str) -> tuple[tuple[str, int], ...]:
+    rules = []
+    for part in value.split(","):
+        match = _RETENTION.fullmatch(part.strip())
+        if match is None:
+            raise ValueError(f"{part!r} is not a retention rule: write it like last=3,daily=7,monthly=12")
+        rules.append((match[1], int(match[2])))
+    return tuple(rules)
+
+
+def build_policy(given: dict[str, Any], backup: dict[str, Any], *, singleton: bool) -> VolumePolicy:
+    """Combine the parsed labels. Raises InvalidSpec if they are incomplete or contradict each other."""
+    if "standbys" in given:
+        given = {"on_drain": "move", **given}
+    elif given.keys() & {"interval", "failover"}:
+        raise _reject("standbys", "is required for replication and failover")
+    policy = VolumePolicy(**given)
+    if policy.failover == "auto":
+        _check_failover(policy, singleton=singleton)
+    elif given.keys() & {"max_loss", "grace_period"}:
+        raise _reject("failover", "must be auto for max-loss and grace-period to apply")
+    return policy._replace(backup=_build_backup(backup, policy)) if backup else policy
+
+
+def _check_failover(policy: VolumePolicy, *, singleton: bool) -> None:
+    if not singleton:
+        raise _reject(
+            "failover",
+            "is auto, which needs swarm-agent.singleton=strict to fence the old owner. That also stops the "
+            f"task whenever the swarm has no leader for {LEASE_S:.0f} s",
+        )
+    least = policy.interval + int(LEASE_S) * SECOND
+    if policy.max_loss <= least:
+        raise _reject(
+            "failover.max-loss",
+            f"must be set to more than {duration_text(least)}: the replication interval, plus the "
+            f"{LEASE_S:.0f} s for which a disconnected owner can still write",
+        )
+
+
+def _build_backup(given: dict[str, Any], policy: VolumePolicy) -> BackupPolicy:
+    for name in ("repository", "secret", "consistency"):
+        if name not in given:
+            choices = f": {', '.join(CONSISTENCIES)}" if name == "consistency" else ""
+            raise _reject(f"backup.{name}", f"is required for backups{choices}")
+    backup = BackupPolicy(**given)
+    if bool(backup.command) != (backup.consistency == "dump"):
+        raise _reject("backup.command", "is required with consistency dump, and allowed only with it")
+    if backup.consistency == "snapshot" and not policy.standbys:
+        raise _reject("backup.consistency", f"is snapshot, which needs a btrfs volume: set {PREFIX}standbys")
+    if "timezone" in given and not backup.schedule:
+        raise _reject("backup.schedule", "is required by the time zone")
+    return backup
+
+
+def _reject(key: str, text: str) -> InvalidSpec:
+    return InvalidSpec(f"label {PREFIX}{key} {text}", f"Labels['{PREFIX}{key}']")

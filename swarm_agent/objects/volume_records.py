@@ -1,0 +1,76 @@
+"""The stored state of a managed volume (feature level 5). Times are the leader's, in nanoseconds."""
+
+from __future__ import annotations
+
+import msgspec
+
+from swarm_agent.objects.base import Record
+from swarm_agent.objects.volume_options import BackupPolicy
+
+
+class _Part(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
+    pass
+
+
+class VolumeStandby(_Part, frozen=True, kw_only=True):
+    node_id: str
+    snapshot: int = 0  # the last confirmed one; it has every write from before this time
+    epoch: int = 0  # a snapshot of another epoch is never promoted
+    attempted_at: int = 0
+    error: str = ""  # of the last attempt
+
+
+class KeptCopy(_Part, frozen=True, kw_only=True):
+    """A Docker volume with earlier data. It stays until it is pruned."""
+
+    node_id: str
+    name: str
+    reason: str  # "moved", "partial" (of a failed operation), or "diverged": it has data that the owner lacks
+    at: int = 0
+
+
+class VolumeBackup(_Part, frozen=True, kw_only=True):
+    id: str  # of the restic snapshot
+    at: int = 0
+    size: int = 0
+
+
+class VolumeOperation(_Part, frozen=True, kw_only=True):
+    """Volumes whose operations have the same ``id`` take each step together."""
+
+    id: str
+    kind: str  # move, adopt, replicate, failover, backup, restore or prune
+    target: str  # node id
+    steps: tuple[str, ...] = ()  # the current one first
+    done: bool = False  # the current step has succeeded
+    error: str = ""
+    holds: bool = False  # no task may use the volume
+    forced: bool = False  # an operator confirmed that the unreachable owner is off
+    automatic: bool = False
+    snapshot: int = 0
+    backup: BackupPolicy | None = None
+    backup_id: str = ""  # restore: a restic snapshot, or "latest"
+    backup_of: str = ""  # restore: the volume's name in the repository
+    loss: int = 0  # failover: the period whose writes may be missing
+    started_at: int = 0
+    finished_at: int = 0
+
+
+class ManagedVolume(Record, frozen=True, kw_only=True, tag="managedvolume"):
+    """A local volume with one owner. ``id`` is its name."""
+
+    owner: str  # node id
+    hostname: str = ""  # of the owner; outlives the node's record
+    epoch: int = 1
+    replicated: bool = False  # it is a subvolume in the owner's pool
+    standbys: tuple[VolumeStandby, ...] = ()
+    copies: tuple[KeptCopy, ...] = ()
+    operations: tuple[VolumeOperation, ...] = ()  # a replication for each standby, and at most one other
+    results: dict[str, VolumeOperation] = {}  # the last finished operation of each kind, except replications
+    last_snapshot: int = 0
+    last_backup: VolumeBackup | None = None  # the last successful one
+    backup_due: int = 0  # scheduled backups up to this time have been started
+
+    @property
+    def operation(self) -> VolumeOperation | None:
+        return next((op for op in self.operations if op.kind != "replicate"), None)

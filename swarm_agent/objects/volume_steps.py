@@ -1,0 +1,82 @@
+"""The work on volumes that the leader assigns to nodes, and their reports (feature level 5).
+
+A node always receives the complete list of its steps. It cancels those that are no longer listed, and waits
+for them to end before it starts another on the same volume. A step is assigned again after a restart of
+either side, so it must be idempotent. Success is reported only once the result is on disk.
+
+``check``
+    Fail if the ``operation`` cannot succeed here: a missing tool, pool or volume, a running container that is
+    not a task, a wrong password. It runs on the owner while the task does, and changes no data.
+``serve``
+    Let ``peer``, and nobody else, read the volume for the step with the same ``id``. If it is replicated,
+    take ``snapshot`` unless it exists. Lasts until it is cancelled, and reports only errors.
+``pull``
+    Copy from ``peer``, which may not have its ``serve`` step yet: into a staging directory, or as
+    ``snapshot`` into the pool. ``final``: the writer has stopped; compare content.
+``seal``
+    Fail if any running container can write to the volume. A missing volume is no error.
+``activate``
+    Make the staged data, or else a writable clone of ``snapshot``, the Docker volume. After an error the
+    previous volume is unchanged.
+``adopt``
+    Turn the Docker volume into a subvolume of the pool; create an empty one if there is none. After an error
+    the previous volume is unchanged.
+``prune``
+    Delete the Docker volumes ``names``, staged data, and all snapshots except ``retain``.
+``backup``, ``forget``, ``fetch``
+    Back up, apply the retention policy, and restore ``backup_id`` into the staging directory.
+``image``
+    Pull ``image``, so that the task does not have to while it is stopped.
+``measure``, ``list-backups``
+    Queries that belong to no operation. ``measure`` has no ``volume``, and reports the sizes of ``names``.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from swarm_agent.objects.volume_options import BackupPolicy
+from swarm_agent.objects.volume_records import VolumeBackup
+
+
+class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    id: str  # unique for the volume, epoch, operation and step; usable as a file name
+    action: str
+    volume: str = ""
+    epoch: int = 0
+    operation: str = ""  # its kind
+    operation_id: str = ""
+    replicated: bool = False
+    peer: str = ""  # node id, as in its certificate
+    peer_addr: str = ""  # ip:port
+    final: bool = False
+    snapshot: int = 0  # increases with each snapshot of the volume
+    retain: tuple[int, ...] = ()  # ``serve`` and ``pull`` may delete other snapshots older than ``snapshot``
+    # What to do with a Docker volume of this name that this operation did not create: "fail" (already in
+    # ``pull`` and ``fetch``), "replace", or "keep" its data as the Docker volume ``keep_as``.
+    existing: str = "fail"
+    keep_as: str = ""
+    names: tuple[str, ...] = ()
+    backup: BackupPolicy | None = None
+    backup_id: str = ""
+    backup_of: str = ""
+    password: bytes = b""  # the content of ``backup.secret``
+    environment: bytes = b""  # the content of ``backup.env_secret``
+    container: str = ""  # id of the running task's container, for a dump
+    image: str = ""
+    logins: tuple[str, ...] = ()
+
+    def __repr__(self) -> str:
+        return f"VolumeStep(id={self.id}, action={self.action}, volume={self.volume})"
+
+
+class VolumeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Progress, unless ``done`` or ``error`` is set."""
+
+    id: str  # of the step
+    done: bool = False
+    error: str = ""
+    transferred: int = 0  # bytes
+    total: int = 0
+    backups: tuple[VolumeBackup, ...] = ()  # ``backup``: the new one; ``list-backups``: all, oldest first
+    sizes: dict[str, int] = {}  # ``measure``: bytes on disk, by volume

@@ -14,6 +14,7 @@ from devtools.hosts.shell import run
 
 FORMAT_1 = "5006597"
 FORMAT_2 = "b37b323"
+LAST_0_1 = "8125750"
 LATEST = "41dcaea"
 FIXTURES = ROOT / "tests" / "fixtures" / "releases"
 

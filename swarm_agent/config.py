@@ -24,6 +24,7 @@ log = logging.getLogger(__name__)
 
 _KIND = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 _ENTRY = re.compile(r"[0-9]+:[0-9a-f]{16}")
+AUDIT_FOLDER = "audit"  # in the state directory
 DEFAULT_PATH = Path("/etc/swarm-agent/agent.toml")
 
 

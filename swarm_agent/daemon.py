@@ -16,6 +16,7 @@ import socket
 import sys
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import msgspec
 import uvloop
@@ -25,28 +26,19 @@ from swarm_agent.agent.engine_client import EngineClient
 from swarm_agent.api.access import TcpAccess
 from swarm_agent.api.backend import RemoteManager
 from swarm_agent.api.cluster_events import ClusterEvents
-from swarm_agent.api.leader.execute import serve
 from swarm_agent.api.router import Api
 from swarm_agent.api_socket import ApiSocket
 from swarm_agent.ca.ca import Source
-from swarm_agent.ca.external import ExternalSigner
 from swarm_agent.config import DEFAULT_PATH, AgentConfig, check_devices, parse_config, read_config
-from swarm_agent.control.controllers import Controllers
 from swarm_agent.environment import Environment
 from swarm_agent.hijacked_streams import StreamLedger
 from swarm_agent.http.server import HttpServer
 from swarm_agent.log_format import set_up_logging
-from swarm_agent.manager.audit import AuditEntry
-from swarm_agent.manager.doctor import Diagnosis
-from swarm_agent.manager.log_reading import LogLine, LogQuery
-from swarm_agent.manager.manager import Manager
-from swarm_agent.manager.past import Past
 from swarm_agent.network.host.reconciler import HostNetwork
 from swarm_agent.network.model.contract import NetworkView, NodeNetwork
 from swarm_agent.network.state_files import StateFiles
 from swarm_agent.node.member import LocalMember
 from swarm_agent.node.node import LocalNode
-from swarm_agent.node.state_check import check_state
 from swarm_agent.objects.errors import (
     InvalidSpec,
     NoLeader,
@@ -63,6 +55,15 @@ from swarm_agent.rpc.messages import CommandReply, ManagerHealth, Order, UsageQu
 from swarm_agent.service_manager import notify
 from swarm_agent.store import ApplyResult, CannotApply, Group, Store
 from swarm_agent.version import compute_version
+
+if TYPE_CHECKING:
+    from swarm_agent.ca.external import ExternalSigner
+    from swarm_agent.control.controllers import Controllers
+    from swarm_agent.manager.audit import AuditEntry
+    from swarm_agent.manager.doctor import Diagnosis
+    from swarm_agent.manager.log_reading import LogLine, LogQuery
+    from swarm_agent.manager.manager import Manager
+    from swarm_agent.manager.past import Past
 
 log = logging.getLogger(__name__)
 
@@ -244,6 +245,8 @@ class Daemon:
 
     async def _execute(self, order: Order) -> CommandReply:
         """Serve a command that another manager sent to this one as the leader."""
+        from swarm_agent.api.leader.execute import serve  # noqa: PLC0415
+
         return await serve(self, order)
 
     def logs(self, query: LogQuery) -> AsyncGenerator[list[LogLine], None]:
@@ -267,6 +270,8 @@ class Daemon:
 
     @property
     def external_signer(self) -> ExternalSigner:
+        from swarm_agent.ca.external import ExternalSigner  # noqa: PLC0415
+
         return ExternalSigner(lambda: self.member.identity if self.member is not None else None)
 
     @property
@@ -361,6 +366,8 @@ async def _host_is_stopping() -> bool:
 
 
 def _report_state(config: AgentConfig) -> None:
+    from swarm_agent.node.state_check import check_state  # noqa: PLC0415
+
     def read_unlock_key() -> str:
         return getpass.getpass("Unlock key: ") if sys.stdin.isatty() else sys.stdin.readline()
 

@@ -9,6 +9,7 @@ import time
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from swarm_agent.addresses import own_address
 from swarm_agent.agent.disk_room import Room
@@ -23,15 +24,17 @@ from swarm_agent.ca import ca
 from swarm_agent.ca.join_server import Https, JoinTransport
 from swarm_agent.netd.lease_watchdog import boottime
 from swarm_agent.network.host.probe import Echoes, EchoSocket
-from swarm_agent.raft import Disk, LoopHost, OwnThread, RealDisk
 from swarm_agent.rpc.grpc import Grpc, Rpc
-from swarm_agent.rpc.raft_links import RaftLinks, Tls
 from swarm_agent.state_writer import StateWriter
+
+if TYPE_CHECKING:
+    from swarm_agent.raft import Disk, LoopHost
+    from swarm_agent.rpc.raft_links import RaftLinks
 
 
 @dataclass(frozen=True)
 class Environment:
-    """The defaults are the real implementations."""
+    """The defaults are the real implementations; None stands for those that only a manager imports."""
 
     now: Callable[[], int] = time.time_ns
     """Wall clock, in nanoseconds since the epoch. Durations are measured with the event loop's clock instead."""
@@ -44,13 +47,13 @@ class Environment:
 
     rpc: Rpc = field(default_factory=Grpc)
     join_transport: JoinTransport = field(default_factory=Https)
-    links: RaftLinks = field(default_factory=Tls)
+    links: RaftLinks | None = None
     """Raft's connections to other managers."""
 
-    home: Callable[[], LoopHost] = OwnThread
+    home: Callable[[], LoopHost] | None = None
     """The event loop Raft runs on."""
 
-    disk: Callable[[Path], Disk] = RealDisk
+    disk: Callable[[Path], Disk] | None = None
     """Raft's disk; takes its directory."""
 
     write_state: StateWriter = field(default_factory=StateWriter)

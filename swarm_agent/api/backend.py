@@ -4,23 +4,25 @@ from __future__ import annotations
 
 import socket
 from collections.abc import AsyncGenerator, Iterator, Mapping
-from typing import NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from swarm_agent.agent.attachment_watcher import AttachmentWatcher
 from swarm_agent.agent.engine_client import EngineClient
 from swarm_agent.api.cluster_events import ClusterEvents
 from swarm_agent.ca.ca import Source
-from swarm_agent.ca.external import ExternalSigner
-from swarm_agent.control.controllers import Controllers
-from swarm_agent.manager.audit import AuditEntry
-from swarm_agent.manager.doctor import Diagnosis
-from swarm_agent.manager.log_reading import LogLine, LogQuery
-from swarm_agent.manager.past import Past
 from swarm_agent.network.model.contract import NetworkView
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.specs import InitRequest, JoinRequest, RecoverOptions
 from swarm_agent.rpc.messages import CommandReply, ManagerHealth, Order, UsageQuery, UsageResponse
 from swarm_agent.store import ApplyResult, Group, Store
+
+if TYPE_CHECKING:
+    from swarm_agent.ca.external import ExternalSigner
+    from swarm_agent.control.controllers import Controllers
+    from swarm_agent.manager.audit import AuditEntry
+    from swarm_agent.manager.doctor import Diagnosis
+    from swarm_agent.manager.log_reading import LogLine, LogQuery
+    from swarm_agent.manager.past import Past
 
 
 class RemoteManager(NamedTuple):

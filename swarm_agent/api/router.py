@@ -8,7 +8,6 @@ from urllib.parse import urlsplit
 
 from swarm_agent.api import versions
 from swarm_agent.api.backend import Backend
-from swarm_agent.api.leader.execute import at_leader
 from swarm_agent.api.readiness import current, must_be_manager, without_leader
 from swarm_agent.api.routes import Where, find_route
 from swarm_agent.http.client import EngineUnreachable
@@ -30,6 +29,12 @@ def _refuse_other_sites(request: Request) -> None:
     followed = request.method == "GET" and request.header("Sec-Fetch-Dest") == "document"
     if foreign and not (followed and request.path.startswith("/swarm-agent/dashboard/")):
         raise HttpError(403, "requests that another web site makes are refused")
+
+
+async def _execute(backend: Backend, request: Request, command: Any) -> Any:
+    from swarm_agent.api.leader.execute import at_leader  # noqa: PLC0415
+
+    return await at_leader(backend, request, command)
 
 
 class Api:
@@ -54,9 +59,9 @@ class Api:
             return await route.serve(backend, request, **ids)
         await must_be_manager(backend)
         if route.where is Where.LEADER:
-            return await at_leader(backend, request, await route.serve(backend, request, **ids))
+            return await _execute(backend, request, await route.serve(backend, request, **ids))
         if route.where is Where.DRY_RUN:
-            return await at_leader(backend, request, DryRun(await route.serve(backend, request, **ids)))
+            return await _execute(backend, request, DryRun(await route.serve(backend, request, **ids)))
         stale = await current(backend)
         try:
             answer = await route.serve(backend, request, **ids)

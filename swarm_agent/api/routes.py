@@ -10,34 +10,28 @@ from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple
 from urllib.parse import unquote
 
-from swarm_agent.api import openapi
-from swarm_agent.api.docker import (
-    attach,
-    containers,
-    events,
-    info,
-    logs,
-    networks,
-    nodes,
-    services,
-    swarm,
-    tasks,
-)
-from swarm_agent.api.docker.secrets import CONFIGS, SECRETS, SecretHandlers
-from swarm_agent.api.extensions import (
-    audit,
-    backup,
-    explain,
-    logins,
-    mutes,
-    progress,
-    revisions,
-    stacks,
-    stats,
-    task_exec,
-    volumes,
-    what_if,
-)
+from swarm_agent.api.docker import attach, containers, events, info, networks, swarm
+from swarm_agent.deferred import DeferredHandlers
+
+openapi = DeferredHandlers("api.openapi")
+SECRETS = DeferredHandlers("api.docker.secrets:SECRETS")
+CONFIGS = DeferredHandlers("api.docker.secrets:CONFIGS")
+logs = DeferredHandlers("api.docker.logs")
+nodes = DeferredHandlers("api.docker.nodes")
+services = DeferredHandlers("api.docker.services")
+tasks = DeferredHandlers("api.docker.tasks")
+audit = DeferredHandlers("api.extensions.audit")
+backup = DeferredHandlers("api.extensions.backup")
+explain = DeferredHandlers("api.extensions.explain")
+logins = DeferredHandlers("api.extensions.logins")
+mutes = DeferredHandlers("api.extensions.mutes")
+progress = DeferredHandlers("api.extensions.progress")
+revisions = DeferredHandlers("api.extensions.revisions")
+stacks = DeferredHandlers("api.extensions.stacks")
+stats = DeferredHandlers("api.extensions.stats")
+task_exec = DeferredHandlers("api.extensions.task_exec")
+volumes = DeferredHandlers("api.extensions.volumes")
+what_if = DeferredHandlers("api.extensions.what_if")
 
 
 class Where(enum.Enum):
@@ -68,7 +62,7 @@ def _route(where: Where, method: str, path: str, serve: Callable[..., Awaitable[
     )
 
 
-def _secrets(word: str, own: SecretHandlers) -> tuple[ApiRoute, ...]:
+def _secrets(word: str, own: DeferredHandlers) -> tuple[ApiRoute, ...]:
     return (
         _route(Where.MANAGER, "GET", f"/{word}", own.list_),
         _route(Where.LEADER, "POST", f"/{word}/create", own.parse_create),

@@ -14,7 +14,6 @@ import msgspec
 
 from swarm_agent.api.template_view import render_template
 from swarm_agent.ca.ca import Issuer, as_issuer
-from swarm_agent.control.tasks import lost_node
 from swarm_agent.objects import defaults, encryption, features, go_types
 from swarm_agent.objects.driver_options import VNI_OPTION
 from swarm_agent.objects.enums import NodeState, TaskState
@@ -272,6 +271,8 @@ def _port(port: Any) -> Json:
 
 def service_status(record: Service, store: Store) -> Json:
     """Docker's counts (behaviour.md 5.19), except that tasks of a lost node do not count as running, whatever it last reported."""
+    from swarm_agent.control.tasks import lost_node  # noqa: PLC0415
+
     tasks = list(store.tasks.by("service", record.id))
     mode, complete = defaults.mode(record.spec), 0
     if record.job is not None:

@@ -17,6 +17,7 @@ from typing import Any, Final
 
 import msgspec
 
+from swarm_agent.config import AUDIT_FOLDER
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.diff import changed_paths
 from swarm_agent.objects.records import (
@@ -34,7 +35,6 @@ from swarm_agent.store import Change, Store
 
 log = logging.getLogger(__name__)
 
-FOLDER = "audit"
 MOST_BYTES = 8 << 20  # of a file; then the next one begins
 REMEMBERED = 1000  # entries that the API shows
 MOST_FIELDS = 20  # named in an entry for each change
@@ -73,7 +73,7 @@ class AuditLog:
 
     def __init__(self, store: Store, state_dir: Path) -> None:
         self._store = store
-        self._path = state_dir / FOLDER / "log"
+        self._path = state_dir / AUDIT_FOLDER / "log"
         self.entries: deque[AuditEntry] = deque(maxlen=REMEMBERED)
         self._is_new = not self._path.exists()
         self._starting = True

@@ -48,9 +48,11 @@ from swarm_agent.raft import (
     LoopHost,
     Member,
     NotLeader,
+    OwnThread,
     RaftConfig,
     RaftNode,
     RaftStatus,
+    RealDisk,
     Retention,
     run_on,
 )
@@ -59,6 +61,7 @@ from swarm_agent.rpc.messages import (
     IssueFor,
     ManagerHealth,
 )
+from swarm_agent.rpc.raft_links import Tls
 from swarm_agent.rpc.raft_transport import PeerTransport
 from swarm_agent.store import ApplyResult, Change, Group, Put, Store, StoreEntry, encode_entry
 
@@ -99,7 +102,7 @@ class Manager:
             self.now,
         )
         checks = self.access.admit_link, self.access.admit_date
-        self._transport = PeerTransport(identity, environment.links, settings.raft_port, *checks)
+        self._transport = PeerTransport(identity, environment.links or Tls(), settings.raft_port, *checks)
         self._transport.hints = settings.hints
         self._home: LoopHost | None = None
         self._disk: Disk | None = None
@@ -156,11 +159,11 @@ class Manager:
                     "Free the port or set join_port in the agent's configuration"
                 ) from err
             self._serving = True
-            home = self._home = self.environment.home()
+            home = self._home = (self.environment.home or OwnThread)()
             home.enter()
             await run_on(home, lambda: self._transport.start(settings.listen_host))
             settings.raft_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
-            self._disk = self.environment.disk(settings.raft_dir)
+            self._disk = (self.environment.disk or RealDisk)(settings.raft_dir)
             me = Member(raft_id=settings.raft_id, node_id=settings.node_id, addr=settings.rpc_addr)
             self.raft = await RaftNode.start(
                 RaftConfig(

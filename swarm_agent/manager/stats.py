@@ -9,8 +9,7 @@ import msgspec
 from swarm_agent.control.diagnostics.resource_pressure import count_oom_kills, get_sample
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.objects.records import Node, Task
-from swarm_agent.objects.samples import NodeSample, UsageSample
-from swarm_agent.objects.specs import Limits, Reservations, Resources
+from swarm_agent.objects.samples import NodeSample, UsageSample, get_resources
 from swarm_agent.store import View
 
 
@@ -98,12 +97,6 @@ def collect_stats(
         stats.services.append(total)
         stats.tasks += rows
     return stats
-
-
-def get_resources(resources: Resources | None) -> tuple[Reservations, Limits]:
-    return (resources and resources.reservations) or Reservations(), (
-        resources and resources.limits
-    ) or Limits()
 
 
 def _build_node(node: Node, sample: NodeSample | None) -> NodeStats:

@@ -10,8 +10,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from swarm_agent.ca import ca, external
-from swarm_agent.ca.external import ExternalSigner
+from swarm_agent.ca import ca
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.ca.root import given_root, make_root, without_root
 from swarm_agent.ca.tokens import new_tokens
@@ -94,10 +93,12 @@ async def recover(
     cluster: Cluster, place: ManagerAddresses, new_id: Callable[[], str], source: ca.Source
 ) -> Bootstrapped:
     """A new first node for a cluster restored from a backup, with a certificate signed by the cluster's root. The cluster is unchanged."""
+    from swarm_agent.ca import external  # noqa: PLC0415
+
     node_id = new_id()
     key, csr = ca.make_request(source)
     subject = ca.Subject(node_id, "manager", cluster.id)
-    cert, ends = await external.sign(cluster, csr, subject, source, ExternalSigner(lambda: None))
+    cert, ends = await external.sign(cluster, csr, subject, source, external.ExternalSigner(lambda: None))
     node, membership = _stands(cluster, place, node_id, cert, ends)
     return Bootstrapped(cluster, node, membership, NodeIdentity(key, cert, cluster.root_ca.cert))
 

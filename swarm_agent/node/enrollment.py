@@ -10,7 +10,7 @@ import contextlib
 import logging
 import socket
 from collections.abc import Awaitable, Callable
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
@@ -22,11 +22,9 @@ from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.ca.join_server import Issued, IssueRequest, JoinRefused, ask_for_certificate, fetch_root
 from swarm_agent.ca.tokens import parse_token
 from swarm_agent.config import AgentConfig
-from swarm_agent.control.subnets import Exhausted, choose_underlay, use_of
 from swarm_agent.environment import Environment
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.http.server import HttpError
-from swarm_agent.manager.backup import Recovery, unseal
 from swarm_agent.migrations import records as migration
 from swarm_agent.node.bootstrap import ManagerAddresses, bootstrap, recover
 from swarm_agent.node.membership import MembershipRecord
@@ -36,6 +34,9 @@ from swarm_agent.objects.records import AnyRecord, HostNet, UnlockKey
 from swarm_agent.objects.specs import InitRequest, JoinRequest, RecoverOptions
 from swarm_agent.objects.underlay import VXLAN_PORT, Underlay
 from swarm_agent.store import Store
+
+if TYPE_CHECKING:
+    from swarm_agent.manager.backup import Recovery
 
 log = logging.getLogger(__name__)
 
@@ -109,6 +110,8 @@ class Enrollment:
         return host, self._config.join_port if port == DEFAULT_JOIN_PORT else port
 
     async def _choose_underlay(self, request: InitRequest) -> Underlay:
+        from swarm_agent.control.subnets import Exhausted, choose_underlay  # noqa: PLC0415
+
         own, pools = await self._own_networks(), request.default_addr_pool or ()
         try:
             return choose_underlay(request.node_network, request.data_path_port, own, pools)
@@ -129,6 +132,9 @@ class Enrollment:
 
     async def to_recover(self, options: RecoverOptions, data: bytes, key: bytes) -> EnrollmentPlan:
         """Reads and checks the whole backup."""
+        from swarm_agent.control.subnets import use_of  # noqa: PLC0415
+        from swarm_agent.manager.backup import Recovery, unseal  # noqa: PLC0415
+
         await self._check_engine()
         head, meta, pieces = unseal(data, key)
         if why := features.too_low(self._config.level, migration.convert_level(head.feature_level)):

@@ -10,22 +10,23 @@ import asyncio
 import logging
 import random
 from collections.abc import Callable, Coroutine
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from swarm_agent.agent.disk_room import Room
 from swarm_agent.config import AgentConfig
+from swarm_agent.deferred import import_manager_code
 from swarm_agent.environment import Environment
-from swarm_agent.manager.backup import Recovery
-from swarm_agent.manager.manager import Manager
-from swarm_agent.manager.rpc_handlers import Execute
-from swarm_agent.manager.settings import ManagerSettings
 from swarm_agent.node.certificate import AskLeader, Certificate, Surroundings
 from swarm_agent.node.lifecycle import Action, Conditions, Event, State
 from swarm_agent.node.state import NodeStateFiles
 from swarm_agent.objects.errors import ReleaseTooOld, SwarmError, Unavailable
 from swarm_agent.objects.records import AnyRecord, Node
-from swarm_agent.raft.errors import LogCorrupt, LogError
 from swarm_agent.rpc.messages import JoinRaft, LeaveRaft
+
+if TYPE_CHECKING:
+    from swarm_agent.manager.backup import Recovery
+    from swarm_agent.manager.manager import Manager
+    from swarm_agent.manager.rpc_handlers import Execute
 
 log = logging.getLogger(__name__)
 
@@ -275,6 +276,11 @@ class ManagerRole:
         recovery: Recovery | None = None,
         alone: bool = False,
     ) -> None:
+        await import_manager_code()
+        from swarm_agent.manager.manager import Manager  # noqa: PLC0415
+        from swarm_agent.manager.settings import ManagerSettings  # noqa: PLC0415
+        from swarm_agent.raft.errors import LogCorrupt  # noqa: PLC0415
+
         node_files, config = self._node_files, self._config
         if not node_files.membership.raft_id:
             await self._environment.write_state(node_files.new_raft_id, self._rng.getrandbits(62) | 1)
@@ -373,6 +379,8 @@ class ManagerRole:
 
 
 def _cannot_start(err: Exception) -> str:
+    from swarm_agent.raft.errors import LogError  # noqa: PLC0415
+
     if isinstance(err, LogError):
         return (
             f"damaged log: {err}. It gets an intact one from the other managers as soon as a majority of them works. If there is no other "

@@ -7,7 +7,7 @@ import contextlib
 import logging
 import random
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -34,8 +34,6 @@ from swarm_agent.ca.join_server import Issued, ManagerAddress, ReissueRequest
 from swarm_agent.ca.tokens import root_digest
 from swarm_agent.config import AgentConfig
 from swarm_agent.environment import Environment
-from swarm_agent.manager.manager import Manager
-from swarm_agent.manager.rpc_handlers import Execute
 from swarm_agent.network.model.contract import NetworkView, NodeNetwork
 from swarm_agent.node.lifecycle import Event
 from swarm_agent.node.manager_role import ManagerRole
@@ -59,6 +57,10 @@ from swarm_agent.rpc.messages import (
     Trust,
     TunnelWanted,
 )
+
+if TYPE_CHECKING:
+    from swarm_agent.manager.manager import Manager
+    from swarm_agent.manager.rpc_handlers import Execute
 
 log = logging.getLogger(__name__)
 

@@ -12,7 +12,7 @@ import logging
 import random
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import msgspec
 
@@ -26,9 +26,6 @@ from swarm_agent.config import AgentConfig
 from swarm_agent.durable_files import keep_private
 from swarm_agent.environment import Environment
 from swarm_agent.http.server import HttpError
-from swarm_agent.manager.backup import VERSION, BackupHeader, seal
-from swarm_agent.manager.manager import Manager
-from swarm_agent.manager.rpc_handlers import Execute
 from swarm_agent.network.model.contract import NodeNetwork
 from swarm_agent.node.enrollment import Enrollment, EnrollmentPlan, PlainUnavailable
 from swarm_agent.node.leftovers import Leftovers
@@ -40,6 +37,10 @@ from swarm_agent.node.state import NodeStateFiles, begin, forget
 from swarm_agent.objects.errors import NoLeader, SwarmError, Unavailable
 from swarm_agent.objects.specs import InitRequest, JoinRequest, RecoverOptions
 from swarm_agent.version import compute_version
+
+if TYPE_CHECKING:
+    from swarm_agent.manager.manager import Manager
+    from swarm_agent.manager.rpc_handlers import Execute
 
 log = logging.getLogger(__name__)
 
@@ -281,6 +282,8 @@ class LocalNode:
         await self._life.ask(Event.FORCED_LEAVE if force else Event.LEAVE, force)
 
     async def backup(self, key: bytes) -> Iterator[bytes]:
+        from swarm_agent.manager.backup import VERSION, BackupHeader, seal  # noqa: PLC0415
+
         manager = self.member.manager if self.member is not None else None
         if manager is None:
             raise NoLeader

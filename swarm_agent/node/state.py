@@ -15,7 +15,7 @@ import msgspec
 from swarm_agent.ca.identity_files import NodeIdentity, remove_identity, save_identity
 from swarm_agent.ca.join_server import ManagerAddress
 from swarm_agent.ca.key_file import Entropy, KeyFile, remove_keys
-from swarm_agent.manager.audit import FOLDER as AUDIT
+from swarm_agent.config import AUDIT_FOLDER as AUDIT
 from swarm_agent.node.address_hints import AddressHints
 from swarm_agent.node.membership import (
     MembershipRecord,

@@ -6,7 +6,7 @@ import re
 from typing import Protocol
 
 _DIGITS = "0123456789abcdefghijklmnopqrstuvwxyz"
-_TRIPLES = tuple(a + b + c for a in _DIGITS for b in _DIGITS for c in _DIGITS)
+_PAIRS = tuple(a + b for a in _DIGITS for b in _DIGITS)
 _ID = re.compile(r"[0-9a-z]{25}")
 
 
@@ -20,10 +20,8 @@ def base36(number: int, width: int) -> str:
     """``number`` in base 36, left-padded with zeros to ``width`` characters."""
     text = ""
     while number:
-        number, nine = divmod(number, 36**9)  # nine digits at a time fit into a machine word
-        six, last = divmod(nine, 36**3)
-        first, middle = divmod(six, 36**3)
-        text = _TRIPLES[first] + _TRIPLES[middle] + _TRIPLES[last] + text
+        number, four = divmod(number, 36**4)
+        text = _PAIRS[four // 36**2] + _PAIRS[four % 36**2] + text
     return text.lstrip("0").rjust(width, "0")
 
 

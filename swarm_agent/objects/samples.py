@@ -9,6 +9,8 @@ from typing import Final
 
 import msgspec
 
+from swarm_agent.objects.specs import Limits, Reservations, Resources
+
 SAMPLE_INTERVAL_S: Final = 10.0
 HISTORY_STEP_S: Final = 60
 HISTORY_POINTS: Final = 60
@@ -44,3 +46,9 @@ class UsagePoint(msgspec.Struct, frozen=True, rename="pascal", gc=False):
     age: int
     cpu: float
     memory: int
+
+
+def get_resources(resources: Resources | None) -> tuple[Reservations, Limits]:
+    return (resources and resources.reservations) or Reservations(), (
+        resources and resources.limits
+    ) or Limits()

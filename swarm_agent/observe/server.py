@@ -6,24 +6,21 @@ import asyncio
 import logging
 import socket
 from collections import Counter
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import h11
-from prometheus_client import Metric as Family
 
 from swarm_agent.connection_limiter import Gate, Visitor, open_streams, tcp_listener
 from swarm_agent.http_connection import ServerConnection
-from swarm_agent.manager.manager import Manager
 from swarm_agent.node.member import LocalMember
-from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.limits import METRICS_PORT
-from swarm_agent.observe import metrics, usage_metrics
-from swarm_agent.observe.losses import Losses
-from swarm_agent.raft.latency import BOUNDS_S, LatencyHistogram
-from swarm_agent.rpc.messages import UsageQuery
-from swarm_agent.store import Store
 from swarm_agent.version import compute_version
+
+if TYPE_CHECKING:
+    from prometheus_client import Metric as Family
+
+    from swarm_agent.observe.manager_metrics import ManagerMetrics
 
 log = logging.getLogger(__name__)
 
@@ -53,7 +50,7 @@ class ObserveServer:
         self._observed = observed
         self._gate = Gate("metrics port", self._serve, METRICS_PORT)
         self._lag: asyncio.Task[None] | None = None
-        self.losses = Losses()
+        self.of_manager: ManagerMetrics | None = None
         self.worst_lag_s = 0.0
         self.stalls = 0
 
@@ -74,7 +71,8 @@ class ObserveServer:
             self._lag.cancel()
             await asyncio.gather(self._lag, return_exceptions=True)
         await self._gate.close()
-        await self.losses.close()
+        if self.of_manager is not None:
+            await self.of_manager.losses.close()
 
     async def _watch_lag(self) -> None:
         """Measure how late the event loop runs its timers."""
@@ -108,8 +106,13 @@ class ObserveServer:
             why = self._not_ready()
             return (503, "text/plain", why + "\n") if why else (200, "text/plain", "ok\n")
         if path == "/metrics":
-            return 200, "text/plain; version=0.0.4; charset=utf-8", metrics.render(self.metrics())
+            return 200, "text/plain; version=0.0.4; charset=utf-8", self._render()
         return 404, "text/plain", "page not found\n"
+
+    def _render(self) -> str:
+        from swarm_agent.observe import metrics  # noqa: PLC0415
+
+        return metrics.render(self.metrics())
 
     def _not_ready(self) -> str:
         """Why this node is not ready; "" if it is. A node outside a swarm is ready to join one."""
@@ -134,6 +137,8 @@ class ObserveServer:
 
     def metrics(self) -> list[Family]:
         """The current samples of the metrics that this node serves."""
+        from swarm_agent.observe import metrics, usage_metrics  # noqa: PLC0415
+
         observed = self._observed
         out = [
             metrics.AGENT_INFO.sample(1, version=compute_version()),
@@ -155,56 +160,8 @@ class ObserveServer:
         ]
         manager = member.manager
         if manager is not None and manager.raft is not None:
-            out += self._manager_metrics(manager, manager.raft.latency)
+            from swarm_agent.observe import manager_metrics  # noqa: PLC0415
+
+            self.of_manager = self.of_manager or manager_metrics.ManagerMetrics()
+            out += self.of_manager.collect(manager, manager.raft.latency)
         return out
-
-    def _manager_metrics(self, manager: Manager, latency: LatencyHistogram) -> list[Family]:
-        store, status = manager.store, manager.status
-        nodes = {state.word: n for state, n in store.nodes.tallies["state"].items()}
-        tasks = {state.word: n for state, n in store.tasks.tallies["state"].items()}
-        updates = {state: n for state, n in store.services.tallies["update"].items() if state}
-        out = [
-            metrics.RAFT_TERM.sample(status.term),
-            metrics.RAFT_COMMIT_INDEX.sample(status.commit),
-            metrics.RAFT_APPLIED_INDEX.sample(status.applied),
-            metrics.RAFT_MEMBERS.sample(len(status.members)),
-            metrics.RAFT_MISSED_TICKS.sample(status.missed_ticks),
-            metrics.RAFT_LATENCY.sample_histogram(BOUNDS_S, latency.counts, round(latency.total_s, 6)),
-            metrics.CLUSTER_FEATURE_LEVEL.sample(store.feature_level),
-            metrics.MANAGER_FEATURE_LEVEL.sample(store.level),
-            metrics.MANAGER_SERVICES.sample(len(store.services)),
-            metrics.MANAGER_NETWORKS.sample(len(store.networks)),
-            metrics.MANAGER_SECRETS.sample(len(store.secrets)),
-            metrics.MANAGER_CONFIGS.sample(len(store.configs)),
-            metrics.MANAGER_NODES.sample_by("state", nodes),
-            metrics.MANAGER_TASKS.sample_by("state", tasks),
-            metrics.MANAGER_UPDATES.sample_by("state", updates),
-            metrics.LAST_BACKUP.sample(manager.backed_up_at // 10**9),
-        ]
-        if expiry := first_expiry(store):
-            out.append(metrics.CERTIFICATE_EXPIRY.sample(expiry // 10**9))
-        if losses := self.losses.count(manager):
-            out += [
-                metrics.HOSTS_THAT_MAY_BE_LOST.sample(losses.harmless),
-                metrics.HOSTS_UP.sample(losses.up),
-            ]
-        if manager.leadership is not None:
-            control = manager.leadership.control
-            samples = manager.leadership.dispatcher.query_usage(UsageQuery()).nodes
-            out += [
-                *usage_metrics.collect_services(store, samples),
-                metrics.CONTROL_PASSES.sample(control.passes),
-                metrics.CONTROL_REJECTED.sample(control.rejected),
-                metrics.CONTROL_FAULTS.sample(control.faults),
-                metrics.CONTROL_LAST_PASS.sample(round(control.last_pass_s, 6)),
-                metrics.MANAGER_SESSIONS.sample(len(manager.leadership.dispatcher.sessions)),
-                metrics.DOCTOR_FINDINGS.sample_by("code", manager.leadership.doctor.counts()),
-                metrics.DOCTOR_EXAMINED.sample(round(manager.leadership.doctor.examined_at, 3)),
-            ]
-        return out
-
-
-def first_expiry(store: Store) -> int:
-    """When the first certificate expires, nanoseconds since the epoch; 0 if none is known. Nodes that are down renew theirs when they come back."""
-    up = (node for node in store.nodes.all() if node.status.state != NodeState.DOWN)
-    return min((node.cert_not_after for node in up if node.cert_not_after), default=0)

@@ -9,8 +9,7 @@ from prometheus_client import Metric as Family
 
 from swarm_agent.agent.runner import Runner
 from swarm_agent.agent.usage_sampler import UsageReading
-from swarm_agent.manager.stats import get_resources
-from swarm_agent.objects.samples import NodeSample
+from swarm_agent.objects.samples import NodeSample, get_resources
 from swarm_agent.observe import metrics
 from swarm_agent.store import View
 

@@ -33,9 +33,9 @@ def check_pool(members):
 
 @pytest.mark.parametrize("order", [(1, 2), (2, 1)], ids=["manager first", "worker first"])
 def test_old_and_new_containers_work_together(tmp_path, order):
-    if not released.is_available(released.LATEST):
+    if not released.is_available(released.LAST_0_1):
         pytest.skip("not applicable: the checkout lacks the released commit")
-    with swarm_lab(tmp_path, (1, 2), source=released.check_out(released.LATEST)) as lab:
+    with swarm_lab(tmp_path, (1, 2), source=released.check_out(released.LAST_0_1)) as lab:
         lab[1].swarm("swarm", "init", "--advertise-addr", lab[1].address, "--dispatcher-heartbeat=60s")
         token = lab[1].swarm("swarm", "join-token", "-q", "worker").strip()
         lab[2].swarm("swarm", "join", "--token", token, f"{lab[1].address}:2377")

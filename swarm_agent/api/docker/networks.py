@@ -16,7 +16,6 @@ from swarm_agent.api.docker import prune_filters
 from swarm_agent.api.docker.given_names import GATEWAY_BRIDGE, engine_name, given_names, told
 from swarm_agent.api.docker.other_swarm import engine_network, is_other_swarms, prune_beside
 from swarm_agent.api.filters import keep, parse_filters
-from swarm_agent.api.leader.execute import at_leader
 from swarm_agent.api.query import flag, given_id
 from swarm_agent.api.readiness import STALE_HEADER, current, is_managing, must_be_manager, without_leader
 from swarm_agent.api.resolve import resolve
@@ -165,6 +164,8 @@ async def _containers(backend: Backend, network: Network) -> dict[str, Any] | No
 
 
 async def create(backend: Backend, request: Request) -> Response:
+    from swarm_agent.api.leader.execute import at_leader  # noqa: PLC0415
+
     body = await request.body()
     raw = parse_json(body)
     if not _is_for_the_swarm(raw):
@@ -209,6 +210,8 @@ async def parse_remove(backend: Backend, request: Request, wanted: str) -> Remov
 
 
 async def remove(backend: Backend, request: Request, wanted: str) -> Any:
+    from swarm_agent.api.leader.execute import at_leader  # noqa: PLC0415
+
     stale: tuple[tuple[str, str], ...] = ()
     if is_managing(backend):
         stale = await _current(backend)
@@ -229,6 +232,8 @@ async def remove(backend: Backend, request: Request, wanted: str) -> Any:
 
 async def prune(backend: Backend, request: Request) -> Response:
     """Remove unused networks: the engine's first, as Docker does, then the swarm's if this is a manager. ``docker system prune`` also calls this."""
+    from swarm_agent.api.leader.execute import at_leader  # noqa: PLC0415
+
     filters = prune_filters.parse(request, backend.now())  # refuse bad filters before removing anything
     known: list[dict[str, Any]] = await backend.engine.call("GET", "/networks")
     if any(map(is_other_swarms, known)):

@@ -9,7 +9,6 @@ import msgspec
 
 from swarm_agent.api import versions, views
 from swarm_agent.api.backend import Backend
-from swarm_agent.api.leader.writes import write_until
 from swarm_agent.api.query import flag, version_of
 from swarm_agent.api.resolve import the_cluster
 from swarm_agent.ca.unlock import new_unlock_key, parse_unlock_key, shown
@@ -86,6 +85,8 @@ def _must_stay(now: Cluster | None, body: InitRequest) -> None:
 
 async def _declare(backend: Backend, node_id: str, body: InitRequest) -> None:
     """Apply the other settings of an init with ``--force-new-cluster``. As with Docker, settings that are not stated stay as they are."""
+
+    from swarm_agent.api.leader.writes import write_until  # noqa: PLC0415
 
     def decide() -> list[Put | Delete]:
         now = the_cluster(backend.store)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import html
 import re
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -201,7 +200,10 @@ def _js(*values: Any) -> str:
 
 def _html(*values: Any) -> str:
     return (
-        html.escape(_print(*values), quote=False)
+        _print(*values)
+        .replace("&", "&amp;")
+        .replace("<", "&lt;")
+        .replace(">", "&gt;")
         .replace('"', "&#34;")
         .replace("'", "&#39;")
         .replace("\0", "\ufffd")

@@ -188,7 +188,7 @@ class Host:
 
 @pytest.fixture(autouse=True)
 def stand_ins(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(manager_role, "Manager", Manager)
+    monkeypatch.setattr("swarm_agent.manager.manager.Manager", Manager)
     monkeypatch.setattr(Manager, "broken", "")
     monkeypatch.setattr(manager_role, "RETRY_S", 0.001)
     monkeypatch.setattr(manager_role, "FAILED_RETRY_S", 0.001)

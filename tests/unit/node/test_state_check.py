@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from devtools.released import FORMAT_1, LATEST
+from devtools.released import FORMAT_1, FORMAT_2, LAST_0_1, LATEST
 from swarm_agent.config import AgentConfig, parse_config
 from swarm_agent.node.state_check import StateReport, check_state
 from swarm_agent.objects.errors import InvalidSpec
@@ -31,7 +31,7 @@ def test_check_reads_every_record_and_changes_nothing(tmp_path, release, name):
     before = read_files(tmp_path)
     report = check_state(config, str)
     assert report.records == sum(map(len, fixture["rows"].values()))
-    assert report.required_level == (4 if release.startswith(FORMAT_1) else 1)
+    assert report.required_level == (1 if release in (FORMAT_2, LAST_0_1) else 4)
     assert read_files(tmp_path) == before
 
 

@@ -16,6 +16,7 @@ from swarm_agent.objects.records import UpdateStatus
 from swarm_agent.objects.samples import NodeSample, UsageSample
 from swarm_agent.objects.specs import Limits, Reservations, Resources, TaskTemplate
 from swarm_agent.observe.losses import LossCount
+from swarm_agent.observe.manager_metrics import ManagerMetrics
 from swarm_agent.observe.metrics import METRICS, Metric, render
 from swarm_agent.observe.server import ObserveServer
 from swarm_agent.raft import Member, RaftStatus
@@ -105,7 +106,8 @@ def page(member: Any) -> str:
     )
     server = ObserveServer(observed)
     counted: Any = SimpleNamespace(count=lambda _: LossCount(1, 2))
-    server.losses = counted
+    server.of_manager = ManagerMetrics()
+    server.of_manager.losses = counted
     status, kind, text = server._answer("/metrics")
     assert (status, kind) == (200, "text/plain; version=0.0.4; charset=utf-8")
     return text

@@ -1,0 +1,72 @@
+"""The metrics that only managers serve."""
+
+from __future__ import annotations
+
+from prometheus_client import Metric as Family
+
+from swarm_agent.manager.manager import Manager
+from swarm_agent.objects.enums import NodeState
+from swarm_agent.observe import metrics, usage_metrics
+from swarm_agent.observe.losses import Losses
+from swarm_agent.raft.latency import BOUNDS_S, LatencyHistogram
+from swarm_agent.rpc.messages import UsageQuery
+from swarm_agent.store import Store
+
+
+class ManagerMetrics:
+    def __init__(self) -> None:
+        self.losses = Losses()
+
+    def collect(self, manager: Manager, latency: LatencyHistogram) -> list[Family]:
+        store, status = manager.store, manager.status
+        nodes = {state.word: n for state, n in store.nodes.tallies["state"].items()}
+        tasks = {state.word: n for state, n in store.tasks.tallies["state"].items()}
+        updates = {state: n for state, n in store.services.tallies["update"].items() if state}
+        out = [
+            metrics.RAFT_TERM.sample(status.term),
+            metrics.RAFT_COMMIT_INDEX.sample(status.commit),
+            metrics.RAFT_APPLIED_INDEX.sample(status.applied),
+            metrics.RAFT_MEMBERS.sample(len(status.members)),
+            metrics.RAFT_MISSED_TICKS.sample(status.missed_ticks),
+            metrics.RAFT_LATENCY.sample_histogram(BOUNDS_S, latency.counts, round(latency.total_s, 6)),
+            metrics.CLUSTER_FEATURE_LEVEL.sample(store.feature_level),
+            metrics.MANAGER_FEATURE_LEVEL.sample(store.level),
+            metrics.MANAGER_SERVICES.sample(len(store.services)),
+            metrics.MANAGER_NETWORKS.sample(len(store.networks)),
+            metrics.MANAGER_SECRETS.sample(len(store.secrets)),
+            metrics.MANAGER_CONFIGS.sample(len(store.configs)),
+            metrics.MANAGER_NODES.sample_by("state", nodes),
+            metrics.MANAGER_TASKS.sample_by("state", tasks),
+            metrics.MANAGER_UPDATES.sample_by("state", updates),
+            metrics.LAST_BACKUP.sample(manager.backed_up_at // 10**9),
+        ]
+        if expiry := first_expiry(store):
+            out.append(metrics.CERTIFICATE_EXPIRY.sample(expiry // 10**9))
+        if losses := self.losses.count(manager):
+            out += [
+                metrics.HOSTS_THAT_MAY_BE_LOST.sample(losses.harmless),
+                metrics.HOSTS_UP.sample(losses.up),
+            ]
+        if manager.leadership is not None:
+            control = manager.leadership.control
+            samples = manager.leadership.dispatcher.query_usage(UsageQuery()).nodes
+            out += [
+                *usage_metrics.collect_services(store, samples),
+                metrics.CONTROL_PASSES.sample(control.passes),
+                metrics.CONTROL_REJECTED.sample(control.rejected),
+                metrics.CONTROL_FAULTS.sample(control.faults),
+                metrics.CONTROL_LAST_PASS.sample(round(control.last_pass_s, 6)),
+                metrics.MANAGER_SESSIONS.sample(len(manager.leadership.dispatcher.sessions)),
+                metrics.DOCTOR_FINDINGS.sample_by("code", manager.leadership.doctor.counts()),
+                metrics.DOCTOR_EXAMINED.sample(round(manager.leadership.doctor.examined_at, 3)),
+            ]
+        return out
+
+
+def first_expiry(store: Store) -> int:
+    """When the first certificate expires, nanoseconds since the epoch; 0 if none is known.
+
+    Nodes that are down renew theirs when they come back.
+    """
+    up = (node for node in store.nodes.all() if node.status.state != NodeState.DOWN)
+    return min((node.cert_not_after for node in up if node.cert_not_after), default=0)

@@ -15,6 +15,7 @@ PREFIX = "swarm-agent.volume."
 SECOND = 1_000_000_000
 MAX_STANDBYS = 4
 CONSISTENCIES = ("snapshot", "stop", "dump")
+_BACKENDS = ("sftp:", "rest:", "s3:", "b2:", "azure:", "gs:", "swift:", "rclone:")
 _RETENTION = re.compile(r"(last|hourly|daily|weekly|monthly|yearly)=([1-9][0-9]{0,5})")
 
 
@@ -27,6 +28,9 @@ class BackupPolicy(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     consistency: str = ""
     command: tuple[str, ...] = ()  # consistency "dump"
     keep: tuple[tuple[str, int], ...] = ()  # restic's --keep-* options; empty: keep everything
+    restore_command: tuple[str, ...] = ()  # turns a dump into the volume's files
+    timeout: int = 3600 * SECOND  # of a backup, and so of the stop that it may need
+    volumes: tuple[str, ...] = ()  # with or without the stack's prefix; empty: all
 
 
 class VolumePolicy(NamedTuple):
@@ -54,12 +58,27 @@ def parse_interval(value: str) -> int:
     return interval
 
 
+def parse_repository(value: str) -> str:
+    """The errors omit the value, which may contain a password."""
+    location = value.strip().removeprefix("local:")
+    if not location.startswith(("/", *_BACKENDS)) or location in _BACKENDS or not location.isprintable():
+        raise ValueError(f"must be an absolute path, or a location that begins with {', '.join(_BACKENDS)}")
+    if re.search(r"://[^/@]*:[^@]*@", location):
+        raise ValueError(
+            "must not contain a password: set RESTIC_REST_USERNAME and RESTIC_REST_PASSWORD, or the "
+            "backend's variables, in the env-secret"
+        )
+    return location
+
+
 def parse_retention(value: str) -> tuple[tuple[str, int], ...]:
     rules = []
     for part in value.split(","):
         match = _RETENTION.fullmatch(part.strip())
         if match is None:
             raise ValueError(f"{part!r} is not a retention rule: write it like last=3,daily=7,monthly=12")
+        if match[1] in dict(rules):
+            raise ValueError(f"{match[1]} is given twice")
         rules.append((match[1], int(match[2])))
     return tuple(rules)
 
@@ -102,6 +121,8 @@ def _build_backup(given: dict[str, Any], policy: VolumePolicy) -> BackupPolicy:
     backup = BackupPolicy(**given)
     if bool(backup.command) != (backup.consistency == "dump"):
         raise _reject("backup.command", "is required with consistency dump, and allowed only with it")
+    if backup.restore_command and not backup.command:
+        raise _reject("backup.restore-command", "is allowed only with consistency dump")
     if backup.consistency == "snapshot" and not policy.standbys:
         raise _reject("backup.consistency", f"is snapshot, which needs a btrfs volume: set {PREFIX}standbys")
     if "timezone" in given and not backup.schedule:

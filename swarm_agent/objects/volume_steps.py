@@ -60,6 +60,7 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     backup: BackupPolicy | None = None
     backup_id: str = ""
     backup_of: str = ""
+    cluster_id: str = ""  # retention applies only to the backups of this swarm
     password: bytes = b""  # the content of ``backup.secret``
     environment: bytes = b""  # the content of ``backup.env_secret``
     container: str = ""  # id of the running task's container, for a dump

@@ -155,7 +155,7 @@ class ContainerController:
         ]
         if not wanted:
             return
-        holders = await self._network.port_holders()
+        holders = await self._network.port_holders(shared=False)
         held = [
             ports.not_taken(key, [(self._contents.node_name, holders[key])])
             for key in wanted

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from swarm_agent.network.model.contract import NetworkView
 from swarm_agent.network.model.plan import port_plan
 from swarm_agent.objects.examination import PortReport
+from swarm_agent.objects.handover import is_engine
 from swarm_agent.objects.ports import PortKey
 
 CONNECT_S = 2.0
@@ -43,6 +44,7 @@ async def port_report(
     tried = here if port[0] == "tcp" else []
     whys = await asyncio.gather(*(connect(address, plan.target) for address in tried))
     answers = dict(zip(tried, whys, strict=True))
-    if port in holders:  # other nodes may send requests to the tasks here all the same
+    overridden = plan.handover and plan.backends and is_engine(holders.get(port, ""))
+    if port in holders and not overridden:  # other nodes may send requests to the tasks here all the same
         return PortReport(holder=holders[port], answers=answers)
     return PortReport(backends=plan.backends, ipv6=plan.ipv6, answers=answers)

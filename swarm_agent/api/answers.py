@@ -110,6 +110,13 @@ class HeldPortView(ApiAnswer, frozen=True, kw_only=True):
     holder: str
 
 
+class PortHandoverView(ApiAnswer, frozen=True, kw_only=True):
+    """Whether the node serves a service's ports in place of Docker Swarm: standby, serving or blocked."""
+
+    state: str
+    draining: bool
+
+
 class NodeDescriptionView(ApiAnswer, frozen=True, kw_only=True):
     hostname: str
     platform: NodePlatformView
@@ -117,6 +124,7 @@ class NodeDescriptionView(ApiAnswer, frozen=True, kw_only=True):
     engine: EngineView
     tls_info: TLSInfoView = msgspec.field(name="TLSInfo")
     held_ports: Maybe[list[HeldPortView]] = UNSET
+    port_handover: Maybe[dict[str, PortHandoverView]] = UNSET
     agent_version: Maybe[str] = UNSET
 
 

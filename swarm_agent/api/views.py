@@ -161,6 +161,10 @@ def node(record: Node, roots: Mapping[str, bytes], health: ManagerHealth | None)
         },
         "Status": {"State": record.status.state.word, "Addr": record.status.addr},
     }
+    if about.port_handover:
+        out["Description"]["PortHandover"] = {
+            id_: {"State": one.state, "Draining": one.draining} for id_, one in about.port_handover.items()
+        }
     message = record.status.message or about.trouble or about.manager_trouble
     if message:
         out["Status"]["Message"] = message

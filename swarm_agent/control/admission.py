@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from swarm_agent.objects import defaults, ports
+from swarm_agent.objects import defaults, handover, ports
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.ports import PortKey
@@ -43,17 +43,17 @@ def must_not_be_the_swarms(
 
 def held(view: View, spec: ServiceSpec) -> list[str]:
     """A warning for each port in the spec that some ready node does not publish because a program on the host holds it."""
-    return _sentences(view, [(defaults.protocol(p), p.published_port or 0) for p in _stated(spec)])
+    return _sentences(view, spec, [(defaults.protocol(p), p.published_port or 0) for p in _stated(spec)])
 
 
 def held_ingress(view: View, service: Service) -> list[str]:
     """As :func:`held`, for a service's ingress ports, including automatically assigned ones."""
-    return _sentences(view, _ingress(service))
+    return _sentences(view, service.spec, _ingress(service))
 
 
 def ingress_holders(view: View, service: Service) -> dict[PortKey, list[tuple[str, str]]]:
     """The nodes on which a service's ingress ports are held, and by which programs."""
-    return _where(view, _ingress(service))
+    return _where(view, service.spec, _ingress(service))
 
 
 def held_everywhere(view: View, service: Service) -> set[PortKey]:
@@ -62,25 +62,26 @@ def held_everywhere(view: View, service: Service) -> set[PortKey]:
     if not wanted:
         return set()
     up = sum(1 for node in view.nodes.all() if node.status.state == NodeState.READY)
-    return {key for key, where in _where(view, wanted).items() if len(where) == up}
+    return {key for key, where in _where(view, service.spec, wanted).items() if len(where) == up}
 
 
-def _sentences(view: View, wanted: list[PortKey]) -> list[str]:
-    found = _where(view, wanted)
+def _sentences(view: View, spec: ServiceSpec, wanted: list[PortKey]) -> list[str]:
+    found = _where(view, spec, wanted)
     return [ports.not_taken(key, found[key]) for key in wanted if key in found]
 
 
-def _where(view: View, wanted: list[PortKey]) -> dict[PortKey, list[tuple[str, str]]]:
+def _where(view: View, spec: ServiceSpec, wanted: list[PortKey]) -> dict[PortKey, list[tuple[str, str]]]:
     """For each held port, the ready nodes on which it is held, sorted by name, each with the program that holds it."""
     found: dict[PortKey, list[tuple[str, str]]] = {}
     if not wanted:
         return found
     keys = set(wanted)
+    shared = handover.LABEL in spec.labels
     for node in sorted(view.nodes.all(), key=lambda n: (n.description.hostname, n.id)):
         if node.status.state != NodeState.READY:
             continue
         for port in node.description.held_ports:
-            if ports.key(port) in keys:
+            if ports.key(port) in keys and not (shared and handover.is_engine(port.holder)):
                 name = node.description.hostname or node.id
                 found.setdefault(ports.key(port), []).append((name, port.holder))
     return found

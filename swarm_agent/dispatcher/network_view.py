@@ -492,7 +492,7 @@ def _shown_of_task(task: Task) -> tuple[object, ...]:
 
 def _shown_of_service(service: Service) -> tuple[object, ...]:
     chosen = options(service.spec.labels)
-    routing = (chosen.balance, chosen.publish_tasks, chosen.publish_addresses)
+    routing = (chosen.balance, chosen.publish_tasks, chosen.publish_addresses, chosen.publish_handover)
     return (service.endpoint, service.revision_id, service.spec.name, defaults.is_job(service.spec), routing)
 
 

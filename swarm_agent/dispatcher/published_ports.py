@@ -124,6 +124,7 @@ def published(service: Service | None, mode: str) -> tuple[PublishedPort, ...]:
             by_source=chosen.balance == "source",
             tasks=chosen.publish_tasks,
             addresses=chosen.publish_addresses,
+            handover=chosen.publish_handover,
         )
         for port in service.endpoint.ports
         if defaults.publish_mode(port) == mode and port.published_port

@@ -19,6 +19,7 @@ from swarm_agent.agent.attachments import Attachments
 from swarm_agent.agent.describe import Certified, describe, volume_events
 from swarm_agent.agent.engine_client import Engine
 from swarm_agent.agent.engine_tunnel import open_tunnel
+from swarm_agent.agent.handover_reporter import HandoverReporter
 from swarm_agent.agent.held_ports import HeldPorts
 from swarm_agent.agent.lease import Lease
 from swarm_agent.agent.log_sender import LogSender
@@ -118,6 +119,7 @@ class LocalMember:
         self._attach_clients = ManagerClients(lambda addr: environment.rpc.client(addr, self.identity))
         self._logs = LogSender(engine, self._readers)
         self.views = NetworkApplier(network, environment.echoes)
+        self._handover = HandoverReporter(network, self.views, self._tell)
         attachment_client = AttachmentClient(
             node_files.membership.node_id, self._ask_about_containers, lambda: self.views.done
         )
@@ -203,6 +205,7 @@ class LocalMember:
         self._spawn(self._watch_trouble(), "trouble")
         self._spawn(self._watch_volumes(), "volume events")
         self._spawn(self._watch_ports(), "ports of the host")
+        self._spawn(self._handover.run(), "port handover")
         self._spawn(self.managing.certificate.keep(), "certificate")
         self._spawn(self.attachments.run(), "attachments")
         self._spawn(self.usage.run(), "resource usage")
@@ -390,7 +393,10 @@ class LocalMember:
 
     def _whole_description(self) -> NodeDescription:
         return msgspec.structs.replace(
-            self._description, trouble=self._room.trouble, manager_trouble=self.managing.trouble
+            self._description,
+            trouble=self._room.trouble,
+            manager_trouble=self.managing.trouble,
+            port_handover=self._handover.status,
         )
 
     def _tell(self) -> None:
@@ -409,6 +415,7 @@ class LocalMember:
 
     async def network(self, view: NetworkView) -> None:
         self.views.take(view)
+        self._handover.take(view)
 
     async def node_changed(self, node: Node) -> None:
         self.worker.node_changed(node)

@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from swarm_agent.objects import volume_options
+from swarm_agent.objects import handover, volume_options
 from swarm_agent.objects.driver_options import get_sysctls
 from swarm_agent.objects.records import Revision
 from swarm_agent.objects.specs import ServiceSpec
@@ -56,10 +56,16 @@ LEVELS: dict[int, Level] = {
     LEVEL_5: Level(
         (
             "moving, backing up and replicating volumes",
+            "the handover of published ports from and to a Docker Swarm",
             # one line for each addition
         ),
         in_spec=lambda spec: next(
-            (f"the label {key}" for key in spec.labels if key.startswith(volume_options.PREFIX)), ""
+            (
+                f"the label {key}"
+                for key in spec.labels
+                if key.startswith((volume_options.PREFIX, handover.LABEL))
+            ),
+            "",
         ),
     ),
 }

@@ -21,6 +21,7 @@ import msgspec
 from swarm_agent.objects import volume_options
 from swarm_agent.objects.durations import parse_duration
 from swarm_agent.objects.errors import UNDECODABLE, InvalidSpec
+from swarm_agent.objects.handover import parse_nodes
 
 PREFIX = "swarm-agent."
 EXEC = f"{PREFIX}exec"
@@ -107,6 +108,7 @@ class Options(NamedTuple):
     publish_addresses: tuple[
         str, ...
     ] = ()  # subnets; a host serves published ports at its addresses in them. Empty: at all
+    publish_handover: tuple[str, ...] = ()  # see ``handover``
     rebalance: str = "advise"
     min_healthy: MinHealthy | None = None
     depends_on: tuple[Dependency, ...] = ()
@@ -331,6 +333,7 @@ _KEYS: dict[str, tuple[str, Callable[[str], Any]]] = {
     "balance": ("balance", _word(*BALANCES)),
     "publish.tasks": ("publish_tasks", _word(*PUBLISHED_TASKS)),
     "publish.addresses": ("publish_addresses", _subnets),
+    "publish.handover": ("publish_handover", parse_nodes),
     "rebalance": ("rebalance", _word(*REBALANCES)),
     "min-healthy": ("min_healthy", _min_healthy),
     "depends-on": ("depends_on", _dependencies),

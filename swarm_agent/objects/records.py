@@ -122,6 +122,13 @@ class HeldPort(Part, frozen=True, kw_only=True):
     holder: str = ""  # for people: "sshd"
 
 
+class PortHandover(Part, frozen=True, kw_only=True):
+    """Which swarm serves a service's published ports on a node, see ``handover``."""
+
+    state: str
+    draining: bool = False  # TCP connections through this node are still open on the other side
+
+
 class HostSubnet(Part, frozen=True, kw_only=True):
     """A subnet that the host itself uses, through an address or a route."""
 
@@ -180,6 +187,7 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     tunnel_key: bytes = b""  # its public key of WireGuard, for encrypted networks; empty: it can have none
     tunnel_port: int = 0  # where it is reached for these, UDP
     other_swarm: str = ""  # the state of the engine's own swarm mode; "" if it is not used
+    port_handover: dict[str, PortHandover] = {}  # by service id (feature level 5)
 
 
 class NodeStatus(Part, frozen=True, kw_only=True):

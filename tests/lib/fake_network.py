@@ -19,8 +19,9 @@ from swarm_agent.network.model.contract import AttachRequest, ContainerNetwork, 
 from swarm_agent.network.model.plan import Left, Plan, attached_task, missing_for, plan
 from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.examination import Trouble
+from swarm_agent.objects.handover import is_engine, select_state
 from swarm_agent.objects.local_networks import name_in_engine
-from swarm_agent.objects.records import HostNet
+from swarm_agent.objects.records import HostNet, PortHandover
 
 
 class FakeNodeNetwork:
@@ -99,8 +100,17 @@ class FakeNodeNetwork:
     async def ports_changed(self) -> bool:
         return self.view is not None and self._not_taken(self.view) != self._taken_from
 
-    async def port_holders(self) -> dict[PortKey, str]:
-        return dict(self.holders)
+    async def port_holders(self, *, shared: bool = True) -> dict[PortKey, str]:
+        ports = () if shared or self.view is None else self.view.ports
+        ignored = {(p.protocol, p.published) for p in ports if p.handover}
+        return {key: who for key, who in self.holders.items() if not (key in ignored and is_engine(who))}
+
+    async def read_handover(self) -> dict[str, PortHandover]:
+        return {
+            p.service_id: PortHandover(state=select_state(p.handover, self.view.node_id))
+            for p in (self.view.ports if self.view is not None else ())
+            if p.handover
+        }
 
     async def detach(self, task_id: str) -> None:
         self._called("detach", task_id)

@@ -227,6 +227,7 @@ class WholeView:
                 by_source=chosen.balance == "source",
                 tasks=chosen.publish_tasks,
                 addresses=chosen.publish_addresses,
+                handover=chosen.publish_handover,
             )
             for port in (service.endpoint and service.endpoint.ports) or ()
             if defaults.publish_mode(port) == mode and port.published_port

@@ -57,6 +57,7 @@ ATTACHMENTS = ("a1", "a2")
 LABELS: tuple[dict[str, str], ...] = (
     {},
     {"swarm-agent.balance": "source"},
+    {"swarm-agent.publish.handover": "none"},
     {"swarm-agent.publish.tasks": "local", "swarm-agent.publish.addresses": "127.0.0.1"},
 )
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from swarm_agent.control.names import named_service
 from swarm_agent.control.scheduler.usage import ClusterUsage, NodeUsage
-from swarm_agent.objects import defaults, encryption, features, ports
+from swarm_agent.objects import defaults, encryption, features, handover, ports
 from swarm_agent.objects.constraints import node_matches
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.errors import InvalidSpec
@@ -48,6 +48,7 @@ class Requirements(NamedTuple):
     ports: tuple[tuple[str, int], ...] = ()  # (protocol, port) on the host
     addressed: bool = False  # whether it needs an address on the node network
     level: int = features.FIRST  # the feature level that the agent needs
+    shares_ports: bool = False  # whether the engine may hold ``ports``, during their handover
 
 
 class Preferences(NamedTuple):
@@ -92,8 +93,14 @@ def demand_of(revision: Revision, view: View) -> Requirements:
         platforms=_platforms(revision),
         ports=tuple(sorted(set(ports.host_ports(revision)))),
         addressed=addressed,
+        shares_ports=is_handed_over(revision, view),
         level=features.needed_by(revision),
     )
+
+
+def is_handed_over(revision: Revision, view: View) -> bool:
+    service = view.services.get(revision.service_id)
+    return service is not None and handover.LABEL in service.spec.labels
 
 
 def _platforms(revision: Revision) -> tuple[tuple[str, str], ...]:
@@ -231,7 +238,10 @@ def static_refusal(requirements: Requirements, node: Node) -> str:
 def held_ports(requirements: Requirements, node: Node) -> list[HeldPort]:
     """The required host-mode ports that programs on the node's host hold."""
     return [
-        held for held in node.description.held_ports if (held.protocol, held.number) in requirements.ports
+        held
+        for held in node.description.held_ports
+        if (held.protocol, held.number) in requirements.ports
+        and not (requirements.shares_ports and handover.is_engine(held.holder))
     ]
 
 

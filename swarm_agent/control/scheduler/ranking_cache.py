@@ -10,7 +10,13 @@ from __future__ import annotations
 from collections import OrderedDict
 from typing import Any
 
-from swarm_agent.control.scheduler.feasibility import Preferences, Requirements, demand_of, wish_refusal
+from swarm_agent.control.scheduler.feasibility import (
+    Preferences,
+    Requirements,
+    demand_of,
+    is_handed_over,
+    wish_refusal,
+)
 from swarm_agent.control.scheduler.feasible_nodes import ANY, FeasibleNodes, Rank
 from swarm_agent.control.scheduler.ranking import Ranking, is_simple
 from swarm_agent.control.scheduler.usage import ClusterUsage
@@ -43,7 +49,7 @@ class RankingCache:
             self._all_encrypted = not self._all_encrypted
             self.forget_requirements()
         found = self._demands.get(revision.id)
-        if found is None:
+        if found is None or (found.ports and found.shares_ports != is_handed_over(revision, view)):
             found = self._demands[revision.id] = demand_of(revision, view)
         return found
 

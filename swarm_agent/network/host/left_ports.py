@@ -5,12 +5,15 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
+from swarm_agent.network.host.handover_status import HandoverStatus
 from swarm_agent.network.kernel.sockets import HostSockets, Seen, Yielded
-from swarm_agent.network.model.contract import PortKey
-from swarm_agent.network.model.plan import Left
+from swarm_agent.network.model.contract import PortKey, PublishedPort
+from swarm_agent.network.model.plan import Left, Plan
 from swarm_agent.network.state_files import PortsEntry, StateFiles
+from swarm_agent.objects.handover import is_engine
+from swarm_agent.objects.records import PortHandover
 
 log = logging.getLogger(__name__)
 
@@ -24,6 +27,16 @@ class LeftPorts:
         self._yielded = Yielded()
         self.published: frozenset[PortKey] = frozenset()
         self.left = Left()
+        self._shared: dict[PortKey, str] = {}  # service ids of the ports that are being handed over
+        self._blocked: frozenset[PortKey] = frozenset()  # those left to a program other than the engine
+        self._handover = HandoverStatus()
+
+    def publish(self, ports: Sequence[PublishedPort]) -> None:
+        self.published = frozenset((p.protocol, p.published) for p in ports)
+        self._shared = {(p.protocol, p.published): p.service_id for p in ports if p.handover}
+
+    def read_handover(self, applied: Plan) -> dict[str, PortHandover]:
+        return self._handover.read(self._shared, applied)
 
     def remember(self) -> None:
         """Take up what was written before this daemon started."""
@@ -32,20 +45,27 @@ class LeftPorts:
 
     def write(self, taken: Iterable[PortKey]) -> None:
         """``taken``: the published ports that the swarm serves here, which netd holds."""
-        self._journal.put_ports(PortsEntry(tuple(sorted(taken)), tuple(sorted(self._yielded.ports))))
+        hold = sorted(key for key in taken if key not in self._shared)
+        self._journal.put_ports(PortsEntry(tuple(hold), tuple(sorted(self._yielded.ports))))
 
-    def seen(self) -> Seen:
-        return self._sockets.seen(lambda: set(self._journal.get_holds().inodes))
+    def seen(self, *, shared: bool = True) -> Seen:
+        """``shared``: include the ports that the engine holds during their handover."""
+        seen = self._sockets.seen(lambda: set(self._journal.get_holds().inodes))
+        ignored = () if shared else self._shared
+        holders = {key: who for key, who in seen.holders.items() if not (key in ignored and is_engine(who))}
+        return Seen(holders, seen.inward)
 
     def look(self) -> Left:
-        seen = self.seen() if self.published else Seen({}, frozenset())
+        seen = self.seen(shared=False) if self.published else Seen({}, frozenset())
         before = self._yielded.ports
+        self._yielded.forget(self._shared.keys() - self._blocked)
         found = self._yielded.look(self.published, seen.holders, time.monotonic())
+        self._blocked = found.intersection(self._shared)
         for protocol, number in sorted(found - before):
             log.warning(
                 f"published port {number}/{protocol} is not published on this host: {seen.holders.get((protocol, number))} holds it"
             )
-        for protocol, number in sorted((before - found) & self.published):
+        for protocol, number in sorted((before - found).difference(self._shared) & self.published):
             log.info(f"published port {number}/{protocol} is free again: publishing it on this host")
         self.left = Left(found, seen.inward & self.published)
         return self.left

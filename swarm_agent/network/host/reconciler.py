@@ -104,7 +104,7 @@ from swarm_agent.network.state_files import (
 from swarm_agent.objects.errors import FailedPrecondition, Unavailable
 from swarm_agent.objects.examination import Trouble
 from swarm_agent.objects.ipv6 import NODE_SUBNETS6, Subnets6
-from swarm_agent.objects.records import HostNet
+from swarm_agent.objects.records import HostNet, PortHandover
 from swarm_agent.objects.underlay import WIREGUARD_PORT
 
 log = logging.getLogger(__name__)
@@ -173,7 +173,7 @@ class HostNetwork:
         async with self._lock:
             bridges = await self._engine.known_bridges()
             try:
-                self._ports.published = frozenset((p.protocol, p.published) for p in view.ports)
+                self._ports.publish(view.ports)
                 wanted = await self._run(
                     lambda: plan(
                         view,
@@ -273,8 +273,12 @@ class HostNetwork:
     async def ports_changed(self) -> bool:
         return await self._run(self._serves_otherwise)
 
-    async def port_holders(self) -> dict[PortKey, str]:
-        return (await self._run(self._ports.seen)).holders
+    async def port_holders(self, *, shared: bool = True) -> dict[PortKey, str]:
+        return (await self._run(lambda: self._ports.seen(shared=shared))).holders
+
+    async def read_handover(self) -> dict[str, PortHandover]:
+        async with self._lock:
+            return await self._run(lambda: self._ports.read_handover(self._current))
 
     def use_key(self, private_key: bytes) -> None:
         self._encryption.use_key(private_key)
@@ -593,6 +597,3 @@ class HostNetwork:
 def _broken(network_id: str, what: str) -> Trouble:
     entry = f"network {network_id}" if network_id else "the node's networks"
     return Trouble(code="NETWORK_BROKEN", entry=entry, what=what)
-
-
-__all__ = ["HostNetwork", "NetworkError"]

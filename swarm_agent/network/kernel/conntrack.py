@@ -31,6 +31,8 @@ log = logging.getLogger(__name__)
 
 _GET, _DELETE = 0x101, 0x102
 _CTA_TUPLE_ORIG, _CTA_ID, _CTA_ZONE = 1, 12, 18
+_CTA_PROTOINFO, _CTA_PROTOINFO_TCP, _CTA_PROTOINFO_TCP_STATE = 4, 1, 1
+_TCP_OPEN = range(2, 6)  # SYN_RECV, ESTABLISHED, FIN_WAIT and CLOSE_WAIT
 _PROTOCOLS = {6: "tcp", 17: "udp", 132: "sctp"}
 # A tuple attribute without its headers: source, destination, protocol, source port, destination port.
 # A busy host has too many entries to parse each nested attribute.
@@ -68,6 +70,24 @@ def _extend_half_closed_timeout(netns: str | None) -> None:
 def cut(netns: str | None, cuts: Sequence[Cut], subnets6: Subnets6) -> None:
     if cuts:
         _delete(netns, match_cuts(cuts), subnets6)
+
+
+def list_open() -> list[TrackedFlow]:
+    """Return the host's TCP connections that can still carry data. Errors are logged."""
+    try:
+        with Netlink(NETLINK_NETFILTER) as kernel:
+            flows = (found for family in _TUPLES for found in _list_flows(kernel, family, NODE_SUBNETS6))
+            return [flow for flow, entry in flows if flow.protocol == "tcp" and _is_open(entry)]
+    except OSError as error:
+        log.warning(f"cannot list open connections (needs nf_conntrack_netlink): {error}")
+        return []
+
+
+def _is_open(entry: bytes) -> bool:
+    value = entry[4:]
+    for kind in (_CTA_PROTOINFO, _CTA_PROTOINFO_TCP, _CTA_PROTOINFO_TCP_STATE):
+        value = attributes(value).get(kind, b"")
+    return bool(value) and value[0] in _TCP_OPEN
 
 
 def _delete(netns: str | None, matches: FlowFilter, subnets6: Subnets6) -> None:

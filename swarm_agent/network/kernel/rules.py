@@ -345,7 +345,7 @@ def _list_port_elements(
     """The elements of the host's sets and maps of ports, by name."""
     return {
         "ports": [f"{g.protocol} . {n} : goto {chain}" for chain, g in groups.items() for n in g.targets],
-        "closed": [_port_key(key) for key, port in ports.items() if not port.backends],
+        "closed": [_port_key(key) for key, port in ports.items() if not (port.backends or port.handover)],
         "spared": [_port_key(key) for key, port in ports.items() if port.spared],
     }
 

@@ -201,6 +201,11 @@ class Yielded:
         for key in ports:
             self._seen[key] = now
 
+    def forget(self, ports: Iterable[PortKey]) -> None:
+        """Do not wait for the programs that held these ports to return."""
+        for key in ports:
+            self._seen.pop(key, None)
+
     def look(
         self, published: Collection[PortKey], holders: Mapping[PortKey, str], now: float
     ) -> frozenset[PortKey]:

@@ -12,7 +12,7 @@ from typing import Any, Protocol
 from msgspec import Struct
 
 from swarm_agent.objects.examination import Trouble
-from swarm_agent.objects.records import HostNet, NetworkSubnet
+from swarm_agent.objects.records import HostNet, NetworkSubnet, PortHandover
 from swarm_agent.objects.specs import NetworkCreate
 from swarm_agent.objects.underlay import Underlay
 
@@ -87,7 +87,7 @@ class VirtualIP(Struct, frozen=True, array_like=True):
 
 
 class PublishedPort(Struct, frozen=True, array_like=True):
-    """``draining``: backends that get no new connections but keep their existing ones. The last three fields are a service's options
+    """``draining``: backends that get no new connections but keep their existing ones. The last four fields are a service's options
     (``objects.options``)."""
 
     service_id: str
@@ -100,6 +100,7 @@ class PublishedPort(Struct, frozen=True, array_like=True):
     by_source: bool = False
     tasks: str = "all"
     addresses: tuple[str, ...] = ()
+    handover: tuple[str, ...] = ()
 
 
 class TaskAddress(Struct, frozen=True, array_like=True):
@@ -192,8 +193,15 @@ class NodeNetwork(Protocol):
         otherwise."""
         ...
 
-    async def port_holders(self) -> dict[PortKey, str]:
-        """The ports that programs of this host hold and the swarm cannot use, with a description of the program."""
+    async def port_holders(self, *, shared: bool = True) -> dict[PortKey, str]:
+        """The ports that programs of this host hold and the swarm cannot use, with a description of the program.
+
+        ``shared``: include those that the engine holds during their handover.
+        """
+        ...
+
+    async def read_handover(self) -> dict[str, PortHandover]:
+        """The applied state of the ports that are being handed over, by service id."""
         ...
 
     def use_key(self, private_key: bytes) -> None:

@@ -29,6 +29,7 @@ from swarm_agent.network.model.contract import (
     VirtualIP,
     netns_of,
 )
+from swarm_agent.objects.handover import STANDBY, select_state
 from swarm_agent.objects.ipv6 import NODE_SUBNET, SMALLEST_IPV6_MTU, Subnets6, ipv6_of
 from swarm_agent.objects.local_networks import BRIDGE
 from swarm_agent.objects.records import NetworkSubnet, ipv6_subnets
@@ -163,6 +164,7 @@ class PortPlan(Struct, frozen=True):
     by_source: bool = False
     addresses: tuple[str, ...] = ()
     ipv6: bool = False
+    handover: str = ""  # if set, the port is shared with a Docker Swarm, and neither refused nor bound
 
 
 class Left(Struct, frozen=True):
@@ -503,9 +505,12 @@ def _ports(view: NetworkView, own: ipaddress.IPv4Network, *, ipv6: bool) -> dict
     ports: dict[PortKey, PortPlan] = {}
     # Managers prevent two services on one port. If it happens anyway, the lowest service id wins on every host.
     for port in sorted(view.ports, key=lambda p: (p.service_id, p.protocol, p.published), reverse=True):
+        state = select_state(port.handover, view.node_id)
+        ready = () if state == STANDBY else port.backends
         ports[port.protocol, port.published] = PortPlan(
             port.target,
-            *select(port.backends, port.draining, port.mode, port.tasks),
+            *select(ready, port.draining if ready else port.draining + port.backends, port.mode, port.tasks),
+            handover=state,
             by_source=port.by_source,
             addresses=port.addresses,
             ipv6=everywhere and not port.addresses,

@@ -1,0 +1,44 @@
+"""Keeps the status of port handovers current for the node's description."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+
+from swarm_agent.agent.network_applier import NetworkApplier
+from swarm_agent.network.model.contract import NetworkView, NodeNetwork
+from swarm_agent.objects.records import PortHandover
+
+DRAINING_POLL_S = 0.5
+POLL_S = 2.0  # another program may bind or release a port, and a failed apply is retried
+
+
+class HandoverReporter:
+    """Idle unless a service has the handover label. ``changed`` is called after ``status`` changes."""
+
+    def __init__(self, network: NodeNetwork, views: NetworkApplier, changed: Callable[[], None]) -> None:
+        self._network = network
+        self._views = views
+        self._changed = changed
+        self._active = False
+        self._wake = asyncio.Event()
+        self.status: dict[str, PortHandover] = {}
+
+    def take(self, view: NetworkView) -> None:
+        was_active, self._active = self._active, any(port.handover for port in view.ports)
+        if was_active or self._active:
+            self._wake.set()
+
+    async def run(self) -> None:
+        while True:
+            interval = DRAINING_POLL_S if any(one.draining for one in self.status.values()) else POLL_S
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(interval if self._active or self.status else None):
+                    await self._wake.wait()
+            self._wake.clear()
+            await self._views.ready()
+            status = await self._network.read_handover()
+            if status != self.status:
+                self.status = status
+                self._changed()

@@ -5,6 +5,7 @@
 network (``dispatcher``), ``./run bench network`` packets beside the kernel's own ways (``network``), ``./run bench api`` calls in a swarm with many
 services, beside Docker's (``api``), ``./run bench dashboard`` what open pages cost (``dashboard``), ``./run bench playbook`` the way from bare hosts to a served request (``playbook``).
 ``./run bench usage`` measures what resource usage reports cost (``usage``).
+``./run bench scale`` compares thirty hosts (``scale``).
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from tests.bench import api, dashboard, dispatcher, loop, network, playbook, raft, scheduler, usage
+from tests.bench import api, dashboard, dispatcher, loop, network, playbook, raft, scale, scheduler, usage
 from tests.bench.report import render
 from tests.bench.sections import sections
 from tests.bench.subjects import Docker, Ours, Subject, cpu_seconds, floor, pss_mb, timed
@@ -233,6 +234,7 @@ def main() -> None:
         "api": api.main,
         "dashboard": dashboard.main,
         "playbook": playbook.main,
+        "scale": scale.main,
         "usage": usage.main,
     }.get("".join(sys.argv[1:2]))
     if alone is not None:

@@ -279,11 +279,13 @@ def swarm_lab(
     measured: bool = False,
     engines: Mapping[int, str] | None = None,
     source: Path = ROOT,
+    agents: bool = True,
 ) -> Iterator[Lab]:
     """Hosts with engine, netd and agent running, in no swarm yet. ``checked``: see ``SwarmHost``. ``measured``: log little, as in production.
 
     ``engines``: the engine release by host number, from ``releases.ENGINES``. The default is a mix, except in
     measured labs, whose figures must be comparable. ``SWARM_TEST_ENGINE`` replaces the default for all hosts.
+    Without ``agents``, hosts run only an engine, ready for Docker's swarm mode.
     """
     if engines is None:
         engines = {} if measured or "SWARM_TEST_ENGINE" in os.environ else MIXED_ENGINES
@@ -320,12 +322,14 @@ def swarm_lab(
             router.run("ip", "link", "set", f"h{number}", "master", "lan")
 
         def start(host: SwarmHost) -> None:
-            host.start_netd()
-            host.start_engine()
+            if agents:
+                host.start_netd()
+            host.start_engine(live_restore=agents)
             host.docker("import", str(image), f"{IMAGE}:1")
             host.docker("tag", f"{IMAGE}:1", f"{IMAGE}:2")
             host.docker("import", str(shell), SHELL)
-            host.start_agent()
+            if agents:
+                host.start_agent()
 
         side_by_side(start, lab.hosts.values())
         yield lab

@@ -1,0 +1,185 @@
+"""``./run bench scale``: real agents and engines on many hosts, beside Docker Swarm."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import os
+import platform
+import re
+import statistics
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from swarm_agent import __version__
+from tests.bench import scale_node
+from tests.bench.sections import write_section
+from tests.bench.subjects import Docker, Ours, cpu_seconds, pss_mb
+from tests.cluster.network.lab import ROOT, run, side_by_side, until
+from tests.cluster.swarm_lab import swarm_lab
+
+BEGIN = "<!-- from here on: written by ./run bench scale -->"
+SIDES = {"ours": Ours, "docker": Docker}
+SETTLE_S, IDLE_S = 8, 20
+EXTRA_SERVICES = 5
+ROWS = {
+    "small": "3 hosts: start 10 services, s",
+    "start": "{hosts} hosts: start {services} services, s",
+    "surplus": "surplus tasks",
+    "extra": "then one more service, s",
+    "extra_cpu": "its CPU time on all hosts, s",
+    "idle": "idle, all hosts together, % of a core",
+    "memory": "a worker's memory (PSS), MB",
+}
+
+
+@contextlib.contextmanager
+def open_swarm(kind, hosts):
+    """Yield a new swarm with three managers and an overlay."""
+    os.environ["DOCKER_SERVICE_PREFER_OFFLINE_IMAGE"] = "1"
+    with (
+        tempfile.TemporaryDirectory(prefix="scale") as folder,
+        swarm_lab(Path(folder), tuple(range(1, hosts + 1)), measured=True, agents=kind is Ours) as lab,
+    ):
+        swarm = kind(lab)
+        swarm.form()
+        join = {
+            "ListenAddr": "0.0.0.0:2377",
+            "RemoteAddrs": [f"{lab[1].address}:2377"],
+            "JoinToken": swarm.ok(1, "GET", "/swarm")["JoinTokens"]["Worker"],
+        }
+        for number in range(4, hosts + 1):
+            swarm.ok(number, "POST", "/swarm/join", join | {"AdvertiseAddr": lab[number].address})
+        until(
+            lambda: [node["Status"]["State"] for node in swarm.ok(1, "GET", "/nodes")] == ["ready"] * hosts,
+            "ready nodes",
+            120,
+        )
+        overlay = {"Name": "bench", "Driver": "overlay", "IPAM": {"Config": [{"Subnet": "10.50.0.0/20"}]}}
+        swarm.ok(1, "POST", "/networks/create", overlay)
+        time.sleep(min(SETTLE_S, hosts / 2))
+        yield swarm
+        # Otherwise the managers replace the tasks of each host that is removed.
+        if kind is Ours:
+            side_by_side(swarm.kill_control, lab.hosts)
+        else:
+            for service in swarm.ok(1, "GET", "/services"):
+                swarm.ok(1, "DELETE", f"/services/{service['ID']}")
+
+
+def start_services(swarm, numbers):
+    """Return the seconds until all run."""
+    started = time.monotonic()
+    for number in numbers:
+        endpoint = {"Ports": [{"TargetPort": 7000, "PublishedPort": 20000 + number}]}
+        swarm.create(1, f"s{number}", 1, template={"Networks": [{"Target": "bench"}]}, EndpointSpec=endpoint)
+    for number in numbers:
+        swarm.wait_running(1, f"s{number}", 1, 300)
+    return time.monotonic() - started
+
+
+def list_pids(swarm, hosts):
+    return [pid for number in hosts for pid in {*swarm.pids(number), swarm.lab[number].engine.pid}]
+
+
+def measure(kind, hosts, services):
+    with open_swarm(kind, 3) as swarm:
+        result = {"small": start_services(swarm, range(10))}
+    with open_swarm(kind, hosts) as swarm:
+        pids = list_pids(swarm, swarm.lab.hosts)
+        result["start"] = start_services(swarm, range(services))
+        time.sleep(SETTLE_S)
+        before = cpu_seconds(pids)
+        time.sleep(IDLE_S)
+        result["idle"] = 100 * (cpu_seconds(pids) - before) / IDLE_S
+        result["memory"] = pss_mb(list_pids(swarm, [hosts]))
+        before = cpu_seconds(pids)
+        times = [start_services(swarm, [services + n]) for n in range(EXTRA_SERVICES)]
+        time.sleep(2)  # the other hosts are still applying the last change
+        result["extra"] = statistics.median(times)
+        result["extra_cpu"] = (cpu_seconds(pids) - before) / EXTRA_SERVICES
+        result["surplus"] = len(swarm.ok(1, "GET", "/tasks")) - services - EXTRA_SERVICES
+    return result
+
+
+def format_row(label, first, second):
+    """Each column's median and range, and the ratio of the medians."""
+    cells = [
+        f"{statistics.median(values):.3g} ({min(values):.3g} to {max(values):.3g})" if values else "-"
+        for values in (first, second)
+    ]
+    divisor = statistics.median(second) if first and second else 0
+    ratio = f"{statistics.median(first) / divisor:.2f}" if divisor else "-"
+    return f"| {label} | {' | '.join(cells)} | {ratio} |"
+
+
+def describe_machine():
+    model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
+    engine = run("dockerd", "--version").split()[2].rstrip(",")
+    return (
+        f"{os.cpu_count()} cores ({model[1] if model else platform.machine()}), Linux {platform.release()},\n"
+        f"swarm-agent {__version__}, Python {platform.python_version()}, Docker Engine {engine}"
+    )
+
+
+def render(argv, options, results, node):
+    rows = "\n".join(
+        format_row(label.format(**vars(options)), *([one[key] for one in results[side]] for side in SIDES))
+        for key, label in ROWS.items()
+    )
+    node_rows = "\n".join(
+        format_row(label, *([one[key] for one in node[size]] for size in scale_node.SIZES))
+        for key, label in scale_node.ROWS.items()
+    )
+    caveat = "\nThe kernel has no IPVS, so Docker Swarm programs no load balancer, which favours it."
+    return f"""## Thirty hosts
+
+`{" ".join(["./run bench scale", *argv])}`, on {describe_machine()}.
+Median of {options.runs} runs, with the range.
+
+Real agents and engines run in namespaces, with three managers. Each service has one replica and one published
+port, on a shared overlay. CPU and memory include `dockerd` on both sides, but no child processes.\
+{"" if Path("/proc/net/ip_vs").exists() else caveat}
+
+| what | swarm-agent | Docker Swarm | ratio (ours / Docker's) |
+|---|---|---|---|
+{rows}
+
+One node's network code and `swarm-agent-net`, with kernel time. The services run on 29 other nodes.
+
+| CPU time, ms | 1,000 services | 100 services | ratio |
+|---|---|---|---|
+{node_rows}
+"""
+
+
+def main(argv):
+    parser = argparse.ArgumentParser(
+        prog="./run bench scale",
+        allow_abbrev=False,
+        description="Updates docs/benchmarks.md after measuring both sides on 30 hosts.",
+    )
+    parser.add_argument("--hosts", type=int, default=30, help="4 to 250 (default 30)")
+    parser.add_argument("--services", type=int, default=100, help="1 to 1000 (default 100)")
+    parser.add_argument("--runs", type=int, default=3, help="each on new hosts (default 3)")
+    parser.add_argument("--only", choices=(*SIDES, "node"), help="one side, or the single node")
+    options = parser.parse_args(argv)
+    if not (4 <= options.hosts <= 250 and 1 <= options.services <= 1000 and options.runs >= 1):
+        parser.error("--hosts must be 4 to 250, --services 1 to 1000, and --runs at least 1")
+    if os.geteuid():
+        sys.exit("./run bench scale needs root: it creates hosts and engines")
+    results = {side: [] for side in SIDES}
+    node = {size: [] for size in scale_node.SIZES}
+    for _ in range(options.runs):
+        for side, kind in SIDES.items():
+            if options.only in (None, side):
+                results[side].append(measure(kind, options.hosts, options.services))
+                print(f"{kind.name}: {results[side][-1]}", flush=True)
+        for size in node if options.only in (None, "node") else ():
+            node[size].append(scale_node.measure(size))
+    text = render(argv, options, results, node)
+    print(text)
+    if options.only is None and options.hosts == 30:
+        write_section(ROOT / "docs" / "benchmarks.md", BEGIN, text)

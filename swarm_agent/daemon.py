@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import uvloop
 
+from swarm_agent import heap
 from swarm_agent.agent.attachment_watcher import AttachmentWatcher
 from swarm_agent.agent.engine_client import EngineClient
 from swarm_agent.api.access import TcpAccess
@@ -335,6 +336,7 @@ async def run(config: AgentConfig, make_network: MakeNetwork) -> None:
     daemon = Daemon(config, engine, make_network(config, engine), rng)
     await daemon.start()
     watchdog = asyncio.create_task(_watchdog())
+    trimming = asyncio.create_task(heap.trim_periodically())
     log.info("swarm-agent %s is serving %s", compute_version(), config.socket)
     notify("READY=1")
     gc.collect()
@@ -344,6 +346,7 @@ async def run(config: AgentConfig, make_network: MakeNetwork) -> None:
     notify("STOPPING=1")
     log.info("stopping; containers keep running")
     watchdog.cancel()
+    trimming.cancel()
     await daemon.stop(pausing=not await _host_is_stopping())
 
 
@@ -406,6 +409,7 @@ def main() -> None:
     # `systemctl status` shows this digest, so that one can check whether this process has read the current file.
     notify(f"STATUS=configuration {hashlib.sha256(text.encode()).hexdigest()}")
     set_up_logging(config.log_level, config.log_format)
+    heap.share_between_threads()
     sys.setswitchinterval(0.0005)
     try:
         uvloop.run(run(config, make_host_network))

@@ -26,6 +26,7 @@ from pathlib import Path
 
 import h11
 
+from swarm_agent import heap
 from swarm_agent.http_connection import ServerConnection
 from swarm_agent.netd import lease_watchdog as guarding
 from swarm_agent.netd.container_dns import ContainerDNS
@@ -208,7 +209,10 @@ async def _main(options: argparse.Namespace) -> None:
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, netd.stop)
+    heap.share_between_threads()
+    trimming = asyncio.create_task(heap.trim_periodically())
     await netd.run()
+    trimming.cancel()
 
 
 def main(argv: list[str] | None = None) -> int:

@@ -87,7 +87,8 @@ LOOP_LAG_WORST = _gauge(
     "swarm_agent_loop_lag_worst_seconds", "Longest delay of the main event loop since the agent started"
 )
 LOOP_STALLS = _counter(
-    "swarm_agent_loop_stalls_total", "Times the main event loop was late by more than 0.25 seconds"
+    "swarm_agent_loop_stalls_total",
+    "Times the main event loop was over 0.25 s late; workers check once a second",
 )
 NODE_MANAGER = _gauge("swarm_node_manager", "Whether this node is a manager (1) or not (0)")
 MANAGER_LEADER = _gauge("swarm_manager_leader", "Whether this manager is the leader (1) or not (0)")

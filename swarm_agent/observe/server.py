@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 LAG_EVERY_S = 0.25
+WORKER_LAG_EVERY_S = 1.0  # waking up is most of what an idle worker costs
 MAX_HEAD = 64 * 1024
 
 
@@ -79,8 +80,9 @@ class ObserveServer:
         loop = asyncio.get_running_loop()
         while True:
             before = loop.time()
-            await asyncio.sleep(LAG_EVERY_S)
-            lag = loop.time() - before - LAG_EVERY_S
+            interval = LAG_EVERY_S if self._observed.is_manager else WORKER_LAG_EVERY_S
+            await asyncio.sleep(interval)
+            lag = loop.time() - before - interval
             self.worst_lag_s = max(self.worst_lag_s, lag)
             if lag > LAG_EVERY_S:
                 self.stalls += 1

@@ -58,6 +58,7 @@ _PARTS = (
     _cluster("faults"),
     _cluster("network", setup=UNPACK),
     _cluster("random", env="SWARM_KILL_ALL=100 SWARM_REAL_SEEDS=20"),
+    Part("cluster-volumes", "long", 30, f"{ENGINE} rsync btrfs restic", PREPARE, timeout=1500),
     Part("compose", "long", 10, "docker", setup="devtools.hosts.releases"),
     _cluster("parity", env="SWARM_PARITY_SEQUENCES=100"),
     Part("applications", "long", 15, HOSTS, "devtools.hosts.images.applications"),

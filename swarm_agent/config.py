@@ -68,6 +68,13 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     wireguard_port: int = WIREGUARD_PORT
     """UDP: where other nodes send the packets of encrypted networks."""
 
+    volume_port: int = 0
+    """TCP: where other nodes fetch a volume that moves or replicates; open only during a transfer. 0 turns
+    off moves, replication and volume backups on this node."""
+
+    volume_pool: str = ""
+    """Where the btrfs file system for replicated volumes is mounted; "" for none."""
+
     timing: Literal["lan", "wan"] = "lan"
     """Raft's timeouts; must be the same on all managers. lan: a dead leader is replaced within about a second. wan: within a few
     seconds, for managers with tens of milliseconds of latency between them."""
@@ -134,6 +141,8 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
             own["tcp", int(metrics)] = "metrics of the agent"
         if self.api_addr:
             own["tcp", int(self.api_addr.rpartition(":")[2])] = "the API over TCP"
+        if self.volume_port:
+            own["tcp", self.volume_port] = "volume transfers"
         return own
 
     @property
@@ -148,6 +157,7 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
                 raise ValueError(f"{name} {port} is not in the range 1 to 65535")
         if len({self.join_port, self.rpc_port, self.raft_port}) < 3:
             raise ValueError("join_port, rpc_port and raft_port must differ")
+        _check_volumes(self)
         if self.advertise_addr:
             try:
                 ipaddress.IPv4Address(self.advertise_addr)
@@ -177,6 +187,17 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
             _check_generic(f"generic_resources.{kind}", kind, given)
         if self.socket == self.engine_socket:
             raise ValueError("socket and engine_socket must differ: the agent forwards calls to the engine")
+
+
+def _check_volumes(config: AgentConfig) -> None:
+    port = config.volume_port
+    if not 0 <= port <= 65535:
+        raise ValueError(f"volume_port {port} is not in the range 0 to 65535")
+    others = (config.join_port, config.rpc_port, config.raft_port, config.metrics_addr, config.api_addr)
+    if port and str(port) in (str(other).rpartition(":")[2] for other in others):
+        raise ValueError(f"volume_port {port} is the port of another service of the agent")
+    if config.volume_pool and not (port and config.volume_pool.startswith("/")):
+        raise ValueError("volume_pool must be an absolute path, and needs volume_port")
 
 
 def _check_address(key: str, text: str) -> None:

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from swarm_agent.agent.engine_client import Engine, EngineError, json_lines
 from swarm_agent.agent.resources import reported
+from swarm_agent.agent.volume_support import STAGING_PREFIX, is_in_pool
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.objects.encryption import PLUGIN
 from swarm_agent.objects.errors import FailedPrecondition
@@ -150,7 +151,11 @@ async def _volumes(
         except (TimeoutError, EngineError) as err:
             log.debug("cannot list the volumes of plugins: %r", err)
     named = {v["Name"]: v for v in found.get("Volumes") or () if not _ANONYMOUS.fullmatch(v["Name"])}
-    details = {name: classify(v["Driver"], v.get("Options") or {}) for name, v in sorted(named.items())}
+    details = {
+        name: classify(v["Driver"], {} if is_in_pool(v) else v.get("Options") or {})
+        for name, v in sorted(named.items())
+        if not name.startswith(STAGING_PREFIX)
+    }
     local = tuple(name for name in details if named[name]["Driver"] == "local")
     return local, {name: one for name, one in details.items() if one.digest}
 

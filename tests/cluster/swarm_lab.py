@@ -10,7 +10,7 @@ import signal
 import subprocess
 import sys
 import tarfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -31,6 +31,7 @@ class SwarmHost(Host):
     agent: subprocess.Popen[str] | None = None
     checked = False  # with Python's own checks (-X dev), which cost a fifth of the agent's time
     log_level = "debug"
+    settings = ""  # lines of the configuration, at every start
     cli = "docker"  # the client that ``swarm`` runs
 
     @property
@@ -47,7 +48,7 @@ class SwarmHost(Host):
         config = self.folder / "agent.toml"
         config.write_text(
             f'state_dir = "{self.folder}/state"\nsocket = "{self.socket}"\nengine_socket = "{self.engine_socket}"\n'
-            f'metrics_addr = "127.0.0.1:9323"\nlog_level = "{self.log_level}"\n' + more
+            f'metrics_addr = "127.0.0.1:9323"\nlog_level = "{self.log_level}"\n' + self.settings + more
         )
         self.state.parent.mkdir(exist_ok=True)
         self.agent = self.spawn(
@@ -56,6 +57,13 @@ class SwarmHost(Host):
         )  # fmt: skip
         # netd answers other calls in the agent's place
         until(lambda: self.call_api("GET", "/info")[0] == 200, f"agent of host {self.number}", 30)
+
+    def enable_volumes(self, pool_size: str) -> None:
+        """Configure the agent as ``swarm_agent_volumes`` does. The pool is mounted only inside the host."""
+        self.settings += "volume_port = 7948\n"
+        if pool_size:
+            mount_pool(self.folder / "pool", pool_size, self.space.enter)
+            self.settings += f'volume_pool = "{self.folder}/pool"\n'
 
     def kill_agent(self, number: int = signal.SIGKILL) -> None:
         if self.agent is not None:
@@ -98,6 +106,17 @@ class Event(NamedTuple):
     service: str
     slot: str
     container: str
+
+
+def mount_pool(path: Path, size: str, enter: Sequence[str] = ()) -> None:
+    """Mount a new btrfs file system. Its loop device and file go when it is unmounted."""
+    image = path.with_suffix(".img")
+    path.mkdir()
+    run("fallocate", "--length", size, str(image))
+    run("mkfs.btrfs", "--quiet", "--nodiscard", str(image))
+    run(*enter, "mount", "-o", "loop,noatime,nodiscard", str(image), str(path))
+    run("losetup", "--direct-io=on", run(*enter, "findmnt", "-no", "SOURCE", str(path)).strip())
+    image.unlink()
 
 
 def build_shell(folder: Path) -> Path:
@@ -280,6 +299,8 @@ def swarm_lab(
     engines: Mapping[int, str] | None = None,
     source: Path = ROOT,
     agents: bool = True,
+    volumes: bool = False,
+    pool_size: str = "",
 ) -> Iterator[Lab]:
     """Hosts with engine, netd and agent running, in no swarm yet. ``checked``: see ``SwarmHost``. ``measured``: log little, as in production.
 
@@ -328,6 +349,8 @@ def swarm_lab(
             host.docker("import", str(image), f"{IMAGE}:1")
             host.docker("tag", f"{IMAGE}:1", f"{IMAGE}:2")
             host.docker("import", str(shell), SHELL)
+            if volumes or pool_size:
+                host.enable_volumes(pool_size)
             if agents:
                 host.start_agent()
 

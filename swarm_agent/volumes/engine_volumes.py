@@ -1,0 +1,119 @@
+"""The engine's local volumes, and the containers that use them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from swarm_agent.agent.container_controller import missing_is_fine
+from swarm_agent.agent.engine_client import Engine
+from swarm_agent.agent.volume_support import POOL_LABEL, is_in_pool
+from swarm_agent.volumes.processes import VolumeError
+
+_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]*")
+
+
+class EngineVolume(NamedTuple):
+    name: str
+    path: Path | None  # of the data; None if only the volume's driver can reach it
+    mountpoint: Path
+    labels: dict[str, str]
+    in_pool: bool
+    custom: bool  # the user chose a driver or options
+
+
+class MountingContainer(NamedTuple):
+    id: str
+    name: str
+    is_task: bool
+    running: bool
+    writable: bool
+
+
+def check_name(name: str) -> str:
+    if not _NAME.fullmatch(name):
+        raise VolumeError(f"{name!r} is not a valid volume name")
+    return name
+
+
+def _parse(found: Mapping[str, Any]) -> EngineVolume:
+    options = found.get("Options") or {}
+    mountpoint = Path(found["Mountpoint"])
+    local = found["Driver"] == "local"
+    path = mountpoint if local and "device" not in options else None
+    if local and "device" in options and {"bind", "rbind"} & set(options.get("o", "").split(",")):
+        path = Path(options["device"])
+    labels = {key: value for key, value in (found.get("Labels") or {}).items() if key != POOL_LABEL}
+    custom = not is_in_pool(found) and (bool(options) or not local)
+    return EngineVolume(found["Name"], path, mountpoint, labels, is_in_pool(found), custom)
+
+
+class EngineVolumes:
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+
+    async def find(self, name: str) -> EngineVolume | None:
+        with missing_is_fine():
+            return _parse(await self._engine.call("GET", f"/volumes/{check_name(name)}"))
+        return None
+
+    async def create(self, name: str, labels: Mapping[str, str], bind: Path | None = None) -> EngineVolume:
+        """Create a volume unless it exists. ``bind``: its subvolume."""
+        body: dict[str, Any] = {"Name": check_name(name), "Driver": "local", "Labels": dict(labels)}
+        if bind is not None:
+            body["Labels"][POOL_LABEL] = "true"
+            body["DriverOpts"] = {"type": "none", "o": "bind", "device": str(bind)}
+        volume = await self.find(name) or _parse(
+            await self._engine.call("POST", "/volumes/create", body=body)
+        )
+        if volume.path != (bind or volume.mountpoint):
+            raise VolumeError(f"a volume named {name} already exists with other options")
+        return volume
+
+    async def remove(self, volume: EngineVolume) -> None:
+        await self.release(volume)
+        with missing_is_fine():
+            await self._engine.call("DELETE", f"/volumes/{volume.name}", timeout_s=None)
+
+    async def release(self, volume: EngineVolume) -> None:
+        """Remove the containers of ended tasks, for which the engine would refuse to remove the volume."""
+        users = await self.list_users(volume)
+        reject_users(volume, [user for user in users if user.running or not user.is_task], "remove")
+        for user in users:
+            with missing_is_fine():
+                await self._engine.call("DELETE", f"/containers/{user.id}", query={"v": "1"})
+
+    async def list_users(self, volume: EngineVolume) -> list[MountingContainer]:
+        """The containers that mount the volume, by name or by its path."""
+        users = []
+        for listed in await self._engine.call("GET", "/containers/json", query={"all": "1"}):
+            mounts = [mount for mount in listed.get("Mounts") or () if _is_mount_of(volume, mount)]
+            if not mounts:
+                continue
+            with missing_is_fine():
+                # Unlike the list, this waits for a start that is in progress.
+                found = await self._engine.call("GET", f"/containers/{listed['Id']}/json")
+                users.append(
+                    MountingContainer(
+                        id=found["Id"],
+                        name=found["Name"].lstrip("/"),
+                        is_task="com.docker.swarm.task.id" in (listed.get("Labels") or {}),
+                        running=found["State"]["Running"],
+                        writable=any(mount["RW"] for mount in mounts),
+                    )
+                )
+        return users
+
+
+def _is_mount_of(volume: EngineVolume, mount: Mapping[str, Any]) -> bool:
+    if mount["Type"] == "bind":
+        return any(Path(mount["Source"]).is_relative_to(p) for p in (volume.path, volume.mountpoint) if p)
+    return bool(mount.get("Name") == volume.name)
+
+
+def reject_users(volume: EngineVolume, users: list[MountingContainer], remedy: str) -> None:
+    if users:
+        names = ", ".join(sorted(user.name for user in users))
+        raise VolumeError(f"volume {volume.name} is in use by container {names}: {remedy} it first")

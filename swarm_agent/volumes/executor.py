@@ -1,0 +1,119 @@
+"""Carries out the steps of ``objects.volume_steps`` on this node."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Callable
+from pathlib import Path
+
+from swarm_agent.agent.engine_client import Engine
+from swarm_agent.config import AgentConfig
+from swarm_agent.objects.errors import SwarmError
+from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
+from swarm_agent.volumes import files, transfers
+from swarm_agent.volumes.processes import VolumeError, require
+from swarm_agent.volumes.storage import VolumeStorage, check_plain
+from swarm_agent.volumes.transfers import Identity, Progress, TransferServer
+
+log = logging.getLogger(__name__)
+
+
+class VolumeExecutor:
+    """``changed`` is called when the node's list of volumes may have changed."""
+
+    def __init__(
+        self, engine: Engine, config: AgentConfig, identity: Identity, changed: Callable[[], None]
+    ) -> None:
+        self._storage = VolumeStorage(engine, Path(config.state_dir, "volumes"), config.volume_pool)
+        self._server = TransferServer(self._storage, identity, config.volume_port)
+        self._enabled = bool(config.volume_port)
+        self._identity = identity
+        self._changed = changed
+        self._cleanups: set[asyncio.Task[None]] = set()
+
+    async def execute(self, step: VolumeStep, progress: Progress) -> VolumeReport | None:
+        storage = self._storage
+        if step.action == "measure":
+            return await self._measure(step)
+        if not self._enabled and step.action not in ("seal", "prune"):
+            raise VolumeError("managed volumes are off: set swarm_agent_volumes to true and run site.yml")
+        if step.volume:
+            await storage.recover(step.volume)
+        match step.action:
+            case "check":
+                await self._check(step)
+                if step.backup is not None:
+                    return await self._run_backup_step(step, progress)
+            case "seal":
+                await storage.check_stopped(step.volume)
+            case "serve":
+                await self._server.serve(step)
+            case "pull":
+                async with storage.lock(step.volume):
+                    await transfers.pull(step, storage, self._identity, progress)
+            case "activate" | "adopt" | "prune":
+                await self._change(step)
+            case "fetch":
+                async with storage.lock(step.volume):
+                    return await self._run_backup_step(step, progress)
+            case "backup" | "forget" | "list-backups":
+                return await self._run_backup_step(step, progress)
+            case _:
+                raise VolumeError(f"this node does not support the step {step.action}: upgrade it")
+        return None
+
+    async def prepare_start(self, name: str) -> None:
+        """Raises SwarmError unless a task would find the data of a volume that this node owns."""
+        await self._storage.recover(name)
+        await self._storage.prepare_start(name)
+
+    async def close(self) -> None:
+        for task in self._cleanups:
+            task.cancel()
+        await asyncio.gather(*self._cleanups, return_exceptions=True)
+
+    async def _check(self, step: VolumeStep) -> None:
+        storage = self._storage
+        if step.operation == "adopt":
+            await storage.check_adoptable(step.volume)
+        elif step.operation != "restore":
+            await storage.locate(step.volume)
+        if step.operation == "move":
+            check_plain(await storage.get(step.volume))
+            require("btrfs" if step.replicated else "rsync")
+        if step.operation != "backup" or (step.backup and step.backup.consistency == "stop"):
+            await storage.check_stopped(step.volume, except_tasks=True)
+
+    async def _change(self, step: VolumeStep) -> None:
+        storage = self._storage
+        change = {"activate": storage.activate, "adopt": storage.adopt, "prune": storage.prune}[step.action]
+        try:
+            async with storage.lock(step.volume):
+                await change(step)
+        finally:
+            self._changed()
+        # In the background, because the service is stopped until this step is done.
+        task = asyncio.create_task(self._clean(step.volume))
+        self._cleanups.add(task)
+        task.add_done_callback(self._cleanups.discard)
+
+    async def _clean(self, name: str) -> None:
+        try:
+            async with self._storage.lock(name):
+                await self._storage.clean(name)
+        except (SwarmError, OSError) as err:
+            log.warning("cannot delete the replaced data of volume %s: %s", name, err)
+
+    async def _measure(self, step: VolumeStep) -> VolumeReport:
+        sizes = {}
+        for name in step.names:
+            with contextlib.suppress(VolumeError):  # removed meanwhile, or not a local directory
+                sizes[name] = await files.measure(await self._storage.locate(name))
+        return VolumeReport(id=step.id, done=True, sizes=sizes)
+
+    async def _run_backup_step(self, step: VolumeStep, progress: Progress) -> VolumeReport | None:
+        from swarm_agent.volumes import backup_steps  # noqa: PLC0415
+
+        return await backup_steps.run(step, self._storage, progress)

@@ -1,0 +1,89 @@
+"""Operations on directory trees. Slow ones run as programs, which can be cancelled."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import shutil
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+from swarm_agent.state_writer import defer_cancellation
+from swarm_agent.volumes.processes import VolumeError, run
+
+MIB = 1024 * 1024
+RESERVE = 256 * MIB  # left for Raft, the engine and other volumes
+FLUSH_S = 0.25
+
+
+async def measure(path: Path) -> int:
+    """The bytes that a tree occupies."""
+    # du exits with 1 if a file disappears while it runs
+    output = await run(["du", "--summarize", "--one-file-system", "--block-size=1", path], accept=(0, 1))
+    if not output:
+        raise VolumeError(f"{path} is missing")
+    return int(output.split()[0])
+
+
+async def sync(path: Path) -> None:
+    await run(["sync", "--file-system", path])
+
+
+async def remove(path: Path) -> None:
+    if await asyncio.to_thread(os.path.lexists, path):
+        await run(["rm", "--recursive", "--force", "--one-file-system", path])
+
+
+async def rename(source: Path, target: Path) -> None:
+    """Rename durably. ``target`` may be an empty directory."""
+    await defer_cancellation(asyncio.to_thread(source.rename, target))
+    await run(["sync", source.parent, target.parent])
+
+
+def is_empty(path: Path) -> bool:
+    try:
+        with os.scandir(path) as entries:
+            return next(entries, None) is None
+    except FileNotFoundError:
+        return True
+
+
+def check_space(path: Path, needed: int = 0) -> None:
+    usage = shutil.disk_usage(path)
+    reserve = min(RESERVE, usage.total // 10)
+    if usage.free < max(needed, 0) + reserve:
+        more = f", the copy needs {-(-needed // MIB)} MiB" if needed > 0 else ""
+        raise VolumeError(
+            f"not enough space in {path}: {usage.free // MIB} MiB are free{more} "
+            f"and {reserve // MIB} MiB must stay free"
+        )
+
+
+@contextlib.asynccontextmanager
+async def guard_disk(path: Path, *, flush: bool = True) -> AsyncIterator[None]:
+    """Abort the block before it fills the file system, and make its writes durable.
+
+    ``flush``: also while it runs, because a large backlog of writes would stall Raft's fsync.
+    """
+
+    async def watch_space() -> None:
+        while True:
+            await asyncio.sleep(FLUSH_S)
+            check_space(path)
+
+    async def keep_flushing() -> None:
+        while flush:
+            await asyncio.sleep(FLUSH_S)
+            await sync(path)
+
+    check_space(path)
+    try:
+        async with asyncio.TaskGroup() as group:
+            watchers = group.create_task(watch_space()), group.create_task(keep_flushing())
+            yield
+            for watcher in watchers:
+                watcher.cancel()
+    except ExceptionGroup as errors:
+        raise errors.exceptions[0] from None
+    await sync(path)

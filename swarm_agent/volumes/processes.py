@@ -1,0 +1,140 @@
+"""Runs the programs that move a volume's bytes. None of them outlives its caller or the agent."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import fcntl
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextvars import ContextVar
+from pathlib import Path
+from typing import IO
+
+from swarm_agent import syscalls
+from swarm_agent.objects.errors import SwarmError
+from swarm_agent.state_writer import defer_cancellation
+
+CHUNK = 64 * 1024
+ERROR_LINES = 3  # kept from each end of a program's error output
+ERROR_WIDTH = 300
+LOCK_RETRY_S = 0.05
+ISOLATED = ("unshare", "--pid", "--fork", "--kill-child")
+"""Prefix for a program that forks: the kernel ends a PID namespace with its first process."""
+
+_locks: ContextVar[tuple[int, ...]] = ContextVar("volume locks", default=())
+
+
+class VolumeError(SwarmError):
+    """An operation on a volume failed on this node. The text is for the user."""
+
+
+def require(program: str) -> None:
+    if shutil.which(program) is None:
+        raise VolumeError(f"{program} is not installed: set swarm_agent_volumes to true and run site.yml")
+
+
+@contextlib.asynccontextmanager
+async def lock(path: Path) -> AsyncIterator[None]:
+    """Lock a directory. Programs inherit the lock, so a restarted agent waits until they have ended."""
+    descriptor = os.open(path, os.O_RDONLY)
+    token = _locks.set((*_locks.get(), descriptor))
+    try:
+        while True:
+            try:
+                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                break
+            except BlockingIOError:
+                await asyncio.sleep(LOCK_RETRY_S)
+        yield
+    finally:
+        _locks.reset(token)
+        os.close(descriptor)
+
+
+async def run(
+    argv: Sequence[str | Path],
+    *,
+    env: Mapping[str, str] | None = None,
+    cwd: Path | None = None,
+    stdin: int | None = None,
+    stdout: int | None = None,
+    pass_fds: Sequence[int] = (),
+    on_line: Callable[[str], None] | None = None,
+    accept: Sequence[int] = (0,),
+    prefix: Sequence[str | Path] = (),
+) -> str:
+    """Return a program's output, unless ``stdout`` or ``on_line`` takes it. Raises VolumeError.
+
+    ``env`` is added to a minimal environment. ``accept``: the exit codes that mean success.
+    """
+    require(str(argv[0]))
+    output: list[str] = []
+    errors: list[str] = []
+
+    def keep_error(line: str) -> None:
+        errors.append(line[:ERROR_WIDTH])
+        del errors[ERROR_LINES:-ERROR_LINES]
+
+    # Popen uses vfork. The event loop's own spawn would copy the agent's page tables.
+    with subprocess.Popen(  # noqa: ASYNC220
+        ["setpriv", "--pdeathsig", "KILL", *prefix, *argv],
+        env={"PATH": os.environ.get("PATH", os.defpath), "LC_ALL": "C", **(env or {})},
+        cwd=cwd,
+        stdin=subprocess.DEVNULL if stdin is None else stdin,
+        stdout=subprocess.PIPE if stdout is None else stdout,
+        stderr=subprocess.PIPE,
+        pass_fds=(*pass_fds, *_locks.get()),
+        start_new_session=True,
+    ) as process:
+        readers = [
+            asyncio.create_task(_read_lines(process.stdout, on_line or output.append)),
+            asyncio.create_task(_read_lines(process.stderr, keep_error)),
+        ]
+        try:
+            await asyncio.gather(*readers)
+            await _wait_for_exit(process.pid)
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)  # not reaped yet, so the id is still ours
+            for reader in readers:
+                reader.cancel()
+            await defer_cancellation(
+                asyncio.gather(_wait_for_exit(process.pid), *readers, return_exceptions=True)
+            )
+    if process.returncode not in accept:
+        raise VolumeError(f"{argv[0]} failed with exit code {process.returncode}: {'; '.join(errors)}")
+    return "\n".join(output)
+
+
+async def wait_until_ready(descriptor: int, *, write: bool = False) -> None:
+    loop = asyncio.get_running_loop()
+    ready = asyncio.Event()
+    (loop.add_writer if write else loop.add_reader)(descriptor, ready.set)
+    try:
+        await ready.wait()
+    finally:
+        (loop.remove_writer if write else loop.remove_reader)(descriptor)
+
+
+async def _wait_for_exit(pid: int) -> None:
+    descriptor = syscalls.pidfd_open(pid)
+    try:
+        await wait_until_ready(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+async def _read_lines(pipe: IO[bytes] | None, on_line: Callable[[str], None]) -> None:
+    rest = b""
+    while pipe is not None:
+        await wait_until_ready(pipe.fileno())
+        data = os.read(pipe.fileno(), CHUNK)
+        *lines, rest = (rest + (data or b"\n")).replace(b"\r", b"\n").split(b"\n")
+        for line in filter(None, lines):
+            on_line(line.decode(errors="replace"))
+        if not data:
+            return

@@ -1,0 +1,354 @@
+"""This node's copies of volumes: stages new data, and installs it as the Docker volume.
+
+An installation takes several calls to the engine and the file system. Everything that is likely to fail comes
+first. Then a journal records the decision, and whoever next uses the volume completes it after a crash.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import AsyncIterator, Mapping
+from pathlib import Path
+
+import msgspec
+
+from swarm_agent.agent.engine_client import Engine
+from swarm_agent.agent.volume_support import STAGING_PREFIX, is_pool_mounted
+from swarm_agent.durable_files import read_written, write_atomically
+from swarm_agent.objects.volume_steps import VolumeStep
+from swarm_agent.state_writer import StateWriter, defer_cancellation
+from swarm_agent.volumes import btrfs, files, rsync
+from swarm_agent.volumes.btrfs import PoolVolume
+from swarm_agent.volumes.engine_volumes import EngineVolume, EngineVolumes, check_name, reject_users
+from swarm_agent.volumes.processes import VolumeError, lock, require
+
+
+class _Installation(msgspec.Struct, frozen=True):
+    operation_id: str
+    replicated: bool
+    keep_as: str
+    retired: bool = False  # the previous data is out of the way
+
+
+class _Journal(msgspec.Struct, frozen=True):
+    labels: dict[str, str] = {}  # of the Docker volume
+    staged: str = ""  # the operation whose staged data is complete
+    installed: str = ""  # the last operation that installed its data
+    pending: _Installation | None = None
+
+
+class VolumeStorage:
+    """Callers hold ``lock`` for the methods that change a volume."""
+
+    def __init__(self, engine: Engine, folder: Path, pool: str) -> None:
+        self.engine = engine
+        self.folder = folder
+        self.volumes = EngineVolumes(engine)
+        self._pool = pool
+        self._write = StateWriter()
+
+    def open_pool(self, name: str) -> PoolVolume:
+        if not self._pool:
+            raise VolumeError(
+                "this node has no pool for replicated volumes: set swarm_agent_volume_pool_device or "
+                "swarm_agent_volume_pool_size and run site.yml"
+            )
+        if not is_pool_mounted(self._pool):
+            raise VolumeError(f"no btrfs pool is mounted at {self._pool}: run site.yml")
+        require("btrfs")
+        return PoolVolume(Path(self._pool, "volumes", check_name(name))).prepare()
+
+    def _find_in_pool(self, name: str) -> PoolVolume | None:
+        exists = self._pool and Path(self._pool, "volumes", check_name(name)).is_dir()
+        return self.open_pool(name) if exists else None
+
+    async def get(self, name: str) -> EngineVolume:
+        volume = await self.volumes.find(name)
+        if volume is None:
+            raise VolumeError(f"volume {name} does not exist on this node")
+        return volume
+
+    async def locate(self, name: str) -> Path:
+        """The directory with a volume's data."""
+        volume = await self.get(name)
+        if volume.path is None:
+            raise VolumeError(f"volume {name} is not a local directory: it has a driver or a device")
+        if volume.in_pool:
+            self.open_pool(name)
+        if not volume.path.is_dir():
+            raise VolumeError(f"the data of volume {name} is missing from {volume.path}")
+        return volume.path.resolve()
+
+    async def locate_in_pool(self, name: str) -> PoolVolume:
+        pool = self.open_pool(name)
+        if await self.locate(name) != pool.live.resolve():
+            raise VolumeError(f"volume {name} is not in this node's btrfs pool, so it has no snapshots")
+        return pool
+
+    @contextlib.asynccontextmanager
+    async def open_snapshot(self, name: str) -> AsyncIterator[Path]:
+        """Yield a temporary read-only snapshot."""
+        pool = await self.locate_in_pool(name)
+        await pool.check_no_nested_subvolume()
+        await btrfs.delete(pool.backup)
+        try:
+            await btrfs.clone(pool.live, pool.backup, read_only=True)
+            yield pool.backup
+        finally:
+            await defer_cancellation(btrfs.delete(pool.backup))
+
+    async def check_stopped(self, name: str, *, except_tasks: bool = False) -> None:
+        """Fail if a running container can write to the volume."""
+        if volume := await self.volumes.find(name):
+            writers = [u for u in await self.volumes.list_users(volume) if u.running and u.writable]
+            reject_users(volume, [u for u in writers if not (except_tasks and u.is_task)], "stop")
+
+    async def check_replaceable(self, step: VolumeStep) -> EngineVolume | None:
+        """Return the volume that the step would replace."""
+        volume = await self.volumes.find(step.volume)
+        if volume is not None:
+            if step.existing == "fail":
+                raise VolumeError(
+                    f"another volume named {step.volume} already exists on this node: "
+                    "remove it there with docker volume rm, or choose another node"
+                )
+            check_plain(volume)
+        elif step.existing == "fail" and (pool := self._find_in_pool(step.volume)) and pool.live.exists():
+            raise VolumeError(
+                f"this node's pool has data of an earlier volume named {step.volume}: "
+                f"remove it with btrfs subvolume delete {pool.live}, or choose another node"
+            )
+        return volume
+
+    async def check_adoptable(self, name: str) -> EngineVolume | None:
+        pool = self.open_pool(name)
+        volume = await self.volumes.find(name)
+        if volume is not None and not volume.in_pool:
+            check_plain(volume)
+            require("rsync")
+            reject_users(
+                volume, [u for u in await self.volumes.list_users(volume) if not u.is_task], "remove"
+            )
+            files.check_space(pool.folder, await files.measure(await self.locate(name)))
+        return volume
+
+    @contextlib.asynccontextmanager
+    async def lock(self, name: str) -> AsyncIterator[None]:
+        folder = self._journal_path(name).parent
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        async with lock(folder):
+            await defer_cancellation(self._complete_installation(name))
+            yield
+
+    async def recover(self, name: str) -> None:
+        """Complete an interrupted installation."""
+        if self._read(name).pending is not None:
+            async with self.lock(name):
+                pass
+
+    @contextlib.asynccontextmanager
+    async def stage(self, step: VolumeStep, *, empty: bool, complete: bool = True) -> AsyncIterator[Path]:
+        """Yield the staging directory. If ``complete``, it can be activated once the block has succeeded."""
+        await self.check_replaceable(step)
+        await self._record(step.volume, staged="")
+        if empty:
+            await self._discard_staging(step.volume)
+        if step.replicated:
+            path = self.open_pool(step.volume).staging
+            if not path.exists():
+                await btrfs.create(path)
+        else:
+            # As a Docker volume it is on the file system of the others, so a rename can install it.
+            path = (await self.volumes.create(STAGING_PREFIX + step.volume, {})).mountpoint
+            path.mkdir(exist_ok=True)
+        try:
+            yield path
+        except VolumeError:
+            await self._discard_staging(step.volume)  # it may be what fills the disk
+            raise
+        if complete:
+            await files.sync(path)
+            await self._record(step.volume, staged=step.operation_id)
+
+    async def remember_labels(self, name: str, labels: Mapping[str, str]) -> None:
+        await self._record(name, labels=dict(labels))
+
+    async def activate(self, step: VolumeStep) -> None:
+        name = step.volume
+        journal = self._read(name)
+        if journal.installed == step.operation_id:
+            await self.locate(name)
+            return
+        previous = await self.check_replaceable(step)
+        if journal.staged != step.operation_id and step.replicated and step.snapshot:
+            await self._record(name, staged="")
+            await self.open_pool(name).stage_snapshot(step.snapshot)
+        elif journal.staged != step.operation_id or not await self._find_staged(name, step.replicated):
+            raise VolumeError(f"this node has no complete copy of volume {name} to activate")
+        keep_as = check_name(step.keep_as) if step.existing == "keep" else ""
+        if keep_as and await self.volumes.find(keep_as):
+            raise VolumeError(f"cannot keep the previous data as {keep_as}: that volume already exists")
+        if previous is not None:
+            reject_users(previous, [u for u in await self.volumes.list_users(previous) if u.running], "stop")
+            if _must_recreate(previous, step.replicated):
+                await self.volumes.release(previous)
+        await defer_cancellation(
+            self._install(name, _Installation(step.operation_id, step.replicated, keep_as))
+        )
+
+    async def adopt(self, step: VolumeStep) -> None:
+        name = step.volume
+        await self._discard_staging(name)
+        volume = await self.check_adoptable(name)
+        pool = self.open_pool(name)
+        if volume.in_pool if volume else pool.live.exists():  # docker volume rm leaves the subvolume
+            await self.prepare_start(name)
+            return
+        if pool.live.exists():
+            raise VolumeError(
+                f"volume {name} exists both as a plain volume and as {pool.live}: remove the one you do not "
+                "need, with docker volume rm or btrfs subvolume delete"
+            )
+        existing = "keep" if step.existing == "keep" else "replace"
+        step = msgspec.structs.replace(step, replicated=True, existing=existing)
+        async with self.stage(step, empty=False) as path:
+            if volume is not None:
+                await self.remember_labels(name, volume.labels)
+                await self.volumes.release(volume)
+                await rsync.copy(await self.locate(name), path)
+        await self.activate(step)
+
+    async def prepare_start(self, name: str) -> None:
+        """Make the owner's copy writable. Fail if it is missing: the engine would create an empty one."""
+        pool = self._find_in_pool(name)
+        if pool is not None and pool.live.exists():
+            await self.volumes.create(name, self._read(name).labels, pool.live)
+            await btrfs.set_read_only(pool.live, False)
+        if (await self.get(name)).path is not None:
+            await self.locate(name)
+
+    async def prune(self, step: VolumeStep) -> None:
+        await self._record(step.volume, staged="")
+        await self._discard_staging(step.volume)
+        for name in step.names:
+            if volume := await self.volumes.find(name):
+                if volume.in_pool:
+                    self.open_pool(name)  # unmounted, the data would stay behind unnoticed
+                await self.volumes.remove(volume)
+            if pool := self._find_in_pool(name):
+                await btrfs.delete(pool.live)
+                pool.remove_if_empty()
+        if pool := self._find_in_pool(step.volume):
+            await btrfs.delete(pool.backup)
+            await pool.expire(step.retain)
+            pool.remove_if_empty()
+
+    async def clean(self, name: str) -> None:
+        """Delete the data that the last installation replaced."""
+        journal = self._read(name)
+        if journal.staged == journal.installed != "":
+            await self._discard_staging(name)
+
+    async def _discard_staging(self, name: str) -> None:
+        if volume := await self.volumes.find(STAGING_PREFIX + name):
+            await files.remove(volume.mountpoint.with_name("replaced"))
+            await files.remove(volume.mountpoint)  # the engine would block its other volume calls meanwhile
+            volume.mountpoint.mkdir()
+            await self.volumes.remove(volume)
+        if pool := self._find_in_pool(name):
+            await btrfs.delete(pool.staging)
+            await btrfs.delete(pool.replaced)
+
+    async def _find_staged(self, name: str, replicated: bool) -> Path | None:
+        if replicated:
+            path = self.open_pool(name).staging
+        else:
+            path = (await self.get(STAGING_PREFIX + name)).mountpoint
+        return path if path.exists() else None
+
+    async def _install(self, name: str, installation: _Installation) -> None:
+        await self._record(name, pending=installation)
+        await self._complete_installation(name)
+
+    async def _complete_installation(self, name: str) -> None:
+        journal = self._read(name)
+        pending = journal.pending
+        if pending is None:
+            return
+        try:
+            staged = await self._find_staged(name, pending.replicated)
+        except VolumeError:
+            if not pending.replicated:  # docker volume prune took it; do not block the volume for good
+                await self._record(name, pending=None, staged="")
+            raise
+        if not pending.retired:
+            await self._retire(name, pending)
+            await self._record(name, pending=msgspec.structs.replace(pending, retired=True))
+        live = self.open_pool(name).live if pending.replicated else None
+        volume = await self.volumes.create(name, journal.labels, live)
+        path = live or volume.mountpoint
+        # A restarted engine may recreate the staging directory after it was renamed.
+        if staged is not None and not (files.is_empty(staged) and not files.is_empty(path)):
+            await files.rename(staged, path)
+        await files.sync(volume.mountpoint.parent)  # the engine does not sync a volume's options
+        await self._record(name, pending=None, installed=pending.operation_id, staged=pending.operation_id)
+
+    async def _retire(self, name: str, pending: _Installation) -> None:
+        """Move the previous data aside, and remove a Docker volume that cannot take the new data."""
+        previous = await self.volumes.find(name)
+        plain = previous is not None and not previous.in_pool
+        if previous is not None:
+            reject_users(previous, [u for u in await self.volumes.list_users(previous) if u.running], "stop")
+            if plain:
+                await self._retire_directory(previous, pending.keep_as)
+            if _must_recreate(previous, pending.replicated):
+                await self.volumes.remove(previous)
+        pool = self._find_in_pool(name)
+        if pool is None or not pool.live.exists():
+            return
+        if pending.keep_as:
+            other = await self.volumes.find(pending.keep_as)
+            kept = self.open_pool(pending.keep_as + ("-pool" if other and not other.in_pool else ""))
+            await self.volumes.create(kept.folder.name, {}, kept.live)
+            await btrfs.set_read_only(pool.live, False)  # or it could not change its directory
+            await files.rename(pool.live, kept.live)
+            await btrfs.set_read_only(kept.live, True)
+        else:
+            await btrfs.delete(pool.replaced)
+            await files.rename(pool.live, pool.replaced)
+
+    async def _retire_directory(self, volume: EngineVolume, keep_as: str) -> None:
+        if not files.is_empty(volume.mountpoint):
+            aside = (await self.volumes.create(keep_as or STAGING_PREFIX + volume.name, {})).mountpoint
+            if not keep_as:
+                aside = aside.with_name("replaced")
+                await files.remove(aside)
+            await files.rename(volume.mountpoint, aside)
+
+    def _journal_path(self, name: str) -> Path:
+        return self.folder / "journals" / check_name(name) / "journal.json"
+
+    def _read(self, name: str) -> _Journal:
+        try:
+            return msgspec.json.decode(read_written(self._journal_path(name)), type=_Journal)
+        except FileNotFoundError:
+            return _Journal()
+
+    async def _record(self, name: str, **changes: object) -> None:
+        before = self._read(name)
+        after = msgspec.structs.replace(before, **changes)
+        if after != before:
+            await self._write(write_atomically, self._journal_path(name), msgspec.json.encode(after))
+
+
+def check_plain(volume: EngineVolume) -> None:
+    if volume.custom:
+        raise VolumeError(
+            f"volume {volume.name} has a driver or driver_opts, so it cannot be moved, replicated or replaced"
+        )
+
+
+def _must_recreate(volume: EngineVolume, replicated: bool) -> bool:
+    # A mount that the engine has leaked would go on showing the previous subvolume.
+    return volume.in_pool != replicated or (volume.in_pool and os.path.ismount(volume.mountpoint))

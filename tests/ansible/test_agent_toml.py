@@ -35,7 +35,7 @@ def written(
 def test_what_is_not_set_is_not_written(tmp_path: Path) -> None:
     text, config = written(tmp_path)
     assert config == AgentConfig()
-    for key in ("advertise_addr", "feature_level", "generic_resources"):
+    for key in ("advertise_addr", "feature_level", "generic_resources", "volume"):
         assert key not in text
 
 
@@ -59,3 +59,9 @@ def test_what_is_set_is_read_by_the_agent(tmp_path: Path) -> None:
         Generic(kind="gpu", name="/dev/nvidia1"),
         Generic(kind="license", count=3),
     )
+
+
+def test_volume_settings_are_read_by_the_agent(tmp_path):
+    variables = {"swarm_agent_volumes": True, "swarm_agent_has_pool": True, "swarm_agent_pool_path": "/pool"}
+    _, config = written(tmp_path, **variables)
+    assert (config.volume_port, config.volume_pool) == (7948, "/pool")

@@ -15,5 +15,7 @@ def test_own_socket_opts_tasks_out_except_on_guests(mode, guest, opts_out):
     environment = jinja2.Environment(trim_blocks=True)
     environment.filters["bool"] = boolean
     template = environment.from_string((ROLE / "templates/swarm-agent.service.j2").read_text())
-    lines = template.render(swarm_agent_socket=mode, swarm_engine_guest=guest).splitlines()
+    lines = template.render(
+        swarm_agent_socket=mode, swarm_engine_guest=guest, swarm_agent_volumes=False
+    ).splitlines()
     assert ("Environment=SWARM_AGENT_TASK_SOCKET=engine" in lines) is opts_out

@@ -40,6 +40,10 @@
     # In check mode, the containers are still there that leaving would have removed.
     - not ansible_check_mode or cluster_left is not changed
 
+- name: Remove the volume pool if it is empty
+  swarm.cluster.swarm_volume_pool:
+    state: absent
+
 # Settings that need a restart come first: containers survive it as long as live-restore is in force.
 - name: Restore the engine's settings that need a restart
   swarm.cluster.swarm_engine_settings:

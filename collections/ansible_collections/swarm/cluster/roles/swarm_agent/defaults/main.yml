@@ -30,6 +30,19 @@ swarm_agent_raft_port: 7946
 # UDP port for encrypted overlay networks (WireGuard).
 swarm_agent_wireguard_port: 7947
 
+# Enable moving and backing up volumes. Installs rsync and restic, and lets the agent create any kind of file.
+swarm_agent_volumes: false
+
+# TCP port for volume transfers between hosts.
+swarm_agent_volume_port: 7948
+
+# Blank block device for the btrfs pool of replicated volumes. One that holds data is never formatted.
+swarm_agent_volume_pool_device: ""
+
+# Size of a preallocated loop file for that pool, such as 20G, on a host without a spare device. It can grow,
+# but not shrink.
+swarm_agent_volume_pool_size: ""
+
 # Raft election timeout profile. Use wan for high latency between managers. Must match on all hosts.
 swarm_agent_timing: lan
 

@@ -64,6 +64,28 @@ argument_specs:
         description: UDP port for encrypted overlay networks (WireGuard).
         type: int
         default: 7947
+      swarm_agent_volumes:
+        description: >-
+          Enable moving and backing up volumes. Installs rsync and restic, and lets the agent create any kind
+          of file.
+        type: bool
+        default: false
+      swarm_agent_volume_port:
+        description: >-
+          TCP port for volume transfers between hosts.
+        type: int
+        default: 7948
+      swarm_agent_volume_pool_device:
+        description: >-
+          Blank block device for the btrfs pool of replicated volumes. One that holds data is never formatted.
+        type: str
+        default: ""
+      swarm_agent_volume_pool_size:
+        description: >-
+          Size of a preallocated loop file for that pool, such as 20G, on a host without a spare device. It
+          can grow, but not shrink.
+        type: str
+        default: ""
       swarm_agent_timing:
         description: >-
           Raft election timeout profile. Use V(wan) for high latency between managers. Must match on all

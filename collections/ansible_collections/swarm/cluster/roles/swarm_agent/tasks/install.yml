@@ -22,6 +22,10 @@
   ansible.builtin.include_tasks: wireguard.yml
   when: swarm_agent_wireguard_go
 
+- name: Set up managed volumes
+  ansible.builtin.include_tasks: volumes.yml
+  when: swarm_agent_volumes | bool
+
 - name: Write the configuration and unit files
   swarm.cluster.swarm_files:
     files:

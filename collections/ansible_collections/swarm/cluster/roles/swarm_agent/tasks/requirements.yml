@@ -12,6 +12,17 @@
       swarm_agent_socket != 'own' or swarm_agent_join_port | int == 2377 or swarm_agent_raft_port | int == 7946
       or swarm_data_path_port | default(4789) | int == 4789
 
+- name: Check the volume pool's variables
+  ansible.builtin.fail:
+    msg: >-
+      {{ inventory_hostname }}: a volume pool needs swarm_agent_volumes: true, and only one of
+      swarm_agent_volume_pool_device and swarm_agent_volume_pool_size
+  when:
+    - swarm_agent_has_pool
+    - >-
+      not swarm_agent_volumes | bool
+      or (swarm_agent_volume_pool_device and swarm_agent_volume_pool_size) is truthy
+
 - name: Check that the host can run the agent
   swarm.cluster.swarm_host_info:
     checks: [engine, agent]
@@ -19,6 +30,7 @@
     engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
     tcp_ports: >-
       {{ [swarm_agent_join_port, swarm_agent_rpc_port, swarm_agent_raft_port]
+         + ([swarm_agent_volume_port] if swarm_agent_volumes | bool else [])
          + ([swarm_agent_api_addr.split(':') | last | int] if swarm_agent_api_addr != '' else []) }}
     udp_ports: "{{ [swarm_data_path_port | default(4789) | int, swarm_agent_wireguard_port | int] }}"
     metrics_addr: "{{ swarm_agent_metrics_addr }}"

@@ -26,6 +26,9 @@ swarm_agent_keys:
   metrics_addr: "{{ ansible_facts.cluster_host.metrics.address }}"
   log_level: "{{ swarm_agent_log_level }}"
   log_format: "{{ swarm_agent_log_format }}"
+# Outside the state directory, which reset.yml deletes.
+swarm_agent_pool_path: /var/lib/swarm-volumes
+swarm_agent_has_pool: "{{ (swarm_agent_volume_pool_device or swarm_agent_volume_pool_size) is truthy }}"
 swarm_agent_toml: "{{ lookup('ansible.builtin.template', 'agent.toml.j2') }}"
 # Whether wireguard-go does what the kernel cannot.
 swarm_agent_wireguard_go: "{{ ansible_facts.cluster_host.kernel.wireguard is false }}"

@@ -60,6 +60,7 @@ from swarm_agent.version import compute_version
 if TYPE_CHECKING:
     from swarm_agent.ca.external import ExternalSigner
     from swarm_agent.control.controllers import Controllers
+    from swarm_agent.dispatcher.volume_steps import VolumeDispatcher
     from swarm_agent.manager.audit import AuditEntry
     from swarm_agent.manager.doctor import Diagnosis
     from swarm_agent.manager.log_reading import LogLine, LogQuery
@@ -216,6 +217,13 @@ class Daemon:
         if leadership is None:
             raise NotLeading
         return leadership.control.controllers
+
+    @property
+    def volume_dispatcher(self) -> VolumeDispatcher:
+        leadership = self._manager().leadership
+        if leadership is None:
+            raise NotLeading
+        return leadership.dispatcher.volumes
 
     async def propose(self, groups: tuple[Group, ...], by: str = "", did: str = "") -> ApplyResult:
         return await self._manager().propose(groups, by, did)

@@ -20,6 +20,7 @@ from swarm_agent.objects.errors import NodeRemoved, NotFound, PermissionDenied, 
 from swarm_agent.objects.leases import RENEW_S
 from swarm_agent.objects.records import Node, NodeDescription, TaskStatus
 from swarm_agent.objects.samples import NodeSample
+from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.rpc.grpc import Call, Redirect, Rpc
 from swarm_agent.rpc.messages import (
     BEATS_A_PERIOD,
@@ -46,6 +47,8 @@ from swarm_agent.rpc.messages import (
     TunnelWanted,
     Up,
     UsageReport,
+    VolumeReports,
+    VolumeSteps,
     Welcome,
 )
 
@@ -77,6 +80,7 @@ class Orders(Protocol):
     async def managers_changed(self, managers: tuple[ManagerAddress, ...]) -> None: ...
     async def trust(self, told: Trust) -> None: ...
     def silent(self, nodes: tuple[str, ...]) -> None: ...
+    def assign_volume_steps(self, steps: tuple[VolumeStep, ...]) -> None: ...
     def logs_wanted(self, wanted: LogsWanted) -> None: ...
     def tunnel_wanted(self, wanted: TunnelWanted) -> None: ...
     def examination_wanted(self, wanted: ExaminationWanted, outdated: tuple[str, ...]) -> None:
@@ -122,6 +126,8 @@ class SessionAgent:
         self._pauses = False  # the manager supports pauses
         self._takes_usage = False  # the manager accepts usage reports
         self._usage: NodeSample | None = None
+        self._takes_volume_reports = False  # this session has delivered volume steps
+        self._volume_reports: dict[str, VolumeReport] = {}
         self._pausing = False  # a pause has to be announced
         self._paused = False  # the pause was announced: open no more sessions
         self._over = asyncio.Event()
@@ -136,6 +142,11 @@ class SessionAgent:
     def report_usage(self, sample: NodeSample) -> None:
         self._usage = sample
         self._news.set()
+
+    def report_volume(self, report: VolumeReport) -> None:
+        if self._takes_volume_reports:
+            self._volume_reports[report.id] = report
+            self._news.set()
 
     def described(self, description: NodeDescription) -> None:
         self._described = description
@@ -247,6 +258,7 @@ class SessionAgent:
             self._answers, self._leasing = welcome.answers, False
             self._pauses = welcome.pauses
             self._takes_usage = welcome.usage
+            self._takes_volume_reports, self._volume_reports = False, {}
             self._networks_wanted = self._ask_networks = False
             self._pending = dict(self._orders.statuses())
             self._news.set()
@@ -302,6 +314,9 @@ class SessionAgent:
                     await self._orders.trust(message)
                 case Silent(nodes):
                     self._orders.silent(nodes)
+                case VolumeSteps(steps):
+                    self._takes_volume_reports = True
+                    self._orders.assign_volume_steps(steps)
                 case LogsWanted():
                     self._orders.logs_wanted(message)
                 case TunnelWanted():
@@ -378,7 +393,7 @@ class SessionAgent:
 
     def _to_be_said(self) -> bool:
         said = self._pending or self._leaving or self._pausing or self._ask_networks
-        return bool(said) or self._described is not None
+        return bool(said or self._volume_reports) or self._described is not None
 
     def _outgoing(self) -> list[Up]:
         out: list[Up] = []
@@ -392,6 +407,9 @@ class SessionAgent:
             items = tuple(self._pending.items())
             out += [Statuses(items[n : n + STATUSES_AT_ONCE]) for n in range(0, len(items), STATUSES_AT_ONCE)]
             self._pending = {}
+        if self._volume_reports:
+            out.append(VolumeReports(tuple(self._volume_reports.values())))
+            self._volume_reports = {}
         if self._usage is not None and self._takes_usage:
             out.append(UsageReport(self._usage))
             self._usage = None

@@ -19,6 +19,7 @@ from swarm_agent.store import ApplyResult, Group, Store
 if TYPE_CHECKING:
     from swarm_agent.ca.external import ExternalSigner
     from swarm_agent.control.controllers import Controllers
+    from swarm_agent.dispatcher.volume_steps import VolumeDispatcher
     from swarm_agent.manager.audit import AuditEntry
     from swarm_agent.manager.doctor import Diagnosis
     from swarm_agent.manager.log_reading import LogLine, LogQuery
@@ -109,6 +110,10 @@ class Backend(Protocol):
     @property
     def controllers(self) -> Controllers:
         """The leader's controllers. Raises NotLeading on any other node."""
+
+    @property
+    def volume_dispatcher(self) -> VolumeDispatcher:
+        """Raises NotLeading on any other node than the leader."""
 
     async def propose(self, groups: tuple[Group, ...], by: str = "", did: str = "") -> ApplyResult:
         """Commit writes. ``by``: the client who asked for them; ``did``: as in ``StoreEntry``."""

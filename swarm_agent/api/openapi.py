@@ -15,12 +15,12 @@ from swarm_agent import __version__
 from swarm_agent.api import answers as a
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.docker.info import LogLevel
-from swarm_agent.api.extensions import volumes
+from swarm_agent.api.extensions import volume_operations, volumes
 from swarm_agent.api.extensions.backup import BackupRequest
 from swarm_agent.api.extensions.logins import LoginRequest
 from swarm_agent.api.extensions.mutes import MuteRequest
 from swarm_agent.api.extensions.stacks import ComposeRequest
-from swarm_agent.api.volume_views import SwarmVolumeView, VolumeClaimView
+from swarm_agent.api.volume_views import SwarmVolumeView, VolumeBackupView, VolumeClaimView, VolumeStartedView
 from swarm_agent.control.diagnostics.what_if import Outcome
 from swarm_agent.http.server import Request, Response, json_response
 from swarm_agent.manager.audit import AuditEntry
@@ -165,12 +165,29 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("POST", "/swarm-agent/logins"): Operation("Store registry credentials", a.LoggedInView, LoginRequest),
     ("DELETE", "/swarm-agent/logins/{id}"): Operation("Remove registry credentials", status=204),
     ("GET", "/swarm-agent/volumes"): Operation(
-        "List the named volumes of all nodes", list[SwarmVolumeView], query=("node",)),
-    ("GET", "/swarm-agent/volumes/{id}"): Operation("Inspect a volume's copies", SwarmVolumeView),
+        "List the named volumes of all nodes", list[SwarmVolumeView], query=("node", "size")),
+    ("GET", "/swarm-agent/volumes/{id}"): Operation(
+        "Inspect a volume's copies", SwarmVolumeView, query=("size",)),
     ("POST", "/swarm-agent/volumes/{id}/use"): Operation(
         "Switch to the copy on a node", list[VolumeClaimView], volumes.UseVolumeRequest),
     ("POST", "/swarm-agent/volumes/{id}/accept"): Operation(
         "Keep the copy that is in use", list[VolumeClaimView], volumes.AcceptVolumeRequest),
+    ("POST", "/swarm-agent/volumes/{id}/move"): Operation(
+        "Move a volume to another node", VolumeStartedView, volume_operations.MoveVolumeRequest),
+    ("POST", "/swarm-agent/volumes/{id}/failover"): Operation(
+        "Promote a standby of a lost volume", VolumeStartedView, volume_operations.FailoverVolumeRequest),
+    ("POST", "/swarm-agent/volumes/{id}/backup"): Operation(
+        "Back up a volume now", VolumeStartedView, volume_operations.VolumeOperationRequest),
+    ("POST", "/swarm-agent/volumes/{id}/restore"): Operation(
+        "Restore a volume from a backup", VolumeStartedView, volume_operations.RestoreVolumeRequest),
+    ("POST", "/swarm-agent/volumes/{id}/prune"): Operation(
+        "Delete the kept copies of a volume", VolumeStartedView, volume_operations.PruneVolumeRequest),
+    ("POST", "/swarm-agent/volumes/{id}/remove"): Operation(
+        "Delete an unused volume and all its copies", VolumeStartedView, volume_operations.ForceVolumeRequest),
+    ("POST", "/swarm-agent/volumes/{id}/cancel"): Operation(
+        "Cancel the operation on a volume", VolumeStartedView, volume_operations.ForceVolumeRequest),
+    ("GET", "/swarm-agent/volumes/{id}/backups"): Operation(
+        "List the backups of a volume", list[VolumeBackupView], query=("repository", "secret", "env-secret")),
     ("GET", "/swarm-agent/audit"): Operation("Get the last 1,000 audit log entries, oldest first", list[AuditEntry]),
     ("GET", "/swarm-agent/doctor"): Operation("Run diagnostics on all nodes", a.DiagnosisView),
     ("GET", "/swarm-agent/ports/{id}/trace"): Operation("Trace a request to a published port", list[a.HopView], query=("client", "protocol")),

@@ -30,6 +30,7 @@ revisions = DeferredHandlers("api.extensions.revisions")
 stacks = DeferredHandlers("api.extensions.stacks")
 stats = DeferredHandlers("api.extensions.stats")
 task_exec = DeferredHandlers("api.extensions.task_exec")
+volume_operations = DeferredHandlers("api.extensions.volume_operations")
 volumes = DeferredHandlers("api.extensions.volumes")
 what_if = DeferredHandlers("api.extensions.what_if")
 
@@ -170,6 +171,14 @@ ROUTES: tuple[ApiRoute, ...] = (
     _route(Where.MANAGER, "GET", "/swarm-agent/volumes/{id}", volumes.inspect),
     _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/use", volumes.parse_use),
     _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/accept", volumes.parse_accept),
+    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/move", volume_operations.parse_move),
+    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/failover", volume_operations.parse_failover),
+    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/backup", volume_operations.parse_backup),
+    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/restore", volume_operations.parse_restore),
+    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/prune", volume_operations.parse_prune),
+    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/remove", volume_operations.parse_remove),
+    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/cancel", volume_operations.parse_cancel),
+    _route(Where.LEADER, "GET", "/swarm-agent/volumes/{id}/backups", volume_operations.parse_list_backups),
     _route(Where.MANAGER, "GET", "/swarm-agent/audit", audit.list_),
     _route(Where.LEADER, "GET", "/swarm-agent/doctor", explain.parse_doctor),
     _route(Where.LEADER, "GET", "/swarm-agent/ports/{id}/trace", explain.parse_trace),

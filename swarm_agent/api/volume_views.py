@@ -6,10 +6,16 @@ from collections import defaultdict
 from typing import Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from swarm_agent.api.answers import ApiAnswer
-from swarm_agent.control.volumes import claims
+from swarm_agent.api.views import time_text
+from swarm_agent.control.volumes import claims, managed
+from swarm_agent.objects.base import always
+from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.records import VolumeClaim
+from swarm_agent.objects.volume_records import ManagedVolume, VolumeBackup, VolumeOperation, VolumeStandby
+from swarm_agent.objects.volume_steps import VolumeReport
 from swarm_agent.objects.volumes import is_shared, list_mounts
 from swarm_agent.store import Store
 
@@ -23,6 +29,7 @@ class VolumeCopyView(ApiAnswer, frozen=True, kw_only=True):
     node: str
     state: CopyState
     services: list[str]
+    size: int | None
 
 
 class VolumeClaimView(ApiAnswer, frozen=True, kw_only=True):
@@ -37,11 +44,144 @@ class VolumeClaimView(ApiAnswer, frozen=True, kw_only=True):
     previous: list[str]
 
 
+class VolumeStandbyView(ApiAnswer, frozen=True, kw_only=True):
+    """``SnapshotAt`` and ``LagSeconds`` are null until it has a snapshot that can be promoted."""
+
+    node_id: str = msgspec.field(name="NodeID")
+    node: str
+    snapshot_at: str | None
+    lag_seconds: float | None
+    error: str
+
+
+class KeptCopyView(ApiAnswer, frozen=True, kw_only=True):
+    """``Reason``: moved, diverged (it may have data that the owner lacks), or partial (without a ``Name``)."""
+
+    node_id: str = msgspec.field(name="NodeID")
+    node: str
+    name: str
+    reason: str
+
+
+class VolumeBackupView(ApiAnswer, frozen=True, kw_only=True):
+    id: str = msgspec.field(name="ID")
+    at: str
+    size: int
+
+
+class VolumeOperationView(ApiAnswer, frozen=True, kw_only=True):
+    """``Transferred``, ``Total``: bytes of the current step. ``LossSeconds``: of a failover, at most."""
+
+    id: str = msgspec.field(name="ID")
+    kind: str
+    node: str
+    step: str
+    transferred: int
+    total: int
+    error: str
+    automatic: bool
+    loss_seconds: float
+    started_at: str
+    finished_at: str | None
+
+
+class VolumeStartedView(ApiAnswer, frozen=True, kw_only=True):
+    """``ID`` appears in the volume's ``Operation``, then in its ``Results``. ``Changed``: there is work to do."""
+
+    id: str = msgspec.field(name="ID")
+    changed: bool
+    volumes: list[str]
+    node: str
+
+
+class LiveVolumes(msgspec.Struct, frozen=True):
+    """What only the leader knows."""
+
+    sizes: dict[str, dict[str, int]] = {}  # by node id and volume
+    progress: dict[str, VolumeReport] = {}  # by volume
+
+
 class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
+    """``Owner`` is empty unless the volume is managed. ``OnDrain`` is empty unless it keeps its tasks there."""
+
     name: str
     copies: list[VolumeCopyView]
     claims: list[VolumeClaimView]
     warnings: list[str]
+    owner: str = always("")
+    owner_id: str = always("", "OwnerID")
+    owner_available: bool = always(False)
+    epoch: int = always(0)
+    replicated: bool = always(False)
+    on_drain: str = always("")
+    standbys: tuple[VolumeStandbyView, ...] = always(())
+    kept: tuple[KeptCopyView, ...] = always(())
+    last_backup: VolumeBackupView | None = always(None)
+    operation: VolumeOperationView | None = always(None)
+    results: tuple[VolumeOperationView, ...] = always(())
+
+
+def show_backup(backup: VolumeBackup) -> VolumeBackupView:
+    return VolumeBackupView(id=backup.id, at=time_text(backup.at), size=backup.size)
+
+
+def _show_operation(
+    store: Store, operation: VolumeOperation, progress: VolumeReport | None = None
+) -> VolumeOperationView:
+    return VolumeOperationView(
+        id=operation.id,
+        kind=operation.kind,
+        node=managed.get_hostname(store, operation.target),
+        step=next(iter(operation.steps), ""),
+        transferred=progress.transferred if progress else 0,
+        total=progress.total if progress else 0,
+        error=operation.error,
+        automatic=operation.automatic,
+        loss_seconds=operation.loss / SECOND,
+        started_at=time_text(operation.started_at),
+        finished_at=time_text(operation.finished_at) if operation.finished_at else None,
+    )
+
+
+def _show_standby(store: Store, volume: ManagedVolume, standby: VolumeStandby, now: int) -> VolumeStandbyView:
+    current = standby.epoch == volume.epoch
+    return VolumeStandbyView(
+        node_id=standby.node_id,
+        node=managed.get_hostname(store, standby.node_id),
+        snapshot_at=time_text(standby.snapshot) if current else None,
+        lag_seconds=round(max(0, now - standby.snapshot) / SECOND, 1) if current else None,
+        error=standby.error,
+    )
+
+
+def _add_record(
+    store: Store, view: SwarmVolumeView, volume: ManagedVolume, live: LiveVolumes, now: int
+) -> SwarmVolumeView:
+    policy = managed.find_policy(store, volume.id)
+    return replace(
+        view,
+        copies=[replace(c, state="current") if c.node_id == volume.owner else c for c in view.copies],
+        owner=volume.hostname,
+        owner_id=volume.owner,
+        owner_available=not managed.is_lost(store, volume),
+        epoch=volume.epoch,
+        replicated=volume.replicated,
+        on_drain=policy.on_drain if policy else "wait" if managed.is_pinned(store, volume) else "",
+        standbys=tuple(_show_standby(store, volume, standby, now) for standby in volume.standbys),
+        kept=tuple(
+            KeptCopyView(
+                node_id=c.node_id, node=managed.get_hostname(store, c.node_id), name=c.name, reason=c.reason
+            )
+            for c in volume.copies
+        ),
+        last_backup=show_backup(volume.last_backup) if volume.last_backup else None,
+        operation=_show_operation(store, volume.operation, live.progress.get(volume.id))
+        if volume.operation
+        else None,
+        results=tuple(
+            _show_operation(store, o) for o in sorted(volume.results.values(), key=lambda o: o.finished_at)
+        ),
+    )
 
 
 def show_claim(claim: VolumeClaim) -> VolumeClaimView:
@@ -56,18 +196,21 @@ def show_claim(claim: VolumeClaim) -> VolumeClaimView:
     )
 
 
-def list_volumes(store: Store) -> list[SwarmVolumeView]:
-    copies = _list_copies(store)
+def list_volumes(store: Store, live: LiveVolumes | None = None, now: int = 0) -> list[SwarmVolumeView]:
+    live = live or LiveVolumes()
+    copies = _list_copies(store, live)
     found = []
-    for name in sorted({*copies, *store.volume_claims.keys("volume")}):
+    for name in sorted({*copies, *store.volumes.rows, *store.volume_claims.keys("volume")}):
         rows = sorted(store.volume_claims.by("volume", name), key=lambda c: (c.service, c.slot))
         warnings = [f"{c.service}.{c.slot}: {claims.format_warning([c])}" for c in rows if c.previous]
         shown = [show_claim(claim) for claim in rows]
-        found.append(SwarmVolumeView(name=name, copies=copies[name], claims=shown, warnings=warnings))
+        view = SwarmVolumeView(name=name, copies=copies[name], claims=shown, warnings=warnings)
+        volume = store.volumes.get(name)
+        found.append(_add_record(store, view, volume, live, now or store.now) if volume else view)
     return found
 
 
-def _list_copies(store: Store) -> defaultdict[str, list[VolumeCopyView]]:
+def _list_copies(store: Store, live: LiveVolumes) -> defaultdict[str, list[VolumeCopyView]]:
     current = _list_running(store)
     previous: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
     for claim in store.volume_claims.all():
@@ -85,6 +228,7 @@ def _list_copies(store: Store) -> defaultdict[str, list[VolumeCopyView]]:
                     node=node.description.hostname,
                     state="shared" if is_shared(node, name) else state,
                     services=sorted(users | former),
+                    size=live.sizes.get(node.id, {}).get(name),
                 )
             )
     return found

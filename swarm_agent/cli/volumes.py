@@ -1,43 +1,94 @@
-"""``swarmctl volume``: the named volumes of all nodes, and the choice between their copies."""
+"""``swarmctl volume``: the named volumes of all nodes, their copies, and operations on them."""
 
 from __future__ import annotations
 
 import argparse
 import json
 import sys
+import time
+from collections.abc import Iterator
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from swarm_agent.cli.client import add_command, call
-from swarm_agent.cli.terminal import print_table
+from swarm_agent.cli.client import Failed, add_command, call
+from swarm_agent.cli.terminal import LiveRows, ProgressRow, is_terminal, print_table
+from swarm_agent.objects.units import format_bytes
 
 _TARGET = "/swarm-agent/volumes"
+POLL_S = 0.2
+RECONNECT_S = 30.0
+_STEPS = {
+    "check": "checking",
+    "image": "pulling the image",
+    "copy": "copying",
+    "stop": "stopping the task",
+    "seal": "checking for other writers",
+    "sync": "copying the rest and verifying",
+    "activate": "activating",
+    "backup": "backing up",
+    "forget": "applying the retention policy",
+    "fetch": "downloading",
+    "prune": "deleting",
+}
 
 
 def list_(path: str, arguments: argparse.Namespace) -> None:
     """List every copy of each named volume."""
-    query = f"?{urlencode({'node': arguments.node})}" if arguments.node else ""
-    volumes = call(path, "GET", _TARGET + query)
+    query = {"size": "1"} | ({"node": arguments.node} if arguments.node else {})
+    volumes = call(path, "GET", f"{_TARGET}?{urlencode(query)}")
     if arguments.json:
         print(json.dumps(volumes, indent=2))
         return
-    rows = [("VOLUME", "NODE", "STATE", "SERVICES")]
-    for volume in volumes:
-        name, copies = volume["Name"], volume["Copies"]
-        rows += [(name, c["Node"], c["State"], ", ".join(c["Services"]) or "-") for c in copies]
-        nodes = {copy["NodeID"] for copy in copies}
-        rows += [
-            (name, c["Node"], "missing", c["Service"]) for c in volume["Claims"] if c["NodeID"] not in nodes
-        ]
-    print_table(rows[0], rows[1:])
+    kept = {(copy["Name"], copy["NodeID"]): copy["Reason"] for v in volumes for copy in v.get("Kept", ())}
+    rows = (row for volume in volumes for row in _list_rows(volume, kept))
+    print_table(("VOLUME", "NODE", "STATE", "SERVICES", "SIZE", "LAST BACKUP", "DETAILS"), rows)
     for volume in volumes:
         for warning in volume["Warnings"]:
             print(f"warning: {warning}", file=sys.stderr)
 
 
+def _list_rows(volume: dict[str, Any], kept: dict[tuple[str, str], str]) -> Iterator[tuple[str, ...]]:
+    """Released agents send none of the keys of managed volumes."""
+    name, backup, operation = volume["Name"], volume.get("LastBackup"), volume.get("Operation")
+    last_backup = f"{backup['At'][:19]}Z" if backup else "-"
+    activity = f"{operation['Kind']} ({operation['Node']}): {operation['Step']}" if operation else ""
+    for copy in volume["Copies"]:
+        reason = kept.get((name, copy["NodeID"]), "")
+        state = "kept" if reason and copy["State"] == "unused" else copy["State"]
+        details = (last_backup, activity) if copy["NodeID"] == volume.get("OwnerID") else ("-", reason)
+        yield (
+            name,
+            copy["Node"],
+            state,
+            ", ".join(copy["Services"]) or "-",
+            format_bytes(copy.get("Size")),
+            *details,
+        )
+    nodes = {copy["NodeID"] for copy in volume["Copies"]}
+    missing = [(c["Node"], c["Service"]) for c in volume["Claims"] if c["NodeID"] not in nodes]
+    if not missing and volume.get("OwnerID") and volume["OwnerID"] not in nodes:
+        missing = [(volume["Owner"], "-")]
+    for node, service in missing:
+        yield name, node, "missing", service, "-", last_backup, activity
+    for standby in volume.get("Standbys", ()):
+        lag = "no snapshot yet" if standby["LagSeconds"] is None else f"{standby['LagSeconds']:.0f} s behind"
+        yield (
+            name,
+            standby["Node"],
+            "standby",
+            "-",
+            "-",
+            "-",
+            "; ".join(filter(None, (lag, standby["Error"]))),
+        )
+    for copy in volume.get("Kept", ()):
+        if not copy["Name"]:
+            yield name, copy["Node"], "kept", "-", "-", "-", copy["Reason"]
+
+
 def inspect(path: str, arguments: argparse.Namespace) -> None:
     """Show the copies of a volume and the slots that use them, as JSON."""
-    print(json.dumps(call(path, "GET", f"{_TARGET}/{quote(arguments.volume, safe='')}"), indent=2))
+    print(json.dumps(call(path, "GET", f"{_TARGET}/{quote(arguments.volume, safe='')}?size=1"), indent=2))
 
 
 def use(path: str, arguments: argparse.Namespace) -> None:
@@ -62,14 +113,144 @@ def _select(path: str, arguments: argparse.Namespace, verb: str, body: dict[str,
         print(f"volume {arguments.volume} has no warning to clear")
 
 
+def move(path: str, arguments: argparse.Namespace) -> None:
+    if run_operation(path, arguments, "move", {"Node": arguments.node, "From": arguments.source}):
+        print(f"the previous copy is kept until: swarmctl volume prune {arguments.volume}")
+
+
+def fail_over(path: str, arguments: argparse.Namespace) -> None:
+    body = {"Node": arguments.node, "AcceptLoss": arguments.accept_loss, "Force": arguments.force}
+    run_operation(path, arguments, "failover", body)
+
+
+def prune(path: str, arguments: argparse.Namespace) -> None:
+    run_operation(path, arguments, "prune", {"Node": arguments.node, "Force": arguments.force})
+
+
+def remove(path: str, arguments: argparse.Namespace) -> None:
+    run_operation(path, arguments, "remove", {"Force": arguments.force})
+
+
+def cancel(path: str, arguments: argparse.Namespace) -> None:
+    target = f"{_TARGET}/{quote(arguments.volume, safe='')}/cancel"
+    changed = call(path, "POST", target, {"Force": arguments.force})["Changed"]
+    print(f"{arguments.volume}: {'cancelled' if changed else 'no operation is in progress'}")
+
+
+def run_operation(path: str, arguments: argparse.Namespace, verb: str, body: dict[str, Any]) -> bool:
+    """Start an operation and show its progress. Returns whether it ran to its end; raises Failed."""
+    name = arguments.volume
+    started = call(
+        path, "POST", f"{_TARGET}/{quote(name, safe='')}/{verb}", {**body, "DryRun": arguments.dry_run}
+    )
+    if not started["Changed"]:
+        print(f"{name}: already on {started['Node']}" if verb == "move" else f"{name}: nothing to {verb}")
+        return False
+    where = f" to {started['Node']}" if verb in ("move", "failover", "restore") else ""
+    subject = f"{', '.join(started['Volumes'])}: {verb}{where}"
+    if arguments.dry_run or arguments.detach:
+        print(f"{subject} {'would start' if arguments.dry_run else 'started'}")
+        return False
+    try:
+        volume = _follow(path, name, started)
+    except KeyboardInterrupt:
+        print(f"\n{subject} continues; to stop it: swarmctl volume cancel {name}", file=sys.stderr)
+        raise
+    if started["ID"] and (volume is not None or verb != "remove"):
+        result = next((r for r in (volume or {}).get("Results", ()) if r["ID"] == started["ID"]), None)
+        if result is None:
+            raise Failed(f"{subject} has ended with an unknown result: see swarmctl volume inspect {name}")
+        if result["Error"]:
+            raise Failed(f"{subject} failed: {result['Error']}")
+    print(f"{subject} complete")
+    return True
+
+
+def _follow(path: str, name: str, started: dict[str, Any]) -> dict[str, Any] | None:
+    """Returns the volume once the operation has ended; None if it is no longer managed."""
+    live = LiveRows() if is_terminal() else None
+    shown = ""
+    while True:
+        volumes = {volume["Name"]: volume for volume in _poll(path) if volume["OwnerID"]}
+        running = {
+            n: v["Operation"] for n, v in volumes.items() if (v["Operation"] or {}).get("ID") == started["ID"]
+        }
+        rows = [_format_progress(*item) for item in running.items()]
+        if live is not None:
+            live.draw(rows)
+        elif rows and rows[0].text != shown:
+            shown = rows[0].text
+            print(*(row.text for row in rows), sep="\n", flush=True)
+        if not running:
+            return volumes.get(name)
+        time.sleep(POLL_S)
+
+
+def _poll(path: str) -> Any:
+    """The operation continues while the agent restarts or the leader changes."""
+    deadline = time.monotonic() + RECONNECT_S
+    while True:
+        try:
+            return call(path, "GET", _TARGET)
+        except Failed as err:
+            if time.monotonic() > deadline:
+                raise Failed(f"{err}\nThe operation may continue: see swarmctl volume ls") from err
+        time.sleep(1)
+
+
+def _format_progress(name: str, operation: dict[str, Any]) -> ProgressRow:
+    text = f"{name}: {_STEPS.get(operation['Step'], operation['Step'])}"
+    done, total = operation["Transferred"], operation["Total"]
+    if total:
+        return ProgressRow(text, bar=(done, total), note=f"{format_bytes(done)} of {format_bytes(total)}")
+    return ProgressRow(text, bar=(0, 1), note=format_bytes(done)) if done else ProgressRow(text)
+
+
+def add_operation_arguments(verb: argparse.ArgumentParser) -> None:
+    verb.add_argument("volume", metavar="VOLUME", help="name of the volume")
+    verb.add_argument("-d", "--detach", action="store_true", help="do not wait for the result")
+    verb.add_argument("--dry-run", action="store_true", help="check the request, and change nothing")
+
+
+def _register_operations(verbs: Any) -> None:
+    verb = add_command(verbs, "move", "move a volume and its task to another node", move)
+    add_operation_arguments(verb)
+    verb.add_argument("node", metavar="NODE", help="id or host name of the new owner")
+    verb.add_argument(
+        "--from", dest="source", metavar="NODE", help="which copy, if an unused volume has several"
+    )
+    verb = add_command(verbs, "failover", "continue on a standby after the owner was lost", fail_over)
+    add_operation_arguments(verb)
+    verb.add_argument("--node", metavar="NODE", help="the standby; by default the most recent one")
+    verb.add_argument(
+        "--accept-loss", metavar="DURATION", help="the period of writes that may be lost, such as 90s"
+    )
+    verb.add_argument("--force", action="store_true", help="confirm that the unreachable owner is off")
+    verb = add_command(verbs, "prune", "delete the copies that moves, failovers and restores kept", prune)
+    add_operation_arguments(verb)
+    verb.add_argument("--node", metavar="NODE", help="only the copies on this node")
+    verb.add_argument(
+        "--force", action="store_true", help="also delete copies with data that the owner lacks"
+    )
+    verb = add_command(verbs, "rm", "delete an unused volume with its standbys and kept copies", remove)
+    add_operation_arguments(verb)
+    verb.add_argument("--force", action="store_true", help="confirm the deletion; backups are not deleted")
+    verb = add_command(verbs, "cancel", "cancel the operation on a volume; its owner stays", cancel)
+    verb.add_argument("volume", metavar="VOLUME", help="name of the volume")
+    verb.add_argument(
+        "--force", action="store_true", help="even if the owner went down while replacing its data"
+    )
+
+
 def register(commands: Any) -> None:
-    group = add_command(commands, "volume", "list the volumes of all nodes, and choose between their copies")
+    group = add_command(commands, "volume", "list, move, back up and recover the volumes of all nodes")
     verbs = group.add_subparsers(dest="verb", required=True, metavar="COMMAND", title="commands")
     verb = add_command(verbs, "ls", "list every copy of each named volume", list_)
     verb.add_argument("--node", metavar="NODE", help="only volumes that have a copy on this node")
     verb.add_argument("--json", action="store_true", help="print the response as JSON")
     verb = add_command(verbs, "inspect", "show the copies of a volume and the slots that use them", inspect)
     verb.add_argument("volume", metavar="VOLUME", help="name of the volume")
+    _register_operations(verbs)
     verb = add_command(verbs, "use", "restart a task on a node's copy; no data is copied or deleted", use)
     _add_selection(verb)
     verb.add_argument("node", metavar="NODE", help="id or host name of the node that has the copy")

@@ -26,6 +26,7 @@ from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import runs_on
 from swarm_agent.control.transaction import MAX_WRITES, RESCHEDULE, Key, KeyKind, Transaction
 from swarm_agent.control.volumes.controllers import VolumeClaimController, VolumeController
+from swarm_agent.control.volumes.ownership import ManagedVolumeController
 from swarm_agent.control.work_queue import Quarantine, WorkQueue
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.records import Service, Task
@@ -37,6 +38,7 @@ MAX_BOOKED = 5000  # tasks per call while a new leader computes the usage
 CONTROLLERS: tuple[type[Controller], ...] = (
     VolumeClaimController,
     VolumeController,
+    ManagedVolumeController,
     ServiceController,
     SlotController,
     RebalanceController,

@@ -31,6 +31,7 @@ class KeyKind(StrEnum):
     DRAIN = "drain"  # a draining node
     CLAIM = "claim"  # a service with named volumes; ``slot_key`` is the slot
     VOLUME = "volume"  # the name of a volume
+    MANAGED_VOLUME = "managed-volume"  # likewise
     PENDING = "pending"  # "": all tasks that wait for a node; or what may help some of them (``scheduler.placement``)
 
 

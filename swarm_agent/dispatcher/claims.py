@@ -26,7 +26,15 @@ from swarm_agent.objects.limits import (
     UNITS_AT_ONCE,
 )
 from swarm_agent.objects.records import Node, NodeDescription, TaskStatus
-from swarm_agent.rpc.messages import Described, Hello, NetworksWanted, Statuses, Up, UsageReport
+from swarm_agent.rpc.messages import (
+    Described,
+    Hello,
+    NetworksWanted,
+    Statuses,
+    Up,
+    UsageReport,
+    VolumeReports,
+)
 
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")  # a terminal would obey some of them
 _MOST: dict[str, int] = dict.fromkeys(("addresses", "subnets", "held_ports"), ADDRESSES)
@@ -124,6 +132,8 @@ def units(message: Up) -> int:
             return len(items)
         case UsageReport(sample):
             return 1 + len(sample.tasks)
+        case VolumeReports(reports):
+            return 1 + len(reports)
         case Described():
             return DESCRIPTION_UNITS
         case Hello() | NetworksWanted():

@@ -20,6 +20,7 @@ from swarm_agent.dispatcher.network_feed import NetworkFeeds
 from swarm_agent.dispatcher.node_session import NodeSession
 from swarm_agent.dispatcher.status_writer import StatusWriter
 from swarm_agent.dispatcher.usage_history import UsageHistory
+from swarm_agent.dispatcher.volume_steps import VolumeDispatcher
 from swarm_agent.objects import defaults, features
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.errors import NotFound, SwarmError
@@ -33,6 +34,7 @@ from swarm_agent.objects.records import (
     Service,
     Task,
 )
+from swarm_agent.objects.volume_records import ManagedVolume
 from swarm_agent.rpc.messages import (
     BEATS_A_PERIOD,
     Beat,
@@ -54,6 +56,7 @@ from swarm_agent.rpc.messages import (
     UsageQuery,
     UsageReport,
     UsageResponse,
+    VolumeReports,
     Welcome,
 )
 from swarm_agent.store import ApplyResult, Change, Group, Put, Store, slot_index_key
@@ -102,6 +105,7 @@ class Dispatcher:
         self._reports = StatusWriter(store, propose)
         self._paces: dict[str, claims.Pace] = {}  # node id -> how fast its messages are taken
         self.networks = NetworkFeeds(store)
+        self.volumes = VolumeDispatcher(store, propose, self.sessions)
         self._usage = UsageHistory(store, self._began)
         self._fence = Fence(store, confirm, self.sessions.get, self._change_node)
         self.on_level: Callable[[], None] = lambda: None  # called when a node has reported its feature level
@@ -231,6 +235,8 @@ class Dispatcher:
                     await self._change_node(node_id, functools.partial(self._described, description))
                 case UsageReport(sample):
                     self._usage.record(node_id, sample, asyncio.get_running_loop().time())
+                case VolumeReports(reports):
+                    await self.volumes.receive(session, reports)
                 case NetworksWanted():
                     if session.networks is not None:
                         session.networks.restart()
@@ -285,6 +291,7 @@ class Dispatcher:
             ):
                 session.last_node = node
                 out.append(NodeChanged(node))
+        out += self.volumes.collect_messages(session)
         feed = session.networks
         if feed is not None and node.number and node.data_addr:
             if not feed.prepare():
@@ -362,6 +369,8 @@ class Dispatcher:
                     if session is not None:
                         session.node_dirty = True
                         session.touch()
+                case ManagedVolume():
+                    self.volumes.apply(change)
                 case Cluster():
                     self._period_changed()
                     self._trust_changed()

@@ -8,6 +8,7 @@ from swarm_agent.dispatcher.network_feed import NetworkFeed
 from swarm_agent.dispatcher.node_outbox import NodeOutbox
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.records import Node
+from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.rpc.messages import Down, Hello, Trust
 from swarm_agent.store import Store
 
@@ -28,6 +29,8 @@ class NodeSession:
         self.networks: NetworkFeed | None = None  # set while the session is open
         self.managers_dirty = True
         self.node_dirty = True
+        self.volumes_dirty = True
+        self.volume_steps: dict[str, VolumeStep] | None = None  # as last sent, by id
         self.last_managers: object = None
         self.last_node: Node | None = None
         self.last_trust: Trust | None = None

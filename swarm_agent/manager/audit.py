@@ -31,6 +31,7 @@ from swarm_agent.objects.records import (
     Stack,
     VolumeClaim,
 )
+from swarm_agent.objects.volume_records import ManagedVolume
 from swarm_agent.store import Change, Store
 
 log = logging.getLogger(__name__)
@@ -39,7 +40,7 @@ MOST_BYTES = 8 << 20  # of a file; then the next one begins
 REMEMBERED = 1000  # entries that the API shows
 MOST_FIELDS = 20  # named in an entry for each change
 
-_AUDITED: Final = (Cluster, Node, Service, Network, Secret, Config, Stack, Login, VolumeClaim)
+_AUDITED: Final = (Cluster, Node, Service, Network, Secret, Config, Stack, Login, VolumeClaim, ManagedVolume)
 _STAMPS: Final = frozenset(("version", "created_at", "updated_at", "spec_version"))
 
 

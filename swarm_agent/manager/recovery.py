@@ -5,6 +5,7 @@ from __future__ import annotations
 from itertools import islice
 
 from swarm_agent.control.volumes.claims import mark_restored
+from swarm_agent.control.volumes.operations import reset_restored
 from swarm_agent.manager.backup import Recovery
 from swarm_agent.manager.role_manager import Propose
 from swarm_agent.raft import Member
@@ -25,3 +26,5 @@ async def mark_restored_claims(store: Store, propose: Propose) -> None:
     """Tasks may have moved since the backup was made, and the hosts with their data have yet to rejoin."""
     while batch := list(islice((c for c in store.volume_claims.all() if c != mark_restored(c)), BATCH_SIZE)):
         await propose(tuple(Group(f"volume/{c.volume}", (Put(mark_restored(c), c.version),)) for c in batch))
+    while stale := list(islice((v for v in store.volumes.all() if v != reset_restored(v)), BATCH_SIZE)):
+        await propose(tuple(Group(f"volume/{v.id}", (Put(reset_restored(v), v.version),)) for v in stale))

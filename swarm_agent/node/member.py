@@ -21,6 +21,7 @@ from swarm_agent.agent.engine_client import Engine
 from swarm_agent.agent.engine_tunnel import open_tunnel
 from swarm_agent.agent.handover_reporter import HandoverReporter
 from swarm_agent.agent.held_ports import HeldPorts
+from swarm_agent.agent.images import Images
 from swarm_agent.agent.lease import Lease
 from swarm_agent.agent.log_sender import LogSender
 from swarm_agent.agent.manager_clients import ManagerClients
@@ -28,6 +29,7 @@ from swarm_agent.agent.network_applier import NetworkApplier
 from swarm_agent.agent.session import SessionAgent
 from swarm_agent.agent.task_socket import TaskSocket
 from swarm_agent.agent.usage_sampler import UsageSampler
+from swarm_agent.agent.volume_steps import StepExecutor, StepRunner
 from swarm_agent.agent.worker import Worker
 from swarm_agent.ca import ca
 from swarm_agent.ca.identity_files import NodeIdentity
@@ -46,6 +48,7 @@ from swarm_agent.objects.errors import SwarmError, Unavailable
 from swarm_agent.objects.examination import Trouble, abridged
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.records import HostNet, Node, NodeDescription, TaskStatus
+from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.rpc.grpc import Redirect
 from swarm_agent.rpc.messages import (
     CommandReply,
@@ -109,6 +112,7 @@ class LocalMember:
         self._host_net = HostNet()
         self._mtu = 0  # the last one that was known
         self._describe_now = asyncio.Event()
+        self._describing = asyncio.Lock()  # an older description must not overtake a newer one
         self._room = environment.room(node_files.state_dir)
         self._told = NodeDescription()  # the description last sent to a manager
         self._tasks: dict[asyncio.Task[None], None] = {}  # ordered, so that they are cancelled in order
@@ -142,6 +146,12 @@ class LocalMember:
         )
         self.usage = UsageSampler(
             environment.usage(engine), self.worker.runners.values, self.session.report_usage, environment.now
+        )
+        self._volume_steps = StepRunner(
+            environment.volume_executor or self._create_volume_executor,
+            Images(engine),
+            self.session.report_volume,
+            self._send_description,
         )
         self.managing = ManagerRole(
             node_files,
@@ -228,6 +238,7 @@ class LocalMember:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._volume_steps.close()
         await self.worker.stop()
         await self._network.stop()
         await self.managing.stop()
@@ -360,12 +371,17 @@ class LocalMember:
                 async with asyncio.timeout(DESCRIBE_EVERY_S):
                     await self._describe_now.wait()
             self._describe_now.clear()
-            try:
+            await self._send_description()
+
+    async def _send_description(self) -> bool:
+        try:
+            async with self._describing:
                 await self._describe()
-            except (SwarmError, OSError) as err:
-                log.warning("cannot describe this node: %s", err)
-                continue
-            self._tell()
+        except (SwarmError, OSError) as err:
+            log.warning("cannot describe this node: %s", err)
+            return False
+        self._tell()
+        return True
 
     async def _watch_trouble(self) -> None:
         """Report to the managers whether this host can write its state and whether its manager side works."""
@@ -434,6 +450,14 @@ class LocalMember:
 
     def silent(self, nodes: tuple[str, ...]) -> None:
         self.views.prober.silent(nodes)
+
+    def assign_volume_steps(self, steps: tuple[VolumeStep, ...]) -> None:
+        self._volume_steps.assign(steps)
+
+    def _create_volume_executor(self) -> StepExecutor:
+        from swarm_agent.volumes.executor import VolumeExecutor  # noqa: PLC0415 - most nodes never need it
+
+        return VolumeExecutor(self._engine, self._config, lambda: self.identity, self._describe_now.set)
 
     def logs_wanted(self, wanted: LogsWanted) -> None:
         self._spawn(self._logs.send(wanted), "logs")

@@ -19,6 +19,7 @@ from swarm_agent.objects.specs import (
     ServiceSpec,
     StackSpec,
 )
+from swarm_agent.objects.volume_options import BackupPolicy
 
 
 class Command(msgspec.Struct, frozen=True, tag=True):
@@ -292,6 +293,33 @@ class SelectVolumeCopy(Command, frozen=True):
     allow_empty: bool = False
 
 
+class StartVolumeOperation(Command, frozen=True):
+    """Feature level 5, like the next two. Empty fields of ``backup`` default to the service's labels."""
+
+    volume: str
+    operation: str
+    node: str = ""
+    source: str = ""
+    force: bool = False
+    dry_run: bool = False
+    max_loss: int = 0
+    backup: BackupPolicy | None = None
+    backup_id: str = ""
+    backup_of: str = ""
+
+
+class QueryVolumes(Command, frozen=True):
+    """The progress of operations, and optionally the sizes of one volume's copies, or of all volumes."""
+
+    volume: str = ""
+    sizes: bool = False
+
+
+class ListVolumeBackups(Command, frozen=True):
+    volume: str
+    backup: BackupPolicy
+
+
 class DryRun(Command, frozen=True):
     """Check the command and answer as if it had been carried out, but change nothing."""
 
@@ -336,5 +364,8 @@ AnyCommand = (
     | SetLogin
     | RemoveLogin
     | SelectVolumeCopy
+    | StartVolumeOperation
+    | QueryVolumes
+    | ListVolumeBackups
     | DryRun
 )

@@ -78,6 +78,7 @@ SESSION: Final = {
     "networks-wanted": 1 * KIB,
     "pausing": 1 * KIB,
     "usage": 256 * KIB,
+    "volume-reports": 4 * MIB,
 }
 """Bytes of a session's message, by kind."""
 UNKNOWN: Final = 64 * KIB  # a kind from a later release; it is refused or ignored after decoding

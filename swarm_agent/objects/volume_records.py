@@ -24,8 +24,8 @@ class KeptCopy(_Part, frozen=True, kw_only=True):
     """A Docker volume with earlier data. It stays until it is pruned."""
 
     node_id: str
-    name: str
-    reason: str  # "moved", "partial" (of a failed operation), or "diverged": it has data that the owner lacks
+    name: str  # "": only staged data or snapshots
+    reason: str  # "moved", "partial" (no name), or "diverged": it may have data that the owner lacks
     at: int = 0
 
 
@@ -39,7 +39,7 @@ class VolumeOperation(_Part, frozen=True, kw_only=True):
     """Volumes whose operations have the same ``id`` take each step together."""
 
     id: str
-    kind: str  # move, adopt, replicate, failover, backup, restore or prune
+    kind: str  # move, adopt, replicate, failover, backup, restore, prune or remove
     target: str  # node id
     steps: tuple[str, ...] = ()  # the current one first
     done: bool = False  # the current step has succeeded
@@ -48,6 +48,9 @@ class VolumeOperation(_Part, frozen=True, kw_only=True):
     forced: bool = False  # an operator confirmed that the unreachable owner is off
     automatic: bool = False
     snapshot: int = 0
+    parent: int = 0  # the snapshot of the previous step
+    existing: str = "fail"  # as in ``VolumeStep``
+    remaining: tuple[str, ...] = ()  # prune, remove: the nodes that follow ``target``
     backup: BackupPolicy | None = None
     backup_id: str = ""  # restore: a restic snapshot, or "latest"
     backup_of: str = ""  # restore: the volume's name in the repository
@@ -61,7 +64,8 @@ class ManagedVolume(Record, frozen=True, kw_only=True, tag="managedvolume"):
 
     owner: str  # node id
     hostname: str = ""  # of the owner; outlives the node's record
-    epoch: int = 1
+    epoch: int = 1  # 0: it has no data yet
+    lost_at: int = 0  # since when the owner is down, or lacks the volume
     replicated: bool = False  # it is a subvolume in the owner's pool
     standbys: tuple[VolumeStandby, ...] = ()
     copies: tuple[KeptCopy, ...] = ()

@@ -2,19 +2,27 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
+
 import msgspec
 
 from swarm_agent.api.backend import Backend
+from swarm_agent.api.query import flag
 from swarm_agent.api.resolve import resolve
-from swarm_agent.api.volume_views import list_volumes
+from swarm_agent.api.volume_views import LiveVolumes, SwarmVolumeView, list_volumes
 from swarm_agent.control.volumes import claims
 from swarm_agent.http.server import HttpError, Request, Response, json_response
+from swarm_agent.objects import features
 from swarm_agent.objects.base import Spec
-from swarm_agent.objects.commands import SelectVolumeCopy
-from swarm_agent.objects.errors import Unimplemented
+from swarm_agent.objects.commands import QueryVolumes, SelectVolumeCopy
+from swarm_agent.objects.errors import SwarmError, Unimplemented
 from swarm_agent.objects.normalise import normalise, parse_json
 from swarm_agent.objects.records import Node
+from swarm_agent.rpc.messages import Order
 from swarm_agent.store import Store
+
+LEADER_TIMEOUT_S = 8.0
 
 
 class AcceptVolumeRequest(Spec, frozen=True, kw_only=True):
@@ -27,17 +35,30 @@ class UseVolumeRequest(AcceptVolumeRequest, frozen=True, kw_only=True):
     allow_empty: bool | None = None
 
 
+async def load_volumes(backend: Backend, name: str = "", *, sizes: bool = False) -> list[SwarmVolumeView]:
+    """With progress and sizes if the leader responds. ``name``: measure only this volume."""
+    store, live = backend.store, LiveVolumes()
+    wanted = sizes or any(volume.operation for volume in store.volumes.all())
+    if wanted and store.feature_level >= features.LEVEL_5 and not backend.leaderless_s():
+        with contextlib.suppress(SwarmError, TimeoutError):
+            async with asyncio.timeout(LEADER_TIMEOUT_S):
+                reply = await backend.ask_leader(Order(QueryVolumes(name, sizes), ""))
+            if reply.status == 200:
+                live = msgspec.json.decode(reply.body, type=LiveVolumes)
+    return list_volumes(store, live, backend.now())
+
+
 async def list_(backend: Backend, request: Request) -> Response:
     """With ``node``, only volumes that have a copy on that node."""
-    found = list_volumes(backend.store)
+    found = await load_volumes(backend, sizes=flag(request, "size"))
     if "node" in request.query:
         node = resolve(backend.store, Node, request.query["node"])
         found = [volume for volume in found if any(copy.node_id == node.id for copy in volume.copies)]
     return json_response(msgspec.to_builtins(found))
 
 
-async def inspect(backend: Backend, request: Request, wanted: str) -> Response:  # noqa: ARG001
-    for volume in list_volumes(backend.store):
+async def inspect(backend: Backend, request: Request, wanted: str) -> Response:
+    for volume in await load_volumes(backend, wanted, sizes=flag(request, "size")):
         if volume.name == wanted:
             return json_response(msgspec.to_builtins(volume))
     raise HttpError(404, f"volume {wanted} not found")

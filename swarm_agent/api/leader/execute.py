@@ -22,6 +22,7 @@ from swarm_agent.api.leader import (
     service_writes,
     stack_writes,
     swarm_writes,
+    volume_operations,
     volume_writes,
 )
 from swarm_agent.http.server import Request, Response, error_response
@@ -74,6 +75,9 @@ EXECUTE: dict[type[Any], Callable[[Backend, Any], Awaitable[Response]]] = {
     commands.SetLogin: login_writes.set_,
     commands.RemoveLogin: login_writes.remove,
     commands.SelectVolumeCopy: volume_writes.select_copy,
+    commands.StartVolumeOperation: volume_operations.start,
+    commands.QueryVolumes: volume_operations.query,
+    commands.ListVolumeBackups: volume_operations.list_backups,
     commands.DryRun: lambda backend, dry: EXECUTE[type(dry.command)](
         dry_run.without_writing(backend), dry.command
     ),

@@ -7,6 +7,7 @@ import msgspec
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.leader.writes import write_spec, write_until
 from swarm_agent.api.resolve import resolve, the_cluster
+from swarm_agent.control.volumes import managed
 from swarm_agent.http.server import Response
 from swarm_agent.objects import validate
 from swarm_agent.objects.commands import RemoveNode, UpdateNode
@@ -49,6 +50,12 @@ async def remove(backend: Backend, command: RemoveNode) -> Response:
         node = resolve(backend.store, Node, id_)
         _may_remove(node, force=command.force)
         _may_be_forgotten(backend, node)
+        if not command.force and (owned := managed.list_owned_by(backend.store, [id_])):
+            raise FailedPrecondition(
+                f"node {node.description.hostname} has the only current copy of volume "
+                f"{', '.join(volume.id for volume in owned)}: move, fail over or restore it first with "
+                "swarmctl volume, or pass --force to give up the data"
+            )
         return _removal(backend, node)
 
     await write_until(backend, f"node/{id_}", decide)

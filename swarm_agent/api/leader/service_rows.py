@@ -15,6 +15,7 @@ from swarm_agent.control.orchestrator.update import going, is_unfinished
 from swarm_agent.control.references import dealt_with, must_be_kept, resolve_contents
 from swarm_agent.control.revisions import next_number, revise, revision_of
 from swarm_agent.control.scheduler.usage import ClusterUsage
+from swarm_agent.control.volumes import admission as volume_admission
 from swarm_agent.http.server import HttpError
 from swarm_agent.objects import (
     defaults,
@@ -62,6 +63,7 @@ def created(backend: Backend, view: View, id_: str, spec: ServiceSpec, auth: str
     )
     must_be_free(view, service)
     _no_circle(view, service)
+    volume_admission.check_service(view, service)
     return service, revision
 
 
@@ -95,6 +97,7 @@ def updated(
     changed = _timed(backend, changed, now.spec)
     must_be_free(view, changed)
     _no_circle(view, changed)
+    volume_admission.check_service(view, changed)
     return changed, revision
 
 
@@ -118,6 +121,7 @@ def back_to(
         changed = jobs.again(changed, backend.now())
     changed = _timed(backend, changed, now.spec)
     must_be_free(view, changed)
+    volume_admission.check_service(view, changed)
     return [*(() if known else (Put(revision, 0),)), Put(changed, now.version)]
 
 

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 
 from swarm_agent.control import allocator, subnets
 from swarm_agent.control.admission import ingress_holders
-from swarm_agent.control.diagnostics import volumes
+from swarm_agent.control.diagnostics import managed_volumes, volumes
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import lost_node
@@ -58,6 +58,7 @@ def findings(
     for service in sorted(view.services.all(), key=lambda s: s.spec.name or ""):
         yield from _service(view, service, now)
         yield from volumes.find_moves(view, service)
+        yield from managed_volumes.find_problems(view, service, now)
         yield from volumes.find_ignored_options(view, service)
         yield None
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from swarm_agent.control.admission import held_ingress
-from swarm_agent.control.diagnostics import volumes
+from swarm_agent.control.diagnostics import managed_volumes, volumes
 from swarm_agent.control.orchestrator import dependencies, global_, jobs
 from swarm_agent.control.orchestrator.restart import ended_at, ran_long
 from swarm_agent.control.scheduler.feasibility import demand_of, preferences_of
@@ -118,6 +118,7 @@ def _service(view: View, service: Service, tasks: list[Task], now: int) -> list[
         out.append(waits)
     out += held_ingress(view, service)
     out += volumes.list_warnings(view, service)
+    out += managed_volumes.list_notes(view, service, now)
     alive = [t for t in tasks if at_work(t)]
     if defaults.is_job(service.spec):
         out += _job(service, tasks, now)
@@ -273,6 +274,7 @@ _CAUSES = {
     "drain": "created because the previous task's node is being drained",
     "rebalance": "created to rebalance the service",
     "volume": "created to switch to another copy of its volume",
+    "volume operation": "created because an operation on its volume stopped the previous task",
     "run": "created for another run of the job",
 }
 

@@ -208,6 +208,22 @@ CODES: Final[dict[str, Code]] = {
         "to go back: swarmctl volume use {name} {previous}{scope}; "
         "to keep this copy: swarmctl volume accept {name}{scope}",
     ),
+    "VOLUME_UNAVAILABLE": Code(
+        "its task waits instead of starting without the data",
+        "bring {node} back, or run the command that swarmctl why {service} shows",
+    ),
+    "VOLUME_DRAIN_BLOCKED": Code(
+        "its task keeps running on the drained node, and the move is retried",
+        "fix the cause, then retry at once: swarmctl volume move {name} NODE",
+    ),
+    "VOLUME_REPLICATION_DEGRADED": Code(
+        "losing the owner would lose more data than configured, or all of it",
+        "swarmctl volume inspect {name}; check the pools and their free space",
+    ),
+    "VOLUME_COPY_DIVERGED": Code(
+        "the previous owner kept the writes that it had not replicated, and copies are never merged",
+        "export what you need from that Docker volume, then: swarmctl volume prune {name} --force",
+    ),
     "VOLUME_OPTIONS_DIFFER": Code(
         "Docker applies a volume's driver and options only when it creates the volume",
         "use a new volume name, or back up the data and run docker volume rm {name} on each of those nodes",

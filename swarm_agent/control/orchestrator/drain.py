@@ -14,6 +14,7 @@ from swarm_agent.control.orchestrator.restart import delay, ended_at, ran_long
 from swarm_agent.control.orchestrator.slot import is_current, moves_start_first
 from swarm_agent.control.tasks import aim, at_work, draining, live, make, same_for_tasks
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
+from swarm_agent.control.volumes.managed import moves_with_data
 from swarm_agent.objects import defaults
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.records import Node, Service, Task
@@ -88,6 +89,8 @@ def drain(p: Transaction, node_id: str) -> None:
     for task in sorted(rows, key=lambda t: (t.service_id, t.slot)):
         service = p.view.services.get(task.service_id)
         if service is None or task.preset or defaults.is_job(service.spec) or service.id in p.quarantined:
+            continue
+        if moves_with_data(p.view, task, node):
             continue
         leaving.append(task)
         if p.full:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from swarm_agent.control.scheduler.feasibility import (
     Preferences,
     Requirements,
@@ -13,8 +15,9 @@ from swarm_agent.control.scheduler.feasibility import (
 )
 from swarm_agent.control.scheduler.rejections import refusal_of, texts
 from swarm_agent.control.scheduler.usage import ClusterUsage
+from swarm_agent.control.scheduler.volume_owner import OwnerPlacement, find_owner
 from swarm_agent.control.tasks import live
-from swarm_agent.control.volumes import claims
+from swarm_agent.control.volumes import claims, managed
 from swarm_agent.objects import defaults
 from swarm_agent.objects.constraints import node_matches
 from swarm_agent.objects.enums import NodeState, TaskState
@@ -34,6 +37,8 @@ def choose_node(
     view: View, usage: ClusterUsage, task: Task, requirements: Requirements, preferences: Preferences
 ) -> VolumePlacement:
     service = view.services.get(task.service_id)
+    if service is not None and any(owner := find_owner(view, usage, service, task)):
+        return _choose_owner(view, usage, task, owner, requirements, preferences)
     if service is None or not claims.is_enabled(view) or not claims.is_tracked(service):
         return VolumePlacement()
     own = claims.derive_claims(view, task)
@@ -65,6 +70,28 @@ def choose_node(
     if strict or (suitable and (required or _is_temporary(view, task, preferences, node, code))):
         return VolumePlacement(wait=(*texts(usage, preferences, {code: 1}), reason))
     return VolumePlacement()
+
+
+def _choose_owner(
+    view: View,
+    usage: ClusterUsage,
+    task: Task,
+    owner: OwnerPlacement,
+    requirements: Requirements,
+    preferences: Preferences,
+) -> VolumePlacement:
+    node = usage.rows.get(owner.volume.owner) if owner.volume else None
+    wait = Reason(code="volume", nodes=len(usage.rows), text=owner.wait)
+    if owner.volume is None or node is None:
+        return VolumePlacement(wait=(wait,))
+    candidate = node
+    if managed.moves_with_data(view, task, node):
+        candidate = replace(node, spec=replace(node.spec, availability="active"))
+    code = refusal_of(usage, requirements, preferences._replace(held=()), candidate)
+    if not code:
+        return VolumePlacement(wait=(wait,)) if owner.wait else VolumePlacement(node)
+    wait = replace(wait, nodes=wait.nodes - 1, text=wait.text or managed.format_location(view, owner.volume))
+    return VolumePlacement(wait=(*texts(usage, preferences, {code: 1}), wait))
 
 
 def _list_inherited(view: View, service: Service, task: Task) -> list[VolumeClaim]:

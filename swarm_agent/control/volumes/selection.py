@@ -57,6 +57,11 @@ def use_copy(
     changed = []
     for claim in selected:
         _check_node(store, usage, claim, node)
+        for sibling in store.volume_claims.by("slot", (claim.service, claim.slot)):
+            if (volume := store.volumes.get(sibling.volume)) and volume.operation:
+                raise FailedPrecondition(
+                    f"volume {volume.id} has an operation in progress: wait for it, or cancel it"
+                )
         removed = claims.find_service(store, claim) is None
         changed += [
             _switch(store, other, node, allow_empty=allow_empty)

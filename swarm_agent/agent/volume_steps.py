@@ -1,0 +1,100 @@
+"""Runs the volume steps that the leader assigns to this node. They outlive the session that delivered them."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Protocol
+
+from msgspec.structs import replace
+
+from swarm_agent.agent.images import Images
+from swarm_agent.objects.errors import SwarmError
+from swarm_agent.objects.limits import TEXT
+from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
+
+log = logging.getLogger(__name__)
+
+PROGRESS_INTERVAL_S = 0.5
+DESCRIBE_RETRY_S = 1.0
+
+
+class StepExecutor(Protocol):
+    async def execute(
+        self, step: VolumeStep, progress: Callable[[int, int], None]
+    ) -> VolumeReport | None: ...
+    async def close(self) -> None: ...
+
+
+class StepRunner:
+    """``describe`` sends the node's current description, which the leader needs before some results."""
+
+    def __init__(
+        self,
+        create_executor: Callable[[], StepExecutor],
+        images: Images,
+        report: Callable[[VolumeReport], None],
+        describe: Callable[[], Awaitable[bool]],
+    ) -> None:
+        self._create_executor = create_executor
+        self._executor: StepExecutor | None = None
+        self._images = images
+        self._report = report
+        self._describe = describe
+        self._assigned: dict[str, asyncio.Task[None]] = {}
+        self._running: dict[asyncio.Task[None], str] = {}  # with its volume; includes cancelled ones
+        self._results: dict[str, VolumeReport] = {}
+
+    def assign(self, steps: Sequence[VolumeStep]) -> None:
+        wanted = {step.id for step in steps}
+        for id_ in [id_ for id_ in self._assigned if id_ not in wanted]:
+            self._assigned.pop(id_).cancel()
+            self._results.pop(id_, None)
+        for step in steps:
+            if step.id in self._results:
+                self._report(self._results[step.id])  # the previous leader may not have stored it
+            elif step.id not in self._assigned:
+                assigned = set(self._assigned.values())
+                ending = [t for t, name in self._running.items() if name == step.volume and t not in assigned]
+                task = asyncio.create_task(self._run(step, ending), name=f"volume step {step.id}")
+                self._assigned[step.id], self._running[task] = task, step.volume
+                task.add_done_callback(self._running.pop)
+
+    async def close(self) -> None:
+        self.assign(())
+        await asyncio.gather(*self._running, return_exceptions=True)
+        if self._executor is not None:
+            await self._executor.close()
+
+    async def _run(self, step: VolumeStep, ending: list[asyncio.Task[None]]) -> None:
+        if ending:
+            await asyncio.wait(ending)
+        try:
+            result = await self._execute(step) or VolumeReport(id=step.id)
+        except Exception as err:  # without a result, the volume's task would stay stopped
+            expected = isinstance(err, SwarmError | OSError)
+            log.warning("volume %s: %s failed: %s", step.volume, step.action, err, exc_info=not expected)
+            result = VolumeReport(id=step.id, error=str(err)[:TEXT] or type(err).__name__)
+        while step.action in ("activate", "adopt", "prune") and not await self._describe():
+            await asyncio.sleep(DESCRIBE_RETRY_S)
+        if step.id in self._assigned:
+            self._results[step.id] = replace(result, id=step.id, done=not result.error)
+            self._report(self._results[step.id])
+
+    async def _execute(self, step: VolumeStep) -> VolumeReport | None:
+        if step.action == "image":
+            if step.image:
+                await self._images.ensure(step.image, step.logins)
+            return None
+        loop = asyncio.get_running_loop()
+        due = 0.0
+
+        def report_progress(transferred: int, total: int) -> None:
+            nonlocal due
+            if loop.time() >= due and step.id not in self._results:
+                due = loop.time() + PROGRESS_INTERVAL_S
+                self._report(VolumeReport(id=step.id, transferred=transferred, total=total))
+
+        self._executor = self._executor or self._create_executor()
+        return await self._executor.execute(step, report_progress)

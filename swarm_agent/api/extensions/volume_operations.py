@@ -1,0 +1,143 @@
+"""Parses the requests that move, fail over, back up, restore, prune and remove volumes."""
+
+from __future__ import annotations
+
+import re
+from typing import Any, TypeVar
+
+import msgspec
+
+from swarm_agent.api.backend import Backend
+from swarm_agent.http.server import HttpError, Request
+from swarm_agent.objects import features
+from swarm_agent.objects.base import Spec
+from swarm_agent.objects.commands import ListVolumeBackups, StartVolumeOperation
+from swarm_agent.objects.durations import parse_duration
+from swarm_agent.objects.errors import Unimplemented
+from swarm_agent.objects.normalise import normalise, parse_json
+from swarm_agent.objects.volume_options import BackupPolicy, parse_repository
+
+_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}")  # Docker's rule
+_BACKUP_ID = re.compile(r"latest|[0-9a-f]{4,64}")
+
+
+class VolumeOperationRequest(Spec, frozen=True, kw_only=True):
+    dry_run: bool | None = None
+
+
+class MoveVolumeRequest(VolumeOperationRequest, frozen=True, kw_only=True):
+    node: str | None = None
+    source: str | None = msgspec.field(default=None, name="From")
+
+
+class ForceVolumeRequest(VolumeOperationRequest, frozen=True, kw_only=True):
+    force: bool | None = None
+
+
+class PruneVolumeRequest(ForceVolumeRequest, frozen=True, kw_only=True):
+    node: str | None = None
+
+
+class FailoverVolumeRequest(ForceVolumeRequest, frozen=True, kw_only=True):
+    node: str | None = None
+    accept_loss: str | None = None
+
+
+class RestoreVolumeRequest(ForceVolumeRequest, frozen=True, kw_only=True):
+    node: str | None = None
+    backup: str | None = None
+    backup_of: str | None = None
+    repository: str | None = None
+    secret: str | None = None
+    env_secret: str | None = None
+
+
+R = TypeVar("R", bound=VolumeOperationRequest)
+
+
+async def parse_move(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
+    body = await _read(backend, request, MoveVolumeRequest)
+    if not body.node:
+        raise HttpError(400, "Node is missing: it names the node to move the volume to")
+    return _build(wanted, "move", body, source=body.source or "")
+
+
+async def parse_failover(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
+    body = await _read(backend, request, FailoverVolumeRequest)
+    try:
+        return _build(wanted, "failover", body, max_loss=parse_duration(body.accept_loss or "0"))
+    except ValueError as err:
+        raise HttpError(400, f"accepted loss: {err}") from err
+
+
+async def parse_backup(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
+    return _build(wanted, "backup", await _read(backend, request, VolumeOperationRequest))
+
+
+async def parse_restore(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
+    body = await _read(backend, request, RestoreVolumeRequest)
+    if body.backup and not _BACKUP_ID.fullmatch(body.backup):
+        raise HttpError(
+            400, f"backup {body.backup!r} is neither latest nor an id from swarmctl volume backups"
+        )
+    backup = _parse_location(body.repository, body.secret, body.env_secret)
+    return _build(
+        wanted,
+        "restore",
+        body,
+        backup=backup,
+        backup_id=body.backup or "",
+        backup_of=_check_name(body.backup_of or wanted),
+    )
+
+
+async def parse_prune(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
+    return _build(wanted, "prune", await _read(backend, request, PruneVolumeRequest))
+
+
+async def parse_remove(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
+    return _build(wanted, "remove", await _read(backend, request, ForceVolumeRequest))
+
+
+async def parse_cancel(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
+    return _build(wanted, "cancel", await _read(backend, request, ForceVolumeRequest))
+
+
+async def parse_list_backups(backend: Backend, request: Request, wanted: str) -> ListVolumeBackups:
+    _check_level(backend)
+    location = (request.query.get(key) for key in ("repository", "secret", "env-secret"))
+    return ListVolumeBackups(_check_name(wanted), _parse_location(*location))
+
+
+def _parse_location(repository: str | None, secret: str | None, env_secret: str | None) -> BackupPolicy:
+    try:
+        location = parse_repository(repository) if repository else ""
+    except ValueError as err:
+        raise HttpError(400, f"the repository {err}") from err
+    return BackupPolicy(repository=location, secret=secret or "", env_secret=env_secret or "")
+
+
+async def _read(backend: Backend, request: Request, kind: type[R]) -> R:
+    _check_level(backend)
+    return normalise(parse_json(await request.body() or b"{}"), kind)
+
+
+def _build(name: str, operation: str, body: VolumeOperationRequest, **more: Any) -> StartVolumeOperation:
+    node, force = getattr(body, "node", None) or "", bool(getattr(body, "force", None))
+    return StartVolumeOperation(
+        _check_name(name), operation, node, force=force, dry_run=bool(body.dry_run), **more
+    )
+
+
+def _check_name(name: str) -> str:
+    if not _NAME.fullmatch(name):
+        raise HttpError(400, f"{name!r} is not a valid volume name")
+    return name
+
+
+def _check_level(backend: Backend) -> None:
+    level = backend.store.feature_level
+    if level < features.LEVEL_5:  # the leader may not know the command
+        raise Unimplemented(
+            f"operations on volumes need feature level 5, and this swarm is at level {level}: upgrade every manager"
+        )

@@ -1,0 +1,125 @@
+"""Starts operations on managed volumes, and answers the queries that need the leader's sessions."""
+
+from __future__ import annotations
+
+import asyncio
+
+import msgspec
+from msgspec.structs import replace
+
+from swarm_agent.api.backend import Backend
+from swarm_agent.api.resolve import resolve
+from swarm_agent.api.volume_views import LiveVolumes, VolumeStartedView, show_backup
+from swarm_agent.control.volumes import managed, planning
+from swarm_agent.dispatcher.volume_steps import add_credentials
+from swarm_agent.http.server import Response, json_response
+from swarm_agent.objects import features
+from swarm_agent.objects.commands import ListVolumeBackups, QueryVolumes, StartVolumeOperation
+from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
+from swarm_agent.objects.records import Node
+from swarm_agent.objects.volume_options import BackupPolicy
+from swarm_agent.objects.volume_records import ManagedVolume
+from swarm_agent.objects.volume_steps import VolumeStep
+from swarm_agent.store import Group, Put, Store
+
+MEASURE_TIMEOUT_S = 5.0
+LIST_TIMEOUT_S = 25.0
+
+
+async def start(backend: Backend, command: StartVolumeOperation) -> Response:
+    await backend.read_barrier()
+    id_ = backend.new_id()
+    while (changed := _plan(backend, command, id_)) and not command.dry_run:
+        writes = tuple(Put(volume, volume.version) for volume in changed)
+        if (await backend.propose((Group(f"volume/{command.volume}", writes),))).accepted[0]:
+            break
+    operation = changed[0].operation if changed else None
+    view = VolumeStartedView(
+        id=operation.id if operation else "",
+        changed=bool(changed),
+        volumes=[volume.id for volume in changed],
+        node=managed.get_hostname(backend.store, operation.target) if operation else command.node,
+    )
+    return json_response(msgspec.to_builtins(view))
+
+
+def _plan(backend: Backend, command: StartVolumeOperation, id_: str) -> list[ManagedVolume]:
+    store, name, force = backend.store, command.volume, command.force
+    planner = planning.VolumePlanner(store, backend.controllers.usage, backend.now(), id_)
+    node = resolve(store, Node, command.node) if command.node else None
+    node_id = node.id if node else ""
+    match command.operation:
+        case "move" if node is not None:
+            source = resolve(store, Node, command.source).id if command.source else ""
+            volume = store.volumes.get(name)
+            arrived = volume is not None and volume.owner == node_id  # a repeated request
+            return planner.plan_move(planner.load(name, "" if arrived else source), node)
+        case "failover":
+            return planner.plan_failover(planner.load(name), node_id, command.max_loss, force=force)
+        case "backup":
+            return planner.plan_backup(planner.load(name))
+        case "restore":
+            backup_of = command.backup_of or name
+            backup = _complete_backup(store, command.backup, name, backup_of)
+            return planner.plan_restore(
+                name, node, backup, command.backup_id or "latest", backup_of, force=force
+            )
+        case "prune":
+            return planner.plan_prune(store.volumes.get(name) or planner.load(name), node_id, force=force)
+        case "remove":
+            return planner.plan_removal(planner.load(name), force=force)
+        case "cancel":
+            return planner.plan_cancellation(name, force=force)
+    raise InvalidSpec(f"unknown operation on a volume: {command.operation}")
+
+
+def _complete_backup(store: Store, given: BackupPolicy | None, *names: str) -> BackupPolicy:
+    """The request's repository and secrets, with those of the first labelled volume as defaults."""
+    empty = BackupPolicy(repository="", secret="")
+    given = given or empty
+    known = next(filter(None, (managed.find_backup(store, name) for name in names)), empty)
+    backup = replace(
+        known,
+        repository=given.repository or known.repository,
+        secret=given.secret or known.secret,
+        env_secret=given.env_secret or known.env_secret,
+    )
+    if not backup.repository or not backup.secret:
+        raise InvalidSpec(
+            f"no service configures backups of volume {names[0]}: give a repository and a secret"
+        )
+    return backup
+
+
+async def query(backend: Backend, command: QueryVolumes) -> Response:
+    dispatcher = backend.volume_dispatcher
+    sizes: dict[str, dict[str, int]] = {}
+
+    async def measure(node: Node) -> None:
+        names = tuple(name for name in node.description.volumes if command.volume in ("", name))
+        if names and managed.is_ready(node) and node.feature_level >= features.LEVEL_5:
+            step = VolumeStep(id=backend.new_id(), action="measure", names=names)
+            sizes[node.id] = (await dispatcher.query(node.id, step, MEASURE_TIMEOUT_S)).sizes
+
+    if command.sizes:
+        await asyncio.gather(*map(measure, backend.store.nodes.all()))
+    return json_response(msgspec.to_builtins(LiveVolumes(sizes, dispatcher.progress)))
+
+
+async def list_backups(backend: Backend, command: ListVolumeBackups) -> Response:
+    store, name = backend.store, command.volume
+    backup = _complete_backup(store, command.backup, name)
+    planning.check_secrets(store, backup)
+    volume = store.volumes.get(name)
+    nodes = [n for n in store.nodes.all() if managed.is_ready(n) and "restic" in n.description.volume_tools]
+    if not nodes:
+        raise FailedPrecondition(f"no ready node has restic: {planning.ENABLE}")
+    # the owner already has the credentials, and a local repository may exist only there
+    node = min(nodes, key=lambda n: (volume is None or n.id != volume.owner, n.role != "manager", n.id))
+    step = VolumeStep(id=backend.new_id(), action="list-backups", volume=name, backup_of=name)
+    report = await backend.volume_dispatcher.query(
+        node.id, add_credentials(store, step, backup), LIST_TIMEOUT_S
+    )
+    if report.error:
+        raise FailedPrecondition(f"cannot list backups on {node.description.hostname}: {report.error}")
+    return json_response(msgspec.to_builtins([show_backup(one) for one in report.backups]))

@@ -1,0 +1,97 @@
+"""Findings about managed volumes: a lost owner, a blocked drain, weak replication, diverged copies. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from swarm_agent.control.diagnostics.findings import Finding, finding
+from swarm_agent.control.tasks import MINUTE, lost_node
+from swarm_agent.control.volumes import managed
+from swarm_agent.objects.defaults import SECOND
+from swarm_agent.objects.durations import duration_text
+from swarm_agent.objects.records import Service
+from swarm_agent.objects.volume_options import VolumePolicy
+from swarm_agent.objects.volume_records import ManagedVolume
+from swarm_agent.objects.volumes import has_copy, list_mounts
+from swarm_agent.store import View
+
+
+def list_written(view: View, service: Service) -> list[ManagedVolume]:
+    if not len(view.volumes) or not list_mounts(service.spec.task_template):
+        return []
+    names = dict.fromkeys(name for user in managed.list_slots(view, service) for name in user.written)
+    return list(filter(None, map(view.volumes.get, names)))
+
+
+def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
+    for volume in list_written(view, service):
+        for code, text in _list_problems(view, volume, now):
+            yield finding(
+                code,
+                volume.hostname,
+                f"volume {volume.id}",
+                text,
+                service=service.spec.name or "",
+                name=volume.id,
+            )
+
+
+def list_notes(view: View, service: Service, now: int) -> list[str]:
+    """For ``why``: operations in progress, and problems."""
+    notes = []
+    for volume in list_written(view, service):
+        if operation := volume.operation:
+            host = managed.get_hostname(view, operation.target)
+            notes.append(f'volume "{volume.id}": {operation.kind} ({host}) is at step {operation.steps[0]}')
+        # a pending task has the same text as its reason
+        notes += [text for code, text in _list_problems(view, volume, now) if code != "VOLUME_UNAVAILABLE"]
+    return notes
+
+
+def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tuple[str, str]]:
+    policy = managed.find_policy(view, volume.id) or VolumePolicy()
+    name, move = f'volume "{volume.id}"', volume.results.get("move")
+    if volume.lost_at:
+        if managed.is_pinned(view, volume):
+            yield (
+                "VOLUME_UNAVAILABLE",
+                f"{managed.format_location(view, volume)}: {managed.format_recovery(view, volume)}",
+            )
+        return
+    if (
+        policy.on_drain == "move"
+        and managed.is_evacuating(view.nodes.get(volume.owner))
+        and move
+        and move.error
+    ):
+        yield "VOLUME_DRAIN_BLOCKED", f"{name} cannot leave drained node {volume.hostname}: {move.error}"
+    if policy.standbys and (gaps := list(_list_replication_gaps(view, volume, policy, now))):
+        yield "VOLUME_REPLICATION_DEGRADED", f"{name} is not fully replicated: {'; '.join(gaps)}"
+    diverged = [
+        c for c in volume.copies if c.reason == "diverged" and has_copy(view.nodes.get(c.node_id), c.name)
+    ]
+    if diverged and "failover" in volume.results:
+        where = ", ".join(f"{c.name} on {managed.get_hostname(view, c.node_id)}" for c in diverged)
+        yield "VOLUME_COPY_DIVERGED", f"writes that {name} lacks may be in {where}"
+
+
+def _list_replication_gaps(
+    view: View, volume: ManagedVolume, policy: VolumePolicy, now: int
+) -> Iterator[str]:
+    if not volume.replicated:
+        if (adoption := volume.results.get("adopt")) and adoption.error:
+            yield adoption.error
+        return
+    if len(volume.standbys) < policy.standbys:
+        yield f"it has {len(volume.standbys)} of {policy.standbys} standbys, as no other suitable node has a btrfs pool"
+    limit = min(2 * policy.interval + MINUTE, policy.max_loss or now)
+    for standby in volume.standbys:
+        host = managed.get_hostname(view, standby.node_id)
+        if lost_node(view.nodes.get(standby.node_id)):
+            yield f"standby {host} is down"
+        elif standby.error:
+            yield standby.error
+        elif standby.epoch != volume.epoch:
+            yield f"standby {host} has no snapshot yet"
+        elif now - standby.snapshot > limit:
+            yield f"standby {host} is {duration_text((now - standby.snapshot) // SECOND * SECOND)} behind"

@@ -1,0 +1,208 @@
+"""Queries about managed volumes: who uses one, under which policy, and why a task may not start. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from swarm_agent.control.scheduler.feasibility import options_of, state_of
+from swarm_agent.control.tasks import live, lost_node, stopped
+from swarm_agent.control.volumes import claims
+from swarm_agent.objects import defaults
+from swarm_agent.objects.defaults import SECOND
+from swarm_agent.objects.durations import duration_text
+from swarm_agent.objects.enums import NodeState, TaskState
+from swarm_agent.objects.leases import LEASE_S
+from swarm_agent.objects.records import Node, Service, Task
+from swarm_agent.objects.specs import STACK_LABEL, Mount
+from swarm_agent.objects.volume_options import BackupPolicy, VolumePolicy
+from swarm_agent.objects.volume_records import ManagedVolume, VolumeStandby
+from swarm_agent.objects.volumes import (
+    MAINTENANCE_LABEL,
+    classify_mount,
+    has_copy,
+    list_mounts,
+    resolve_mounts,
+)
+from swarm_agent.store import View
+
+
+class VolumeUser(NamedTuple):
+    """A slot, and the local volumes that its next task mounts."""
+
+    service: Service
+    slot: int
+    mounts: dict[str, Mount]
+
+    @property
+    def name(self) -> str:
+        return f"{self.service.spec.name}.{self.slot}"
+
+    @property
+    def written(self) -> list[str]:
+        """A job only borrows a volume."""
+        job = defaults.is_job(self.service.spec)
+        return [] if job else [name for name, mount in self.mounts.items() if not mount.read_only]
+
+
+def list_slots(view: View, service: Service) -> list[VolumeUser]:
+    slots = {task.slot for task in view.tasks.by("service", service.id) if live(task)}
+    slots = slots or {c.slot for c in view.volume_claims.by("service", service.spec.name) if not c.retired}
+    found = []
+    for slot in sorted(slots) or [1]:
+        mounts = resolve_mounts(service.spec.task_template, claims.sketch_task(service, slot))
+        local = {name: mount for name, mount in mounts.items() if not classify_mount(mount).shared}
+        found.append(VolumeUser(service, slot, local))
+    return found
+
+
+def list_users(view: View, name: str) -> list[VolumeUser]:
+    found = []
+    for service in view.services.all():
+        sources = (mount.source or "" for mount in list_mounts(service.spec.task_template))
+        if any(source == name or "{{" in source for source in sources):
+            found += [user for user in list_slots(view, service) if name in user.mounts]
+    return found
+
+
+def list_writers(view: View, name: str) -> list[VolumeUser]:
+    return [user for user in list_users(view, name) if name in user.written]
+
+
+def find_policy(view: View, name: str) -> VolumePolicy | None:
+    return next(filter(None, (options_of(user.service).volume for user in list_writers(view, name))), None)
+
+
+def is_pinned(view: View, volume: ManagedVolume) -> bool:
+    """Whether tasks run only on the owner. A volume that was merely moved by hand follows its claim."""
+    return volume.replicated or volume.operation is not None or find_policy(view, volume.id) is not None
+
+
+def is_held(volume: ManagedVolume) -> bool:
+    return any(operation.holds for operation in volume.operations)
+
+
+def is_ready(node: Node | None) -> bool:
+    return node is not None and node.status.state == NodeState.READY
+
+
+def is_evacuating(node: Node | None) -> bool:
+    """Whether a node is drained for good, not for maintenance."""
+    return (
+        node is not None
+        and node.spec.availability == "drain"
+        and node.spec.labels.get(MAINTENANCE_LABEL) != "true"
+    )
+
+
+def moves_with_data(view: View, task: Task, node: Node | None) -> bool:
+    """Whether a task may run on a drained node until its volume has moved."""
+    if node is None or not len(view.volumes) or not is_evacuating(node):
+        return False
+    owned = (volume for volume in list_mounted(view, task) if volume.owner == node.id)
+    return any((policy := find_policy(view, v.id)) and policy.on_drain == "move" for v in owned)
+
+
+def list_mounted(view: View, task: Task) -> list[ManagedVolume]:
+    return list(filter(None, map(view.volumes.get, claims.get_mounts(view, task))))
+
+
+def list_tasks(view: View, volume: ManagedVolume) -> list[Task]:
+    """The tasks on the owner that mount the volume and are not known to have ended."""
+    return [
+        task
+        for task in view.tasks.by("node", volume.owner)
+        if (not task.status.state.terminal or _is_orphaned(view, task))
+        and not task.preset
+        and volume.id in claims.get_mounts(view, task)
+    ]
+
+
+def _is_orphaned(view: View, task: Task) -> bool:
+    return task.status.state == TaskState.ORPHANED and bool(lost_node(view.nodes.get(task.node_id)))
+
+
+def is_stopped(view: View, volume: ManagedVolume) -> bool:
+    """Whether no task can write any more: each has ended, is fenced, or was on a node that was removed."""
+    owner = view.nodes.get(volume.owner)
+    if owner is None:
+        return True
+    for task in list_tasks(view, volume):
+        revision = view.revisions.get(task.revision_id)
+        harmless = (revision and revision.singleton) or claims.get_mounts(view, task)[volume.id].read_only
+        if not (harmless and stopped(view, task)):
+            return False
+    return True
+
+
+def is_missing(view: View, volume: ManagedVolume) -> bool:
+    """Whether the owner's copy was deleted, even if an empty volume has taken its name since."""
+    own = (c for c in view.volume_claims.by("volume", volume.id) if c.current.node_id == volume.owner)
+    return not has_copy(view.nodes.get(volume.owner), volume.id) or any(c.current.deleted for c in own)
+
+
+def is_lost(view: View, volume: ManagedVolume) -> bool:
+    return bool(lost_node(view.nodes.get(volume.owner))) or is_missing(view, volume)
+
+
+def list_promotable(view: View, volume: ManagedVolume) -> list[VolumeStandby]:
+    """The reachable standbys with a snapshot of the current history, newest first."""
+    current = (s for s in volume.standbys if s.snapshot and s.epoch == volume.epoch)
+    return sorted((s for s in current if not lost_node(view.nodes.get(s.node_id))), key=lambda s: -s.snapshot)
+
+
+def estimate_loss(volume: ManagedVolume, standby: VolumeStandby) -> int:
+    """The time from a snapshot to the end of the lost owner's lease, rounded up to a second."""
+    period = max(0, volume.lost_at - standby.snapshot) + int(LEASE_S * SECOND)
+    return -(-period // SECOND) * SECOND
+
+
+def get_hostname(view: View, node_id: str) -> str:
+    return claims.make_copy(view, node_id).hostname
+
+
+def format_location(view: View, volume: ManagedVolume) -> str:
+    node = view.nodes.get(volume.owner)
+    if not lost_node(node) and is_missing(view, volume):
+        return f'volume "{volume.id}" is missing on node {volume.hostname}'
+    state = "no longer in the swarm" if node is None else state_of(node)
+    return f'volume "{volume.id}" is on node {volume.hostname}' + (f", which is {state}" if state else "")
+
+
+def format_recovery(view: View, volume: ManagedVolume) -> str:
+    """How to continue without the owner's copy."""
+    policy, standbys = find_policy(view, volume.id), list_promotable(view, volume)
+    automatic = policy is not None and policy.failover == "auto"
+    force = "" if automatic or is_stopped(view, volume) else " --force"
+    run = f"make sure that {volume.hostname} is off, and run" if force else "run"
+    if standbys and volume.lost_at:
+        loss = estimate_loss(volume, standbys[0])
+        text = (
+            f"to continue on {get_hostname(view, standbys[0].node_id)} and lose up to {duration_text(loss)} of "
+            f"writes, {run} swarmctl volume failover {volume.id} --accept-loss {duration_text(loss)}{force}"
+        )
+        if policy is None or not automatic or not lost_node(view.nodes.get(volume.owner)):
+            return text
+        if loss > policy.max_loss:
+            return f"a failover would exceed max-loss ({duration_text(policy.max_loss)}); {text}"
+        return f"it fails over after the grace period ({duration_text(policy.grace_period)}); {text}"
+    if find_backup(view, volume.id):
+        return f"to continue from the last backup, {run} swarmctl volume restore {volume.id}{force}"
+    return "to continue without its data, choose another copy with swarmctl volume use"
+
+
+def list_owned_by(view: View, node_ids: Iterable[str]) -> list[ManagedVolume]:
+    """The pinned volumes whose only current copy is on one of these nodes."""
+    wanted = set(node_ids)
+    return [v for v in view.volumes.all() if v.owner in wanted and v.epoch and is_pinned(view, v)]
+
+
+def find_backup(view: View, name: str) -> BackupPolicy | None:
+    for user in list_writers(view, name):
+        policy = options_of(user.service).volume
+        if policy is not None and policy.backup is not None:
+            names = {name, user.mounts[name].source or ""}
+            names |= {n.removeprefix(f"{user.service.spec.labels.get(STACK_LABEL, '')}_") for n in names}
+            if not policy.backup.volumes or names.intersection(policy.backup.volumes):
+                return policy.backup
+    return None

@@ -1,0 +1,244 @@
+"""The controller of managed volumes: advances operations, stops held tasks, and updates claims."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from msgspec.structs import replace
+
+from swarm_agent.control.controller import Controller, Wanted
+from swarm_agent.control.memory import Memory
+from swarm_agent.control.orchestrator.slot import is_current
+from swarm_agent.control.scheduler.feasibility import options_of
+from swarm_agent.control.tasks import MINUTE, aim, at_work, lost_node, make, same_for_tasks, shifted
+from swarm_agent.control.transaction import RESCHEDULE, Key, KeyKind, Transaction
+from swarm_agent.control.volumes import claims, managed, operations
+from swarm_agent.control.volumes.policies import VolumePolicyPass
+from swarm_agent.objects import volume_options
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.records import Node, Service, VolumeClaim
+from swarm_agent.objects.volume_records import ManagedVolume, VolumeOperation
+from swarm_agent.objects.volumes import has_copy, list_mounts
+from swarm_agent.store import Change, Store
+
+_GROUP = f"{KeyKind.MANAGED_VOLUME}/"  # one for all volumes: those of a task must change together
+
+
+class ManagedVolumeController(Controller):
+    kind = KeyKind.MANAGED_VOLUME
+    watches = (ManagedVolume, Node, Service, VolumeClaim)
+
+    def __init__(self, store: Store, memory: Memory) -> None:
+        super().__init__(store, memory)
+        self._labelled = {service.id for service in store.services.all() if _is_labelled(service)}
+
+    def everything(self) -> list[Key]:
+        names = {volume.id for volume in self.store.volumes.all()}
+        for service in filter(None, map(self.store.services.get, self._labelled)):
+            names.update(name for user in managed.list_slots(self.store, service) for name in user.written)
+        return [Key(self.kind, name) for name in sorted(names)]
+
+    def again(self, subject: Key) -> Iterable[Key]:
+        if subject.kind == self.kind:
+            return self.everything()
+        return [Key(self.kind, volume.id) for volume in self.store.volumes.all() if managed.is_held(volume)]
+
+    @property
+    def heeds_tasks(self) -> bool:
+        return bool(self._labelled or len(self.store.volumes))
+
+    def interests(self, change: Change) -> Iterator[Wanted]:
+        old, new, row = change.old, change.new, change.row
+        if isinstance(row, ManagedVolume):
+            yield Key(self.kind, row.id)
+            if old is None or new is None or _get_placement_state(old) != _get_placement_state(new):
+                yield RESCHEDULE
+        elif isinstance(row, Service):
+            self._labelled.discard(row.id)
+            if new is not None and _is_labelled(new):
+                self._labelled.add(row.id)
+            mounts = any(list_mounts(service.spec.task_template) for service in (old, new) if service)
+            if mounts and (old is None or new is None or old.spec != new.spec):
+                yield from self.everything()
+                # a task may no longer be waiting for its volume to move
+                owners = dict.fromkeys(volume.owner for volume in self.store.volumes.all())
+                yield from (Key(KeyKind.DRAIN, node_id) for node_id in owners)
+        elif isinstance(row, VolumeClaim):
+            if self.heeds_tasks:
+                yield Key(self.kind, row.volume)
+        elif self.heeds_tasks and (old is None or new is None or not same_for_tasks(old, new)):
+            yield from self.everything()
+
+    def of_task(self, change: Change, service: Service | None) -> Iterable[Wanted]:  # noqa: ARG002
+        task = change.row
+        names = claims.get_mounts(self.store, task) if shifted(change) else ()
+        return [
+            Key(self.kind, n) for n in names if task.service_id in self._labelled or self.store.volumes.get(n)
+        ]
+
+    def reconcile(self, p: Transaction, key: Key) -> None:
+        p.view.group(_GROUP)
+        p.charge(len(p.view.services))
+        volume = p.view.volumes.get(key.id)
+        group = _list_group(p, volume) if volume else []
+        if not all(_is_committed(p, member) for member in group):
+            p.more(key)
+            return
+        if volume is not None and _reconcile_record(p, volume, group):
+            return
+        writers = managed.list_writers(p.view, key.id)
+        policy = next(filter(None, (options_of(user.service).volume for user in writers)), None)
+        if volume is not None and writers:
+            VolumePolicyPass(p, key.id, policy or volume_options.VolumePolicy()).run()
+        elif policy is not None:
+            VolumePolicyPass(p, key.id, policy).create()
+
+
+def _is_labelled(service: Service) -> bool:
+    return any(label.startswith(volume_options.PREFIX) for label in service.spec.labels)
+
+
+def _get_placement_state(volume: ManagedVolume) -> tuple[object, ...]:
+    """What waiting tasks depend on. Routine replication does not change it."""
+    standbys = volume.standbys if volume.lost_at else ()
+    return (volume.owner, volume.epoch, volume.operation, volume.lost_at, volume.results, standbys)
+
+
+def _list_group(tx: Transaction, volume: ManagedVolume) -> list[ManagedVolume]:
+    operation = volume.operation
+    if operation is None:
+        return [volume]
+    return [v for v in tx.view.volumes.all() if v.operation and v.operation.id == operation.id]
+
+
+def _is_committed(tx: Transaction, volume: ManagedVolume) -> bool:
+    """Earlier writes of this pass may yet be rejected, and would not be atomic with the next ones."""
+    store = tx.view.base
+    rows = tx.view.volume_claims.by("volume", volume.id)
+    return volume is store.volumes.get(volume.id) and all(c is store.volume_claims.get(c.id) for c in rows)
+
+
+def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[ManagedVolume]) -> bool:
+    """Make at most one change to the record; returns whether there was one."""
+    if volume.operation is not None and _advance_group(tx, group):
+        return True
+    if volume.operation is None and _is_obsolete(tx, volume):
+        tx.delete(volume)
+        return True
+    store, changed = tx.view.base, volume
+    for operation in (o for o in volume.operations if o.kind == "replicate"):
+        if error := operations.find_error(store, changed, operation):
+            changed = operations.abort(changed, operation, error, tx.now)
+        elif operation.done:
+            changed = operations.advance(store, changed, operation, tx.now)
+    if volume.operation is None:
+        changed = _drop_missing_copies(tx, _follow_claim(tx, changed))
+    lost = changed.epoch and managed.is_lost(store, changed)
+    changed = replace(changed, lost_at=(changed.lost_at or tx.now) if lost else 0)
+    if changed != volume:
+        tx.put(changed)
+    return changed != volume
+
+
+def _advance_group(tx: Transaction, group: list[ManagedVolume]) -> bool:
+    store = tx.view.base
+    members = [(volume, volume.operation) for volume in group if volume.operation]
+    error = next(filter(None, (operations.find_error(store, *member) for member in members)), "")
+    if not error and not all(operations.is_step_complete(store, *member) for member in members):
+        for volume in filter(managed.is_held, group):
+            _stop_tasks(tx, volume)
+        return False
+    for volume, operation in members:
+        if error:
+            changed = operations.abort(volume, operation, error, tx.now)
+        else:
+            changed = operations.advance(store, volume, operation, tx.now)
+        tx.put(changed)
+        if changed.operation is None and operation.kind in operations.NEW_EPOCH:
+            _update_claims(tx, volume, changed, operation)
+    return True
+
+
+def _stop_tasks(tx: Transaction, volume: ManagedVolume) -> None:
+    """Replace each task by one that the scheduler keeps pending until the hold ends."""
+    for task in filter(at_work, managed.list_tasks(tx.view, volume)):
+        service = tx.view.services.get(task.service_id)
+        if service is None or service.id in tx.quarantined:
+            continue
+        tx.view.group(service.id)
+        aim(tx, task, TaskState.SHUTDOWN)
+        if not any(map(at_work, tx.at(service.id, task.slot))):
+            revision_id = service.revision_id if is_current(tx, service, task) else task.revision_id
+            make(tx, service, task.slot, ready=True, cause="volume operation", revision_id=revision_id)
+    tx.view.group(_GROUP)
+
+
+def _update_claims(
+    tx: Transaction, old: ManagedVolume, new: ManagedVolume, operation: VolumeOperation
+) -> None:
+    """A pending claim makes the next task wait for the owner, whatever its volume affinity."""
+    view = tx.view
+    stored = {claim.id: claim for claim in view.volume_claims.by("volume", old.id)}
+    current = claims.make_copy(view, new.owner)
+    exists = has_copy(view.nodes.get(new.owner), new.id)
+    replaced = new.epoch != old.epoch or (operation.kind == "adopt" and exists)
+    for claim in stored.values():
+        if claim.current.node_id not in (old.owner, new.owner):
+            continue
+        changed = replace(claim, pending=True, used_at=tx.now)
+        if replaced:
+            changed = replace(changed, current=current, confirmed=exists, awaits_host=False)
+        if replaced and operation.kind != "adopt":
+            changed = replace(changed, restored=False)
+        tx.put(changed)
+
+
+def _follow_claim(tx: Transaction, volume: ManagedVolume) -> ManagedVolume:
+    """Accept a change of copy by ``swarmctl volume use``, a host that rejoined, or an unpinned task."""
+    view = tx.view.base
+    active = [c for c in view.volume_claims.by("volume", volume.id) if claims.is_active(view, c)]
+    if used := {c.current.node_id for c in active} & {
+        c.node_id for c in volume.copies if c.reason == "moved"
+    }:
+        for node_id in sorted(used):
+            volume = operations.keep_copy(volume, node_id, volume.id, "diverged", tx.now)
+    if len(active) != 1:
+        return volume
+    (claim,) = active
+    owner = view.nodes.get(volume.owner)
+    if claim.current.node_id == volume.owner:
+        if not (
+            volume.replicated and claim.pending and not claim.confirmed and not has_copy(owner, volume.id)
+        ):
+            return volume
+    elif managed.is_pinned(view, volume):
+        chosen = claim.pending or (lost_node(owner) and claim.current.hostname == volume.hostname)
+        if not chosen or not (lost_node(owner) or managed.is_stopped(view, volume)):
+            return volume
+    volume = operations.change_owner(
+        view, operations.mark_diverged(volume), claim.current.node_id, "diverged", tx.now
+    )
+    return replace(volume, replicated=False)  # it is adopted again if the labels ask for it
+
+
+def _drop_missing_copies(tx: Transaction, volume: ManagedVolume) -> ManagedVolume:
+    """Once a copy is deleted by hand, a volume of its name on that node is somebody else's."""
+    nodes = tx.view.nodes
+    for copy in volume.copies:
+        node = nodes.get(copy.node_id)
+        gone = copy.name and managed.is_ready(node) and not has_copy(node, copy.name)
+        # an abandoned step may still create it
+        if node is None or (gone and (copy.reason == "moved" or tx.now > copy.at + MINUTE)):
+            volume = replace(volume, copies=tuple(c for c in volume.copies if c != copy))
+            if node is not None and volume.replicated:
+                volume = operations.keep_copy(volume, node.id, "", "partial", tx.now)
+    return replace(volume, standbys=tuple(s for s in volume.standbys if nodes.get(s.node_id)))
+
+
+def _is_obsolete(tx: Transaction, volume: ManagedVolume) -> bool:
+    removal = volume.results.get("remove")
+    if removal is not None and not removal.error:
+        return True
+    owner = tx.view.nodes.get(volume.owner)
+    deleted = managed.is_ready(owner) and not has_copy(owner, volume.id)
+    return deleted and not (volume.replicated or volume.copies or managed.list_users(tx.view, volume.id))

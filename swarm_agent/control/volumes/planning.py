@@ -1,0 +1,434 @@
+"""Checks a request for an operation, from an operator or a policy, and returns the records that begin it.
+
+Pure. Whatever can be known in advance is refused here, before a task is stopped.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from swarm_agent.control.scheduler.feasibility import demand_of, options_of, preferences_of, state_of
+from swarm_agent.control.scheduler.rejections import reasons, refusal_of
+from swarm_agent.control.scheduler.usage import ClusterUsage, takes_tasks
+from swarm_agent.control.tasks import lost_node
+from swarm_agent.control.volumes import claims, managed, operations
+from swarm_agent.objects import defaults, features
+from swarm_agent.objects.durations import duration_text
+from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
+from swarm_agent.objects.records import Node
+from swarm_agent.objects.volume_options import PREFIX, BackupPolicy
+from swarm_agent.objects.volume_records import ManagedVolume, VolumeOperation
+from swarm_agent.objects.volumes import find_details, has_copy, is_shared
+from swarm_agent.store import View
+
+ENABLE = "set swarm_agent_volumes to true and run site.yml"
+
+
+def read_secret(view: View, name: str) -> bytes | None:
+    secret = next(view.secrets.by("name", name.lower()), None)
+    content = secret and view.contents.get(f"{secret.id}.{secret.number}")
+    return content.data if content else None
+
+
+def check_secrets(view: View, backup: BackupPolicy) -> None:
+    for name in filter(None, (backup.secret, backup.env_secret)):
+        if read_secret(view, name) is None:
+            raise FailedPrecondition(f"secret {name} not found: see docker secret ls for its full name")
+
+
+def check_tool(node: Node, tool: str) -> None:
+    host = node.description.hostname
+    if not managed.is_ready(node):
+        raise FailedPrecondition(f"node {host} is {node.status.state.word}")
+    if node.feature_level < features.LEVEL_5:
+        raise FailedPrecondition(f"node {host} is below feature level 5: upgrade it")
+    if tool and tool not in node.description.volume_tools:
+        missing = "btrfs pool: see docs/volumes.md" if tool == "btrfs" else f"{tool} for volumes: {ENABLE}"
+        raise FailedPrecondition(f"node {host} has no {missing}")
+
+
+def _get_tool(volume: ManagedVolume) -> str:
+    return "btrfs" if volume.replicated else "rsync"
+
+
+class VolumePlanner:
+    """Each ``plan_`` method returns the changed records, none if there is nothing to do, or raises UserError."""
+
+    def __init__(
+        self, view: View, usage: ClusterUsage, now: int, id_: str, *, automatic: bool = False
+    ) -> None:
+        self._view = view
+        self._usage = usage
+        self._now = now
+        self._blank = VolumeOperation(id=id_, kind="", target="", automatic=automatic)
+
+    def load(self, name: str, source: str = "") -> ManagedVolume:
+        """The record of a volume, stored or new. ``source``: the node whose copy is meant."""
+        view = self._view
+        self._check_one_writer(name)
+        if volume := view.volumes.get(name):
+            nodes = {volume.owner}
+        else:
+            stored = list(view.volume_claims.by("volume", name))
+            nodes = {claim.current.node_id for claim in stored if claims.is_active(view, claim)}
+            if not nodes and not source:
+                nodes = {claim.current.node_id for claim in stored}
+            nodes = nodes or set(self._usage.volumes.get(name, ()))
+        hosts = ", ".join(sorted(managed.get_hostname(view, node_id) for node_id in nodes))
+        if not nodes:
+            raise NotFound(f"no node has a local volume named {name}: see swarmctl volume ls")
+        if source and source not in nodes:
+            raise FailedPrecondition(
+                f"volume {name} is on {hosts}, not on {managed.get_hostname(view, source)}"
+            )
+        if not source and len(nodes) > 1:
+            raise InvalidSpec(f"volume {name} exists on {hosts}: choose one with --from")
+        return volume or self.create(name, source or nodes.pop())
+
+    def create(self, name: str, owner: str, epoch: int = 1) -> ManagedVolume:
+        return ManagedVolume(
+            id=name, owner=owner, hostname=managed.get_hostname(self._view, owner), epoch=epoch
+        )
+
+    def list_candidates(self, name: str, tool: str) -> list[Node]:
+        """The nodes that have a tool and can run the volume's tasks: standbys first, then the least busy."""
+        volume = self._view.volumes.get(name)
+        standbys = {s.node_id for s in volume.standbys} if volume else set()
+        users = managed.list_users(self._view, name)
+        equipped = (
+            n for n in self._usage.rows.values() if tool in n.description.volume_tools and takes_tasks(n)
+        )
+        return sorted(
+            (node for node in equipped if not self._find_misfit(users, node)),
+            key=lambda n: (n.id not in standbys, sum(self._usage.nodes[n.id].by_service.values()), n.id),
+        )
+
+    def plan_move(self, volume: ManagedVolume, target: Node) -> list[ManagedVolume]:
+        if volume.owner == target.id:
+            self._check_idle(volume)
+            return []
+        changed = []
+        for member in self._list_group(volume, target):
+            self._check_source(member, _get_tool(member))
+            self._check_plain(member)
+            self._check_target(member, target, _get_tool(member))
+            existing = self._classify_existing(member, target)
+            if existing == "fail" and has_copy(target, member.id):
+                raise FailedPrecondition(
+                    f"node {target.description.hostname} already has an unrelated volume named {member.id}: "
+                    "remove it there with docker volume rm, or choose another node"
+                )
+            changed.append(self._begin(member, kind="move", target=target.id, existing=existing))
+        return changed
+
+    def plan_evacuation(self, volume: ManagedVolume) -> list[ManagedVolume]:
+        """A move to the best node that accepts it. The target of a move that has just failed comes last."""
+        self._check_source(volume, _get_tool(volume))
+        last = volume.results.get("move")
+        failed = last.target if last and last.error else ""
+        error = FailedPrecondition(f"no other active node has {_get_tool(volume)} and can run its tasks")
+        for node in sorted(self.list_candidates(volume.id, _get_tool(volume)), key=lambda n: n.id == failed):
+            try:
+                return self.plan_move(volume, node)
+            except FailedPrecondition as err:
+                error = err
+        raise error
+
+    def plan_adoption(self, volume: ManagedVolume) -> list[ManagedVolume]:
+        if volume.epoch:
+            self._check_source(volume, "btrfs")
+            self._check_plain(volume)
+        return [self._begin(volume, kind="adopt", target=volume.owner)]
+
+    def plan_failover(
+        self, volume: ManagedVolume, node_id: str, max_loss: int, *, force: bool = False
+    ) -> list[ManagedVolume]:
+        view = self._view
+        if not volume.lost_at or not managed.is_lost(view, volume):
+            raise FailedPrecondition(
+                f"volume {volume.id} is available on {volume.hostname}: swarmctl volume move loses no data"
+            )
+        standbys = [s for s in managed.list_promotable(view, volume) if node_id in ("", s.node_id)]
+        if not standbys:
+            where = f" on {managed.get_hostname(view, node_id)}" if node_id else ""
+            raise FailedPrecondition(f"volume {volume.id} has no available standby with a snapshot{where}")
+        users = managed.list_writers(view, volume.id)
+        standby = min(standbys, key=lambda s: bool(self._find_misfit(users, self._usage.rows[s.node_id])))
+        target, loss = self._usage.rows[standby.node_id], managed.estimate_loss(volume, standby)
+        check_tool(target, "btrfs")
+        if misfit := self._find_misfit(users, target):
+            raise FailedPrecondition(misfit)
+        if loss > max_loss:
+            raise FailedPrecondition(
+                f"the standby on {target.description.hostname} may lack {duration_text(loss)} of writes: "
+                f"confirm with --accept-loss {duration_text(loss)}"
+            )
+        self._check_fenced(volume, force=force)
+        existing = "replace" if self._classify_existing(volume, target) == "replace" else "keep"
+        return [
+            self._begin(
+                volume,
+                kind="failover",
+                target=target.id,
+                snapshot=standby.snapshot,
+                loss=loss,
+                forced=force,
+                existing=existing,
+            )
+        ]
+
+    def list_backed_up(self, name: str) -> list[ManagedVolume]:
+        """The volumes that are backed up together with this one."""
+        names = (other for user in managed.list_writers(self._view, name) for other in user.written)
+        return [v for v in map(self._view.volumes.get, names) if v and managed.find_backup(self._view, v.id)]
+
+    def plan_backup(self, volume: ManagedVolume) -> list[ManagedVolume]:
+        backup = managed.find_backup(self._view, volume.id)
+        if backup is None:
+            raise FailedPrecondition(
+                f"no service configures backups of volume {volume.id}: set the labels {PREFIX}backup.*"
+            )
+        check_secrets(self._view, backup)
+        if backup.consistency == "snapshot" and not volume.replicated:
+            raise FailedPrecondition(f"volume {volume.id} is not in a btrfs pool yet: see swarmctl doctor")
+        if backup.consistency == "dump" and not any(t.ready for t in managed.list_tasks(self._view, volume)):
+            raise FailedPrecondition(f"no task is running with volume {volume.id} to run the dump command")
+        steps = operations.STEPS["backup"] if backup.consistency == "stop" else ("check", "backup", "forget")
+        changed = []
+        for member in (volume, *(v for v in self.list_backed_up(volume.id) if v.id != volume.id)):
+            self._check_source(member, "restic")
+            changed.append(
+                self._begin(member, kind="backup", target=member.owner, steps=steps, backup=backup)
+            )
+        return changed
+
+    def plan_restore(
+        self,
+        name: str,
+        target: Node | None,
+        backup: BackupPolicy,
+        backup_id: str,
+        backup_of: str,
+        *,
+        force: bool,
+    ) -> list[ManagedVolume]:
+        view = self._view
+        check_secrets(view, backup)
+        try:
+            volume = self.load(name, target.id if target and self._is_unclaimed_copy(name, target) else "")
+        except NotFound:
+            target = target or self._choose_restore_target(name)
+            volume = self.create(name, target.id, epoch=0)
+        target = target or self._choose_restore_target(name, volume)
+        self._check_target(volume, target, "restic")
+        self._check_plain(replace(volume, owner=target.id))
+        if volume.replicated:
+            check_tool(target, "btrfs")
+        if any(node.id != target.id for node in self._list_sibling_nodes(name)):
+            raise FailedPrecondition(
+                f"the service's other volumes are on another node: restore {name} there, then move them together"
+            )
+        self._check_fenced(volume, force=force)
+        owner = view.nodes.get(volume.owner)
+        steps = operations.STEPS["restore"]
+        if owner is None or lost_node(owner):
+            steps = tuple(step for step in steps if step != "seal")
+        else:
+            check_tool(owner, "")
+        return [
+            self._begin(
+                volume,
+                kind="restore",
+                target=target.id,
+                steps=steps,
+                existing="keep",
+                forced=force,
+                backup=backup,
+                backup_id=backup_id,
+                backup_of=backup_of,
+            )
+        ]
+
+    def plan_prune(self, volume: ManagedVolume, node_id: str, *, force: bool) -> list[ManagedVolume]:
+        self._check_source(volume, "")  # otherwise a kept copy may be the only one
+        copies = [copy for copy in volume.copies if node_id in ("", copy.node_id)]
+        nodes = [copy.node_id for copy in copies if force or copy.reason != "diverged"]
+        if copies and not nodes:
+            names = ", ".join(f"{c.name} on {managed.get_hostname(self._view, c.node_id)}" for c in copies)
+            raise FailedPrecondition(
+                f"{names} may have data that the current copy lacks: pass --force to delete it"
+            )
+        return self._begin_on_each(volume, "prune", nodes, force=force)
+
+    def plan_removal(self, volume: ManagedVolume, *, force: bool) -> list[ManagedVolume]:
+        users = [user.name for user in managed.list_users(self._view, volume.id)]
+        users = users or [task.name for task in managed.list_tasks(self._view, volume)]
+        if users:
+            raise FailedPrecondition(f"volume {volume.id} is in use by {', '.join(users)}")
+        if not force:
+            raise FailedPrecondition(
+                f"this deletes volume {volume.id} with its standbys and kept copies: pass --force"
+            )
+        others = {c.node_id for c in volume.copies} | {s.node_id for s in volume.standbys}
+        nodes = [*sorted(others - {volume.owner}), volume.owner]
+        begun = self._begin_on_each(volume, "remove", nodes, force=True)
+        return begun or [operations.finish(volume, replace(self._blank, kind="remove"), self._now)]
+
+    def plan_cancellation(self, name: str, *, force: bool) -> list[ManagedVolume]:
+        volume = self._view.volumes.get(name) or self.load(name)
+        operation = volume.operation
+        if operation is None:
+            return []
+        if operations.is_irrevocable(volume, operation) and not (
+            force and lost_node(self._view.nodes.get(volume.owner))
+        ):
+            raise FailedPrecondition(
+                f"node {volume.hostname} is replacing the data of volume {name}: wait, or pass --force if it is down"
+            )
+        return [operations.update(volume, replace(operation, error="cancelled"))]
+
+    def _begin(self, volume: ManagedVolume, **fields: object) -> ManagedVolume:
+        self._check_idle(volume)
+        return operations.begin(volume, replace(self._blank, **fields), self._now)
+
+    def _begin_on_each(
+        self, volume: ManagedVolume, kind: str, node_ids: Iterable[str], *, force: bool
+    ) -> list[ManagedVolume]:
+        nodes = list(filter(None, map(self._view.nodes.get, dict.fromkeys(node_ids))))
+        if not nodes:
+            return []
+        for node in nodes:
+            check_tool(node, "")
+        remaining = tuple(node.id for node in nodes[1:])
+        return [self._begin(volume, kind=kind, target=nodes[0].id, remaining=remaining, forced=force)]
+
+    def _list_group(self, volume: ManagedVolume, target: Node) -> list[ManagedVolume]:
+        """The volume, and all others on its node that a moving task would otherwise leave behind."""
+        view, group = self._view, [volume]
+        source = view.nodes.get(volume.owner)
+        for member in group:
+            for user in managed.list_users(view, member.id):
+                for name in () if defaults.is_global(user.service.spec) else user.mounts:
+                    if (
+                        any(v.id == name for v in group)
+                        or not has_copy(source, name)
+                        or is_shared(source, name)
+                    ):
+                        continue
+                    has_owner = view.volumes.get(name) or any(view.volume_claims.by("volume", name))
+                    if has_owner or name in user.written or not has_copy(target, name):
+                        other = self.load(name, "" if has_owner else volume.owner)
+                        group += [other] if other.owner == volume.owner else []
+        return group
+
+    def _is_unclaimed_copy(self, name: str, node: Node) -> bool:
+        known = self._view.volumes.get(name) or any(self._view.volume_claims.by("volume", name))
+        return not known and has_copy(node, name)
+
+    def _list_sibling_nodes(self, name: str) -> list[Node]:
+        """The reachable nodes that have, or are restoring, the other volumes of this one's writer."""
+        view, ids = self._view, []
+        for other in (n for user in managed.list_writers(view, name) for n in user.written if n != name):
+            if volume := view.volumes.get(other):
+                ids.append(volume.operation.target if volume.operation else volume.owner)
+            else:
+                ids += [
+                    c.current.node_id
+                    for c in view.volume_claims.by("volume", other)
+                    if claims.is_active(view, c)
+                ]
+        return [node for node in map(view.nodes.get, ids) if node and not lost_node(node)]
+
+    def _choose_restore_target(self, name: str, volume: ManagedVolume | None = None) -> Node:
+        owner = self._view.nodes.get(volume.owner) if volume else None
+        nodes = self._list_sibling_nodes(name) + ([owner] if owner and not lost_node(owner) else [])
+        pooled = volume is not None and volume.replicated
+        fitting = [
+            n
+            for n in self.list_candidates(name, "restic")
+            if not pooled or "btrfs" in n.description.volume_tools
+        ]
+        nodes += sorted(fitting, key=lambda n: volume is None or n.description.hostname != volume.hostname)
+        if not nodes:
+            tools = "restic and a btrfs pool" if pooled else "restic"
+            raise FailedPrecondition(f"no active node has {tools} and can run the tasks of volume {name}")
+        return nodes[0]
+
+    def _classify_existing(self, volume: ManagedVolume, target: Node) -> str:
+        copy = next((c for c in volume.copies if (c.node_id, c.name) == (target.id, volume.id)), None)
+        return "fail" if copy is None else "replace" if copy.reason == "moved" else "keep"
+
+    def _find_misfit(self, users: list[managed.VolumeUser], node: Node) -> str:
+        """Why one of the slots cannot run on a node; "" if all can."""
+        view, usage = self._view, self._usage
+        moving = {user.service.id for user in users}
+        for user in users:
+            revision = view.revisions.get(user.service.revision_id)
+            if revision is None or defaults.is_global(user.service.spec):
+                continue
+            requirements = demand_of(revision, view)
+            preferences = preferences_of(revision, user.service, view, usage)
+            together = tuple(id_ for id_ in preferences.with_hard if id_ not in moving)
+            preferences = preferences._replace(held=(), with_hard=together)
+            if code := refusal_of(usage, requirements, preferences, node):
+                (reason,) = reasons(usage, view, requirements, preferences, {code: 1}, node.id)
+                return f"{user.name} cannot run on {node.description.hostname}: {reason.best or reason.text}"
+        return ""
+
+    def _check_one_writer(self, name: str) -> None:
+        writers = managed.list_writers(self._view, name)
+        if len(writers) > 1:
+            names = ", ".join(user.name for user in writers[:10])
+            raise FailedPrecondition(f"volume {name} has more than one writer: {names}")
+        for user in writers:
+            if not claims.is_tracked(user.service):
+                why = (
+                    "ignores its volumes"
+                    if options_of(user.service).volume_affinity == "ignore"
+                    else "is global"
+                )
+                raise FailedPrecondition(
+                    f"service {user.service.spec.name} {why}, so it would not follow volume {name}"
+                )
+
+    def _check_idle(self, volume: ManagedVolume) -> None:
+        if volume.operation is not None:
+            raise FailedPrecondition(
+                f"volume {volume.id} has an operation in progress ({volume.operation.kind}): "
+                f"wait for it, or run swarmctl volume cancel {volume.id}"
+            )
+
+    def _check_source(self, volume: ManagedVolume, tool: str) -> None:
+        self._check_idle(volume)
+        if managed.is_lost(self._view, volume):
+            raise FailedPrecondition(managed.format_location(self._view, volume))
+        check_tool(self._usage.rows[volume.owner], tool)
+
+    def _check_plain(self, volume: ManagedVolume) -> None:
+        details = find_details(self._view.nodes.get(volume.owner), volume.id)
+        if details is not None and details.digest and not volume.replicated:
+            raise FailedPrecondition(
+                f"volume {volume.id} has a driver or driver options, so Docker does not hold its data"
+            )
+
+    def _check_target(self, volume: ManagedVolume, target: Node, tool: str) -> None:
+        check_tool(target, tool)
+        if target.id == volume.owner and volume.epoch:
+            return
+        if not takes_tasks(target):
+            raise FailedPrecondition(f"node {target.description.hostname} is {state_of(target)}")
+        if misfit := self._find_misfit(managed.list_users(self._view, volume.id), target):
+            raise FailedPrecondition(misfit)
+
+    def _check_fenced(self, volume: ManagedVolume, *, force: bool) -> None:
+        if (
+            not force
+            and lost_node(self._view.nodes.get(volume.owner))
+            and not managed.is_stopped(self._view, volume)
+        ):
+            raise FailedPrecondition(
+                f"a task may still be writing to volume {volume.id} on {volume.hostname}, which is down "
+                "but not fenced: make sure that the host is off, then pass --force"
+            )

@@ -1,0 +1,195 @@
+"""Starts the operations that a service's labels ask for, and chooses standbys. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from swarm_agent.control.scheduler.feasibility import demand_of, static_refusal
+from swarm_agent.control.tasks import MINUTE, lost_node
+from swarm_agent.control.transaction import Key, KeyKind, Transaction
+from swarm_agent.control.volumes import managed, operations
+from swarm_agent.control.volumes.planning import VolumePlanner
+from swarm_agent.objects.defaults import SECOND
+from swarm_agent.objects.errors import UserError
+from swarm_agent.objects.timetable import Timetable
+from swarm_agent.objects.volume_options import VolumePolicy
+from swarm_agent.objects.volume_records import ManagedVolume, VolumeOperation, VolumeStandby
+from swarm_agent.objects.volumes import is_shared
+
+RETRY = 15 * SECOND
+RETRY_AFTER_STOP = 10 * MINUTE  # each attempt interrupts the service
+STANDBY_TIMEOUT = 10 * MINUTE  # a reboot must not cause a full transfer
+
+
+class VolumePolicyPass:
+    """One reconciliation of a volume with its policy. Each part reads what the previous one wrote."""
+
+    def __init__(self, tx: Transaction, name: str, policy: VolumePolicy) -> None:
+        self._tx = tx
+        self._name = name
+        self._policy = policy
+        self._id = tx.new_id()
+        self._planner = VolumePlanner(tx.view, tx.usage, tx.now, self._id, automatic=True)
+
+    @property
+    def _volume(self) -> ManagedVolume:
+        volume = self._tx.view.volumes.get(self._name)
+        assert volume is not None
+        return volume
+
+    def create(self) -> None:
+        """Store the first record. A new plain volume gets it once its task has created the volume."""
+        tx, name = self._tx, self._name
+        if name in tx.usage.volumes or any(tx.view.volume_claims.by("volume", name)):
+            try:
+                volume = self._planner.load(name)
+            except UserError:
+                return  # several copies: the first task's claim decides
+            if not is_shared(tx.view.nodes.get(volume.owner), name) and not managed.is_missing(
+                tx.view, volume
+            ):
+                tx.put(volume)
+        elif self._policy.standbys:
+            if nodes := self._planner.list_candidates(name, "btrfs"):
+                tx.put(self._planner.create(name, nodes[0].id, epoch=0))
+            else:
+                self._is_due(tx.now + RETRY)
+
+    def run(self) -> None:
+        view = self._tx.view
+        owner = view.nodes.get(self._volume.owner)
+        if not managed.is_ready(owner) and not lost_node(owner):
+            return  # it is reconnecting
+        for part in (self._fail_over, self._evacuate, self._adopt, self._back_up):
+            if self._volume.operation is None:
+                part()
+        if self._volume.replicated and not managed.is_lost(view, self._volume):
+            if self._volume.operation is None:
+                self._choose_standbys()
+            self._replicate()
+
+    def _is_due(self, at: int) -> bool:
+        if self._tx.now < at:
+            self._tx.wake(Key(KeyKind.MANAGED_VOLUME, self._name), at)
+        return self._tx.now >= at
+
+    def _start(self, kind: str, plan: Callable[[ManagedVolume], list[ManagedVolume]]) -> None:
+        """A refusal is stored as a failed operation, so that it is reported like one."""
+        tx, volume = self._tx, self._volume
+        last = volume.results.get(kind)
+        if last is not None and last.error and last.steps and kind != "backup":
+            interrupts = (last.holds and kind != "failover" and volume.epoch) or last.error == "cancelled"
+            if not self._is_due(last.finished_at + (RETRY_AFTER_STOP if interrupts else RETRY)):
+                return
+        try:
+            changed = plan(volume)
+        except UserError as err:
+            self._is_due(tx.now + RETRY)
+            if last is None or last.error != str(err) or kind == "backup":
+                refused = VolumeOperation(
+                    id=self._id, kind=kind, target="", error=str(err), automatic=True, started_at=tx.now
+                )
+                tx.put(operations.finish(volume, refused, tx.now))
+            return
+        for member in changed:
+            tx.put(replace(member, backup_due=tx.now) if kind == "backup" else member)
+
+    def _fail_over(self) -> None:
+        view, volume, policy = self._tx.view, self._volume, self._policy
+        if policy.failover != "auto" or not volume.lost_at or not lost_node(view.nodes.get(volume.owner)):
+            return
+        if self._is_due(volume.lost_at + policy.grace_period) and managed.is_stopped(view, volume):
+            self._start("failover", lambda v: self._planner.plan_failover(v, "", policy.max_loss))
+
+    def _evacuate(self) -> None:
+        volume = self._volume
+        drained = managed.is_evacuating(self._tx.view.nodes.get(volume.owner))
+        if drained and self._policy.on_drain == "move" and volume.epoch and not volume.lost_at:
+            self._start("move", self._planner.plan_evacuation)
+
+    def _adopt(self) -> None:
+        volume = self._volume
+        if not self._policy.standbys or volume.replicated or volume.lost_at:
+            return
+        if not volume.epoch:
+            if "restore" in volume.results:
+                return  # it failed, and the operator does not expect an empty volume
+            nodes = self._planner.list_candidates(self._name, "btrfs")
+            if not nodes:
+                self._is_due(self._tx.now + RETRY)
+                return
+            if all(node.id != volume.owner for node in nodes):
+                self._tx.put(replace(volume, owner=nodes[0].id, hostname=nodes[0].description.hostname))
+        self._start("adopt", self._planner.plan_adoption)
+
+    def _back_up(self) -> None:
+        tx, volume = self._tx, self._volume
+        backup = managed.find_backup(tx.view, self._name)
+        if backup is None or not backup.schedule:
+            if volume.backup_due:
+                tx.put(replace(volume, backup_due=0))
+        elif not volume.backup_due:
+            tx.put(replace(volume, backup_due=tx.now))
+        elif self._is_due(Timetable.parse(backup.schedule, backup.timezone).after(volume.backup_due)):
+            starting = any(not task.ready for task in managed.list_tasks(tx.view, volume))
+            if (
+                any(other.operation for other in self._planner.list_backed_up(self._name))
+                or volume.lost_at
+                or (starting and backup.consistency == "dump")
+            ):
+                self._is_due(tx.now + RETRY)
+                return
+            tx.put(replace(volume, backup_due=tx.now))
+            self._start("backup", self._planner.plan_backup)
+
+    def _choose_standbys(self) -> None:
+        """An unsuitable standby stays until enough suitable ones have a snapshot."""
+        tx, volume, wanted = self._tx, self._volume, self._policy.standbys
+        standbys = list(volume.standbys)
+        suitable = [standby for standby in standbys if self._is_suitable(standby)]
+        if len(suitable) < wanted:
+            taken = {volume.owner, *(standby.node_id for standby in standbys)}
+            free = [n for n in self._planner.list_candidates(self._name, "btrfs") if n.id not in taken]
+            standbys += [VolumeStandby(node_id=node.id) for node in free[: wanted - len(suitable)]]
+            self._is_due(tx.now + MINUTE)
+        current = [standby for standby in suitable if standby.epoch == volume.epoch][:wanted]
+        if len(current) == wanted:
+            for standby in standbys:
+                if standby not in current:
+                    volume = operations.keep_copy(volume, standby.node_id, "", "partial", tx.now)
+            standbys = current
+        if tuple(standbys) != volume.standbys:
+            running = (o for o in volume.operations if any(s.node_id == o.target for s in standbys))
+            tx.put(replace(volume, standbys=tuple(standbys), operations=tuple(running)))
+
+    def _is_suitable(self, standby: VolumeStandby) -> bool:
+        view = self._tx.view
+        node = view.nodes.get(standby.node_id)
+        if node is None or managed.is_evacuating(node) or "btrfs" not in node.description.volume_tools:
+            return False
+        if lost_node(node) and self._is_due(standby.attempted_at + self._policy.interval + STANDBY_TIMEOUT):
+            return False
+        revisions = (
+            view.revisions.get(u.service.revision_id) for u in managed.list_writers(view, self._name)
+        )
+        return not any(static_refusal(demand_of(revision, view), node) for revision in revisions if revision)
+
+    def _replicate(self) -> None:
+        tx, interval = self._tx, self._policy.interval
+        for standby in self._volume.standbys:
+            volume, node_id = self._volume, standby.node_id
+            busy = any(operation.target == node_id for operation in volume.operations)
+            if (
+                busy
+                or not managed.is_ready(tx.view.nodes.get(node_id))
+                or not operations.may_replicate(volume, node_id)
+            ):
+                continue
+            delay = (
+                min(interval, RETRY) if standby.error else interval if standby.epoch == volume.epoch else 0
+            )
+            if self._is_due(standby.attempted_at + delay):
+                operation = VolumeOperation(id=tx.new_id(), kind="replicate", target=node_id, automatic=True)
+                tx.put(operations.begin(volume, operation, tx.now))

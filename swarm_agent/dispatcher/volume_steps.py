@@ -1,0 +1,186 @@
+"""Sends each node its volume steps and stores their results. Progress and queries stay in memory."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+
+from msgspec.structs import replace
+
+from swarm_agent.control.volumes import managed, operations
+from swarm_agent.control.volumes.claims import sketch_task
+from swarm_agent.control.volumes.planning import read_secret
+from swarm_agent.dispatcher import assignments, claims
+from swarm_agent.dispatcher.node_session import NodeSession
+from swarm_agent.objects import defaults, features
+from swarm_agent.objects.volume_options import BackupPolicy
+from swarm_agent.objects.volume_records import ManagedVolume, VolumeOperation
+from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
+from swarm_agent.rpc.messages import VolumeSteps
+from swarm_agent.store import ApplyResult, Change, Group, Put, Store
+
+log = logging.getLogger(__name__)
+
+
+def add_credentials(store: Store, step: VolumeStep, backup: BackupPolicy) -> VolumeStep:
+    password, environment = (read_secret(store, name) or b"" for name in (backup.secret, backup.env_secret))
+    cluster_id = store.cluster.id if store.cluster else ""
+    return replace(step, cluster_id=cluster_id, backup=backup, password=password, environment=environment)
+
+
+def list_steps(store: Store, node_id: str) -> Iterator[VolumeStep]:
+    for volume in store.volumes.all():
+        for operation in volume.operations:
+            name = operation.steps[0]
+            if operation.done or operation.error or name == "stop":
+                continue
+            serves = name in operations.TRANSFERS and node_id == volume.owner
+            if serves or node_id == operations.get_executor(volume, operation):
+                yield _build_step(store, volume, operation, serves=serves)
+
+
+def _build_step(
+    store: Store, volume: ManagedVolume, operation: VolumeOperation, *, serves: bool
+) -> VolumeStep:
+    name = operation.steps[0]
+    retain = {s.snapshot for s in volume.standbys} | {
+        n for o in volume.operations for n in (o.snapshot, o.parent)
+    }
+    step = VolumeStep(
+        id=operations.make_step_id(volume, operation),
+        action=name,
+        volume=volume.id,
+        epoch=volume.epoch,
+        operation=operation.kind,
+        operation_id=operation.id,
+        replicated=volume.replicated,
+        snapshot=operation.snapshot,
+        retain=tuple(sorted(retain - {0})),
+        existing="keep" if operation.kind == "replicate" else operation.existing,
+        keep_as=operations.make_kept_name(volume, operation),
+        backup_id=operation.backup_id,
+        backup_of=operation.backup_of,
+    )
+    if name in operations.TRANSFERS:
+        peer_id = operation.target if serves else volume.owner
+        peer = store.nodes.get(peer_id)
+        addr = f"{peer.data_addr}:{peer.description.volume_port}" if peer else ""
+        return replace(
+            step, action="serve" if serves else "pull", peer=peer_id, peer_addr=addr, final=name == "sync"
+        )
+    if name == "prune":
+        names = [copy.name for copy in operations.list_pruned(volume, operation) if copy.name]
+        if operation.kind == "remove" and operation.target == volume.owner:
+            names.append(volume.id)
+        replicates = operation.target in (volume.owner, *(standby.node_id for standby in volume.standbys))
+        return replace(
+            step, names=tuple(names), retain=step.retain if replicates and operation.kind == "prune" else ()
+        )
+    if name in ("image", "fetch"):
+        step = _add_image(store, step)
+    if operation.backup is not None and name not in ("image", "seal", "activate"):
+        return replace(
+            add_credentials(store, step, operation.backup), container=_find_container(store, volume)
+        )
+    return step
+
+
+def _add_image(store: Store, step: VolumeStep) -> VolumeStep:
+    for user in managed.list_writers(store, step.volume):
+        image = defaults.container(user.service.spec.task_template).image or ""
+        logins = assignments.assignment(store, sketch_task(user.service, user.slot)).logins
+        return replace(step, image=image, logins=logins.get(image, ()))
+    return step
+
+
+def _find_container(store: Store, volume: ManagedVolume) -> str:
+    writers = {user.service.id for user in managed.list_writers(store, volume.id)}
+    running = (t for t in managed.list_tasks(store, volume) if t.ready and t.service_id in writers)
+    return next((task.status.container.container_id for task in running if task.status.container), "")
+
+
+class VolumeDispatcher:
+    """Lives for one term of leadership."""
+
+    def __init__(
+        self,
+        store: Store,
+        propose: Callable[[tuple[Group, ...]], Awaitable[ApplyResult]],
+        sessions: Mapping[str, NodeSession],
+    ) -> None:
+        self._store = store
+        self._propose = propose
+        self._sessions = sessions
+        self._queries: dict[str, tuple[str, VolumeStep, asyncio.Future[VolumeReport]]] = {}
+        self.progress: dict[str, VolumeReport] = {}  # by volume
+
+    def apply(self, change: Change) -> None:
+        for volume in filter(None, (change.old, change.new)):
+            for operation in volume.operations:
+                self._wake(volume.owner)
+                self._wake(operation.target)
+        old, new = change.old and change.old.operation, change.new and change.new.operation
+        if old and (not new or new.steps != old.steps):
+            self.progress.pop(change.row.id, None)
+        if new and (not old or new.steps != old.steps):
+            log.info("volume %s: %s: %s", change.row.id, new.kind, new.steps[0])
+        elif old and not new and (result := change.row.results.get(old.kind)):
+            level = logging.WARNING if result.error else logging.INFO
+            log.log(level, "volume %s: %s: %s", change.row.id, old.kind, result.error or "complete")
+
+    def _wake(self, node_id: str) -> None:
+        if session := self._sessions.get(node_id):
+            session.volumes_dirty = True
+            session.touch()
+
+    def collect_messages(self, session: NodeSession) -> list[VolumeSteps]:
+        if not session.volumes_dirty or session.level < features.LEVEL_5:
+            return []
+        session.volumes_dirty = False
+        queries = (step for node_id, step, _ in self._queries.values() if node_id == session.node_id)
+        steps = {step.id: step for step in (*list_steps(self._store, session.node_id), *queries)}
+        sent, session.volume_steps = session.volume_steps, steps
+        # in a new session, even an empty list matters: it cancels the steps of the previous one
+        changed = bool(steps or len(self._store.volumes)) if sent is None else sent.keys() != steps.keys()
+        return [VolumeSteps(tuple(steps.values()))] if changed else []
+
+    async def receive(self, session: NodeSession, reports: Iterable[VolumeReport]) -> None:
+        for raw in reports:
+            step = (session.volume_steps or {}).get(raw.id)
+            if step is None:
+                continue
+            backups = tuple(replace(backup, id=claims.line(backup.id)) for backup in raw.backups)
+            report = replace(raw, error=claims.line(raw.error), backups=backups)
+            if not report.done and not report.error:
+                if step.operation not in ("", "replicate") and step.action != "serve":
+                    self.progress[step.volume] = VolumeReport(
+                        id=step.id, transferred=raw.transferred, total=raw.total
+                    )
+            elif query := self._queries.get(step.id):
+                if not query[2].done():
+                    query[2].set_result(report)
+            else:
+                await self._store_result(step.volume, session.node_id, report)
+
+    async def _store_result(self, name: str, node_id: str, report: VolumeReport) -> None:
+        while volume := self._store.volumes.get(name):
+            changed = operations.apply_report(self._store, volume, node_id, report)
+            if changed == volume:
+                return
+            result = await self._propose((Group(f"volume/{name}", (Put(changed, volume.version),)),))
+            if result.accepted[0]:
+                return
+
+    async def query(self, node_id: str, step: VolumeStep, timeout_s: float) -> VolumeReport:
+        """Run a step that belongs to no operation."""
+        response: asyncio.Future[VolumeReport] = asyncio.get_running_loop().create_future()
+        self._queries[step.id] = (node_id, step, response)
+        self._wake(node_id)
+        try:
+            return await asyncio.wait_for(response, timeout_s)
+        except TimeoutError:
+            return VolumeReport(id=step.id, error=f"no response within {timeout_s:g} s")
+        finally:
+            del self._queries[step.id]
+            self._wake(node_id)

@@ -21,6 +21,7 @@ from swarm_agent.agent.port_report import Connect, connect
 from swarm_agent.agent.tmpfs_files import Files, TmpfsFiles
 from swarm_agent.agent.usage_sampler import KernelUsageReader, UsageReader
 from swarm_agent.agent.volume_steps import StepExecutor
+from swarm_agent.agent.volume_support import list_tools
 from swarm_agent.ca import ca
 from swarm_agent.ca.join_server import Https, JoinTransport
 from swarm_agent.netd.lease_watchdog import boottime
@@ -72,6 +73,7 @@ class Environment:
     usage: Callable[[Engine], UsageReader] = KernelUsageReader
     """Reads the resource usage of this host and its containers."""
 
+    volume_tools: Callable[[int, str], tuple[str, ...]] = list_tools
     volume_executor: Callable[[], StepExecutor] | None = None
     """Replaces the executor of volume steps."""
 

@@ -1,4 +1,4 @@
-"""Runs the volume steps that the leader assigns to this node. They outlive the session that delivered them."""
+"""Runs the volume steps that the leader assigns to this node. They outlive a session."""
 
 from __future__ import annotations
 

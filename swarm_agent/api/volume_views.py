@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from swarm_agent.api.answers import ApiAnswer
 from swarm_agent.api.views import time_text
 from swarm_agent.control.volumes import claims, managed
-from swarm_agent.objects.base import always
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.records import VolumeClaim
 from swarm_agent.objects.volume_records import ManagedVolume, VolumeBackup, VolumeOperation, VolumeStandby
@@ -55,7 +54,7 @@ class VolumeStandbyView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class KeptCopyView(ApiAnswer, frozen=True, kw_only=True):
-    """``Reason``: moved, diverged (it may have data that the owner lacks), or partial (without a ``Name``)."""
+    """``Reason``: moved, diverged (it may have data that the owner lacks), or partial (no ``Name``)."""
 
     node_id: str = msgspec.field(name="NodeID")
     node: str
@@ -86,7 +85,7 @@ class VolumeOperationView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class VolumeStartedView(ApiAnswer, frozen=True, kw_only=True):
-    """``ID`` appears in the volume's ``Operation``, then in its ``Results``. ``Changed``: there is work to do."""
+    """``ID`` appears in the volume's ``Operation``, then in its ``Results``."""
 
     id: str = msgspec.field(name="ID")
     changed: bool
@@ -102,23 +101,23 @@ class LiveVolumes(msgspec.Struct, frozen=True):
 
 
 class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
-    """``Owner`` is empty unless the volume is managed. ``OnDrain`` is empty unless it keeps its tasks there."""
+    """``Owner`` is empty unless the volume is managed. ``OnDrain`` is empty unless labels manage it."""
 
     name: str
     copies: list[VolumeCopyView]
     claims: list[VolumeClaimView]
     warnings: list[str]
-    owner: str = always("")
-    owner_id: str = always("", "OwnerID")
-    owner_available: bool = always(False)
-    epoch: int = always(0)
-    replicated: bool = always(False)
-    on_drain: str = always("")
-    standbys: tuple[VolumeStandbyView, ...] = always(())
-    kept: tuple[KeptCopyView, ...] = always(())
-    last_backup: VolumeBackupView | None = always(None)
-    operation: VolumeOperationView | None = always(None)
-    results: tuple[VolumeOperationView, ...] = always(())
+    owner: str = ""
+    owner_id: str = msgspec.field(default="", name="OwnerID")
+    owner_available: bool = False
+    epoch: int = 0
+    replicated: bool = False
+    on_drain: str = ""
+    standbys: tuple[VolumeStandbyView, ...] = ()
+    kept: tuple[KeptCopyView, ...] = ()
+    last_backup: VolumeBackupView | None = None
+    operation: VolumeOperationView | None = None
+    results: tuple[VolumeOperationView, ...] = ()
 
 
 def show_backup(backup: VolumeBackup) -> VolumeBackupView:

@@ -339,6 +339,9 @@ class LocalMember:
             self._host_net,
             self.membership.data_addr,
         )
+        port = self._config.volume_port
+        tools = self._environment.volume_tools(port, self._config.volume_pool)
+        self._description = msgspec.structs.replace(self._description, volume_tools=tools, volume_port=port)
         if self._description.mtu:
             self._mtu = self._description.mtu
         else:  # the link may be away for a moment, and the whole swarm follows

@@ -58,6 +58,7 @@ class SimCluster:
         self.singletons: set[str] = set()  # names of services that were once asked to be strict singletons
         self._trace = hashlib.sha256()
         self.events = 0
+        self.prepare_host: Callable[[SimHost], None] = lambda host: None
         self.compared: dict[
             Store, tuple[Store, int]
         ] = {}  # to which other store one was equal, at which index
@@ -85,6 +86,7 @@ class SimCluster:
         host.engine.on_call = lambda method, path: self.note(name, method, path)
         host.feature_level = self.feature_level
         self.hosts[name] = host
+        self.prepare_host(host)
         host.start()
         return host
 

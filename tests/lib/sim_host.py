@@ -101,6 +101,7 @@ class SimHost:
         self.network = FakeNodeNetwork()
         self.files = FakeFiles()
         self.deaf: dict[int, str] = {}  # why its tasks accept no connections, by port
+        self.volumes = None  # see sim_volumes
         self.skew_ns = 0
         self.pace = 1.0  # of the clock nobody sets, against the others'
         self.guard = FakeGuard(self.engine, self.boottime)
@@ -324,6 +325,8 @@ class Process:
             disk=host.open_disk,
             files=host.files,
             echoes=SimEchoes,
+            volume_tools=lambda *_: host.volumes.tools if host.volumes else (),
+            volume_executor=lambda: host.volumes,
             usage=lambda _: SimUsage(host),
             room=lambda folder: SimRoom(host, folder),
             port_is_free=lambda protocol, port: True,

@@ -139,5 +139,6 @@ def _check_level(backend: Backend) -> None:
     level = backend.store.feature_level
     if level < features.LEVEL_5:  # the leader may not know the command
         raise Unimplemented(
-            f"operations on volumes need feature level 5, and this swarm is at level {level}: upgrade every manager"
+            f"operations on volumes need feature level 5, and this swarm is at level {level}: "
+            "upgrade every manager"
         )

@@ -83,7 +83,8 @@ def _list_replication_gaps(
             yield adoption.error
         return
     if len(volume.standbys) < policy.standbys:
-        yield f"it has {len(volume.standbys)} of {policy.standbys} standbys, as no other suitable node has a btrfs pool"
+        count = f"{len(volume.standbys)} of {policy.standbys}"
+        yield f"it has {count} standbys, as no other suitable node has a btrfs pool"
     limit = min(2 * policy.interval + MINUTE, policy.max_loss or now)
     for standby in volume.standbys:
         host = managed.get_hostname(view, standby.node_id)

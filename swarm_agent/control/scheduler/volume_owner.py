@@ -52,7 +52,7 @@ def find_owner(view: View, usage: ClusterUsage, service: Service, task: Task) ->
 
 
 def _is_unclaimed(view: View, service: Service, volume: ManagedVolume) -> bool:
-    """Whether only the record can keep a task off an old copy: the volume moved before any task wrote to it."""
+    """Whether only the record can keep a task off an old copy: no task has written to the volume yet."""
     follows = claims.is_tracked(service) and claims.has_one_slot(service)
     return (
         follows
@@ -64,7 +64,7 @@ def _is_unclaimed(view: View, service: Service, volume: ManagedVolume) -> bool:
 def _find_obstacle(view: View, service: Service, task: Task, volume: ManagedVolume) -> str:
     name, operation = volume.id, volume.operation
     if operation is not None and (operation.holds or operation.kind == "remove" or not volume.epoch):
-        return f'volume "{name}" is held for an operation: {operation.kind}, on {managed.get_hostname(view, operation.target)}'
+        return f'volume "{name}" is held for an operation ({operation.kind})'
     if not volume.epoch:
         errors = (f": {result.error}" for result in volume.results.values() if result.error)
         return f'volume "{name}" has not been created{next(errors, " yet")}'

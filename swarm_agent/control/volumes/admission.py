@@ -29,8 +29,8 @@ def check_service(view: View, service: Service) -> None:
             continue
         if shared := written & {name for user in managed.list_slots(view, other) for name in user.written}:
             raise InvalidSpec(
-                f"volume {min(shared)} would have two writers, {other.spec.name} and {service.spec.name}, but "
-                f"the labels {PREFIX}* allow only one: mount it read-only in the other service"
+                f"volume {min(shared)} would have two writers, {other.spec.name} and {service.spec.name}, "
+                f"but the labels {PREFIX}* allow only one: mount it read-only in the other service"
             )
 
 
@@ -52,7 +52,7 @@ def _find_problem(service: Service, policy: VolumePolicy, user: managed.VolumeUs
     for name in user.written:
         mount = user.mounts[name]
         if defaults.replicas(spec) > 1 and ".Task.Slot" not in (mount.source or ""):
-            return f"volume {name} would have {defaults.replicas(spec)} writers: use one replica, or add {{{{.Task.Slot}}}} to its name"
+            return f"volume {name} allows one writer: use one replica, or put {{{{.Task.Slot}}}} in its name"
         if classify_mount(mount).digest:
             return f"volume {name} has driver options, so Docker does not hold its data"
     return ""

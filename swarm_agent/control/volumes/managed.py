@@ -178,8 +178,9 @@ def format_recovery(view: View, volume: ManagedVolume) -> str:
     if standbys and volume.lost_at:
         loss = estimate_loss(volume, standbys[0])
         text = (
-            f"to continue on {get_hostname(view, standbys[0].node_id)} and lose up to {duration_text(loss)} of "
-            f"writes, {run} swarmctl volume failover {volume.id} --accept-loss {duration_text(loss)}{force}"
+            f"to continue on {get_hostname(view, standbys[0].node_id)} and lose up to {duration_text(loss)} "
+            f"of writes, {run} swarmctl volume failover {volume.id} "
+            f"--accept-loss {duration_text(loss)}{force}"
         )
         if policy is None or not automatic or not lost_node(view.nodes.get(volume.owner)):
             return text

@@ -54,7 +54,7 @@ def _get_tool(volume: ManagedVolume) -> str:
 
 
 class VolumePlanner:
-    """Each ``plan_`` method returns the changed records, none if there is nothing to do, or raises UserError."""
+    """Each ``plan_`` method returns the changed records, if any, or raises UserError."""
 
     def __init__(
         self, view: View, usage: ClusterUsage, now: int, id_: str, *, automatic: bool = False
@@ -228,7 +228,7 @@ class VolumePlanner:
             check_tool(target, "btrfs")
         if any(node.id != target.id for node in self._list_sibling_nodes(name)):
             raise FailedPrecondition(
-                f"the service's other volumes are on another node: restore {name} there, then move them together"
+                f"the service's other volumes are on another node: restore {name} there, then move them"
             )
         self._check_fenced(volume, force=force)
         owner = view.nodes.get(volume.owner)
@@ -285,7 +285,8 @@ class VolumePlanner:
             force and lost_node(self._view.nodes.get(volume.owner))
         ):
             raise FailedPrecondition(
-                f"node {volume.hostname} is replacing the data of volume {name}: wait, or pass --force if it is down"
+                f"node {volume.hostname} is replacing the data of volume {name}: "
+                "wait, or pass --force if it is down"
             )
         return [operations.update(volume, replace(operation, error="cancelled"))]
 

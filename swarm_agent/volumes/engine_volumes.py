@@ -55,9 +55,10 @@ class EngineVolumes:
         self._engine = engine
 
     async def find(self, name: str) -> EngineVolume | None:
+        found = None
         with missing_is_fine():
-            return _parse(await self._engine.call("GET", f"/volumes/{check_name(name)}"))
-        return None
+            found = await self._engine.call("GET", f"/volumes/{check_name(name)}")
+        return _parse(found) if found else None
 
     async def create(self, name: str, labels: Mapping[str, str], bind: Path | None = None) -> EngineVolume:
         """Create a volume unless it exists. ``bind``: its subvolume."""

@@ -62,6 +62,9 @@ _PARTS = (
     Part("compose", "long", 10, "docker", setup="devtools.hosts.releases"),
     _cluster("parity", env="SWARM_PARITY_SEQUENCES=100"),
     Part("applications", "long", 15, HOSTS, "devtools.hosts.images.applications"),
+    Part(
+        "volume-backups", "long", 20, f"{HOSTS} restic rsync", "tests.cluster.backup_programs", timeout=1200
+    ),
     Part("install", "long", 30, HOSTS, f"{PREPARE} trixie"),
     Part("upgrade-format-1", "long", 30, HOSTS, PREPARE, timeout=3600),
     Part("upgrade-format-2", "long", 30, HOSTS, PREPARE, timeout=3600),

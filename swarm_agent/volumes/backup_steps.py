@@ -1,0 +1,203 @@
+"""A node's part in backing up and restoring a volume. ``objects.volume_steps`` defines the actions."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import stat
+import subprocess
+import tempfile
+import time
+from collections.abc import AsyncIterator, Callable
+from pathlib import Path
+from typing import IO
+
+from swarm_agent.agent.engine_client import EngineError
+from swarm_agent.agent.images import Images
+from swarm_agent.objects.backup_credentials import parse_password, parse_variables
+from swarm_agent.objects.durations import duration_text
+from swarm_agent.objects.volume_options import PREFIX, SECOND, BackupPolicy
+from swarm_agent.objects.volume_records import VolumeBackup
+from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
+from swarm_agent.state_writer import defer_cancellation
+from swarm_agent.volumes import files, processes
+from swarm_agent.volumes.processes import VolumeError
+from swarm_agent.volumes.restic import DUMP, ResticRepository, ResticSnapshot
+from swarm_agent.volumes.storage import VolumeStorage
+
+RESTORE_MOUNT = "/volume"
+Progress = Callable[[int, int], None]
+
+
+async def run(step: VolumeStep, storage: VolumeStorage, progress: Progress) -> VolumeReport | None:
+    if step.backup is None:
+        raise VolumeError(f"step {step.action} has no backup repository")
+    storage.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    runner = _Runner(step, step.backup, storage, progress)
+    if step.action == "fetch":  # no timeout: it stops nothing, and may move far more data than a backup
+        return await runner.fetch()
+    actions = {
+        "check": runner.check,
+        "backup": runner.back_up,
+        "forget": runner.forget,
+        "list-backups": runner.list_backups,
+    }
+    try:
+        async with asyncio.timeout(step.backup.timeout / SECOND):
+            return await actions[step.action]()
+    except TimeoutError:
+        raise VolumeError(
+            f"timed out after {duration_text(step.backup.timeout)} (label {PREFIX}backup.timeout)"
+        ) from None
+
+
+class _Runner:
+    def __init__(
+        self, step: VolumeStep, policy: BackupPolicy, storage: VolumeStorage, progress: Progress
+    ) -> None:
+        self._step, self._policy, self._storage, self._progress = step, policy, storage, progress
+        try:
+            password = parse_password(step.password)
+        except ValueError as error:
+            raise VolumeError(f"secret {policy.secret}: {error}") from None
+        try:
+            variables = parse_variables(step.environment)
+        except ValueError as error:
+            raise VolumeError(f"secret {policy.env_secret}: {error}") from None
+        self._repository = ResticRepository(
+            policy.repository, step.backup_of or step.volume, password, variables, storage.folder / "restic"
+        )
+
+    async def check(self) -> None:
+        if self._step.operation == "backup":  # a restore must not create the repository
+            await self._repository.prepare()
+
+    async def list_backups(self) -> VolumeReport:
+        snapshots = await self._repository.list_snapshots()
+        return VolumeReport(id=self._step.id, backups=tuple(map(_describe, snapshots)))
+
+    async def back_up(self) -> VolumeReport:
+        started = time.time_ns()
+        root = await self._storage.locate(self._step.volume)
+        status = root.stat()
+        async with self._open_source(root) as source:
+            size = await files.measure(source) if isinstance(source, Path) else os.fstat(source).st_size
+            tags = {
+                "swarm": self._step.cluster_id,
+                "consistency": self._policy.consistency,
+                "size": str(size),
+            }
+            if self._policy.consistency == "dump":
+                tags["root"] = f"{status.st_uid}:{status.st_gid}:{stat.S_IMODE(status.st_mode):o}"
+            saved = await self._repository.back_up(source, tags, self._progress)
+        return VolumeReport(id=self._step.id, backups=(_describe(ResticSnapshot(saved, started, tags)),))
+
+    @contextlib.asynccontextmanager
+    async def _open_source(self, root: Path) -> AsyncIterator[Path | int]:
+        if self._policy.consistency == "snapshot":
+            async with self._storage.open_snapshot(self._step.volume) as path:
+                yield path
+        elif self._policy.consistency == "stop":
+            await self._storage.check_stopped(self._step.volume)
+            yield root
+        else:
+            # Through a pipe, restic would store the partial output of a command that fails.
+            with tempfile.TemporaryFile(dir=self._storage.folder, buffering=0) as dump:
+                await self._write_dump(dump)
+                yield dump.fileno()
+
+    async def _write_dump(self, dump: IO[bytes]) -> None:
+        if not self._step.container:
+            raise VolumeError("the dump command needs a running task")
+        async with files.guard_disk(self._storage.folder):
+            argv = ("exec", self._step.container, *self._policy.command)
+            await self._run_docker("the dump command", *argv, stdout=dump.fileno())
+        if not dump.tell():
+            raise VolumeError("the dump command wrote nothing to its standard output")
+        dump.seek(0)
+
+    async def forget(self) -> None:
+        try:
+            if self._policy.keep:
+                await self._repository.forget(self._policy.keep, f"swarm={self._step.cluster_id}")
+        except VolumeError as error:
+            raise VolumeError(f"the backup was stored, but old ones were not deleted: {error}") from None
+
+    async def fetch(self) -> VolumeReport:
+        snapshot = await self._repository.find_snapshot(self._step.backup_id or "latest")
+        backup = _describe(snapshot)
+        is_dump = snapshot.tags.get("consistency") == "dump"
+        if is_dump:
+            await self._prepare_loader(backup)
+        async with self._storage.stage(self._step, empty=True) as target, files.guard_disk(target):
+            files.check_space(target, backup.size)
+            if is_dump:
+                await self._load_dump(snapshot, target)
+            else:
+                await self._repository.restore(snapshot.id, target)
+        return VolumeReport(id=self._step.id, backups=(backup,))
+
+    @property
+    def _loader(self) -> str:
+        return f"swarm-agent-restore-{self._step.volume}"
+
+    async def _prepare_loader(self, backup: VolumeBackup) -> None:
+        if not self._policy.restore_command or not self._step.image:
+            raise VolumeError(
+                f"backup {backup.id} is a dump: give the volume's service the label "
+                f"{PREFIX}backup.restore-command, or read it with: "
+                f"restic -r {self._repository.location} dump {backup.id} {DUMP}"
+            )
+        await self._remove_loader()  # it survives a killed agent
+        await Images(self._storage.engine).ensure(self._step.image, self._step.logins)
+
+    async def _load_dump(self, snapshot: ResticSnapshot, target: Path) -> None:
+        uid, gid, mode = snapshot.tags.get("root", "0:0:755").split(":")
+        os.chown(target, int(uid), int(gid))
+        await asyncio.to_thread(target.chmod, int(mode, 8))
+        program, *arguments = self._policy.restore_command
+        argv = [
+            *("run", "--interactive", "--pull=never", "--network=none", "--no-healthcheck"),
+            *("--log-driver=none", "--security-opt=label=disable", f"--name={self._loader}"),
+            *(f"--user={uid}:{gid}", f"--mount=type=bind,source={target},target={RESTORE_MOUNT}"),
+            *(f"--workdir={RESTORE_MOUNT}", f"--entrypoint={program}", self._step.image, *arguments),
+        ]
+        with tempfile.TemporaryFile(dir=self._storage.folder, buffering=0) as dump:
+            async with files.guard_disk(self._storage.folder):
+                await self._repository.read_dump(snapshot.id, dump.fileno())
+            dump.seek(0)
+            try:
+                await self._run_docker(
+                    "the restore command", *argv, stdin=dump.fileno(), stdout=subprocess.DEVNULL
+                )
+            finally:
+                await defer_cancellation(self._remove_loader())
+        if files.is_empty(target):
+            raise VolumeError(f"the restore command wrote nothing to {RESTORE_MOUNT}")
+
+    async def _remove_loader(self) -> None:
+        try:
+            await self._storage.engine.call(
+                "DELETE", f"/containers/{self._loader}", query={"force": "1", "v": "1"}
+            )
+        except EngineError as error:
+            if error.status != 404:
+                raise
+
+    async def _run_docker(self, what: str, *argv: str, stdout: int, stdin: int | None = None) -> None:
+        """Through the CLI, so that the data bypasses the agent's event loop."""
+        processes.require("docker")
+        host = f"--host=unix://{self._storage.engine.socket_path}"
+        try:
+            await processes.run(["docker", host, *argv], stdin=stdin, stdout=stdout)
+        except VolumeError as error:
+            text = what + str(error).removeprefix("docker").rstrip(": ")
+            if text.endswith(("code 126", "code 127")):  # docker exec prints this cause to stdout
+                text += ": the program was not found, or is not executable"
+            raise VolumeError(text) from None
+
+
+def _describe(snapshot: ResticSnapshot) -> VolumeBackup:
+    size = snapshot.tags.get("size", "")
+    return VolumeBackup(id=snapshot.id[:8], at=snapshot.at, size=int(size) if size.isdecimal() else 0)

@@ -1,0 +1,194 @@
+"""One volume's restic repository. Works with restic 0.14 and later.
+
+A snapshot has one entry: the volume's directory, which preserves its owner and mode, or the file ``dump``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import os
+import re
+import shutil
+import tempfile
+from collections.abc import Callable, Mapping, Sequence
+from datetime import datetime
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from swarm_agent.objects.backup_credentials import build_environment, locate_repository, redact
+from swarm_agent.state_writer import defer_cancellation
+from swarm_agent.volumes import processes
+from swarm_agent.volumes.processes import VolumeError
+
+TAG = "swarm-agent"
+DUMP = "dump"
+OPEN_TIMEOUT_S = 60.0  # restic itself retries an unavailable backend for up to 15 minutes
+_NOT_FOUND = re.compile("does not exist|no such file|not ?found", re.IGNORECASE)
+
+
+class RepositoryUnavailable(VolumeError):
+    """restic 0.14 does not distinguish a missing repository from an unreachable one."""
+
+
+class RepositoryLocked(VolumeError):
+    """Another restic process holds a conflicting lock, or was killed while it did."""
+
+
+class ResticSnapshot(NamedTuple):
+    id: str
+    at: int  # nanoseconds since the epoch
+    tags: Mapping[str, str]
+
+
+class ResticRepository:
+    """Credentials reach restic only through its environment, and are removed from its errors."""
+
+    def __init__(
+        self, base: str, volume: str, password: str, variables: Mapping[str, str], cache: Path
+    ) -> None:
+        self.location = locate_repository(base, volume)
+        self._base = base
+        self._environment = {
+            "HOME": str(Path.home()),  # for the configuration of ssh and rclone
+            "RESTIC_CACHE_DIR": str(cache),
+            "RESTIC_PROGRESS_FPS": "1",
+            **build_environment(self.location, password, variables),
+        }
+
+    async def prepare(self) -> None:
+        """Check the password and the locks, or create the repository."""
+        if self._base.startswith("/") and not await asyncio.to_thread(os.path.isdir, self._base):
+            raise VolumeError(f"backup directory {self._base} does not exist: mount or create it")
+        try:
+            await self._query("cat", "config")
+        except RepositoryUnavailable:
+            await self._query("init")  # refuses to replace an existing one
+
+    async def list_snapshots(self) -> list[ResticSnapshot]:
+        """Oldest first."""
+        rows = json.loads(await self._query("snapshots", "--no-lock", "--json", "--tag", TAG))
+        found = (
+            ResticSnapshot(
+                row["id"],
+                round(datetime.fromisoformat(row["time"]).timestamp() * 1e6) * 1000,
+                dict(tag.partition("=")[::2] for tag in row["tags"]),
+            )
+            for row in rows or ()
+        )
+        return sorted(found, key=lambda snapshot: snapshot.at)
+
+    async def find_snapshot(self, wanted: str) -> ResticSnapshot:
+        """``wanted``: "latest", or the beginning of an id."""
+        snapshots = await self.list_snapshots()
+        found = snapshots[-1:] if wanted == "latest" else [s for s in snapshots if s.id.startswith(wanted)]
+        if len(found) != 1:
+            count = "more than one" if found else "no"
+            raise VolumeError(f"repository {self.location} has {count} backup {wanted!r}")
+        return found[0]
+
+    async def back_up(
+        self, source: Path | int, tags: Mapping[str, str], progress: Callable[[int, int], None]
+    ) -> str:
+        """Store a directory, or a dump from a file descriptor. Return the snapshot's id."""
+        saved = ""
+
+        def read(line: str) -> None:
+            nonlocal saved
+            with contextlib.suppress(ValueError):  # restic mixes notices into its JSON
+                message = json.loads(line[line.index("{") :])
+                saved = message.get("snapshot_id", saved)
+                if "bytes_done" in message:
+                    progress(message["bytes_done"], message.get("total_bytes", 0))
+
+        # --force reads every file: a write through mmap can leave size and times unchanged
+        argv = ["backup", "--json", "--force", "--cleanup-cache", f"--tag={TAG}"]
+        argv += [f"--tag={key}={value}" for key, value in tags.items()]
+        try:
+            if isinstance(source, Path):
+                await self._run(*argv, "--", source.name, cwd=source.parent, on_line=read)
+            else:
+                await self._run(*argv, "--stdin", f"--stdin-filename={DUMP}", stdin=source, on_line=read)
+        except VolumeError as error:
+            if saved:  # it lacks the unreadable files, so it must not become the latest
+                try:
+                    await self._run("forget", saved)
+                except VolumeError:
+                    raise VolumeError(f"{error}; delete the incomplete snapshot {saved[:8]}") from None
+            raise
+        if not saved:
+            raise VolumeError("restic reported no snapshot")
+        return saved
+
+    async def forget(self, keep: Sequence[tuple[str, int]], tag: str) -> None:
+        """Apply a retention policy to the snapshots with ``tag``, whichever host made them."""
+        rules = [f"--keep-{period}={count}" for period, count in keep]
+        await self._run("forget", "--quiet", "--prune", "--group-by=", f"--tag={TAG},{tag}", *rules)
+
+    async def restore(self, snapshot: str, target: Path) -> None:
+        """Fill an empty directory. Takes no lock, because a lost host may have left one."""
+        sparse = ["--sparse"] if "--sparse" in await self._run("restore", "--help") else []
+        scratch = Path(tempfile.mkdtemp(dir=target))
+        await self._run("restore", "--no-lock", "--verify", *sparse, f"--target={scratch}", snapshot)
+        await defer_cancellation(asyncio.to_thread(_unwrap, scratch, target))
+
+    async def read_dump(self, snapshot: str, output: int) -> None:
+        await self._run("dump", "--no-lock", "--quiet", snapshot, f"/{DUMP}", stdout=output)
+
+    async def _query(self, *argv: str) -> str:
+        try:
+            async with asyncio.timeout(OPEN_TIMEOUT_S):
+                return await self._run(*argv)
+        except TimeoutError:
+            raise VolumeError(
+                f"cannot open repository {self.location} within {OPEN_TIMEOUT_S:g} s: check its address "
+                "and credentials"
+            ) from None
+
+    async def _run(self, *argv: str, **options: Any) -> str:
+        try:
+            return await self._run_once(*argv, **options)
+        except RepositoryLocked:
+            await self._run_once("unlock")  # only stale locks: an operator may be using the repository
+            return await self._run_once(*argv, **options)
+
+    async def _run_once(self, *argv: str, **options: Any) -> str:
+        ca = self._environment.get("RESTIC_CACERT")  # restic 0.14 has only the flag
+        command = ["restic", *([f"--cacert={ca}"] if ca else []), *argv]
+        try:
+            return await processes.run(command, env=self._environment, **options)
+        except VolumeError as error:
+            raise self._translate(str(error)) from None
+
+    def _translate(self, text: str) -> VolumeError:
+        if "wrong password" in text:
+            return VolumeError(f"wrong password for repository {self.location}")
+        if "already locked" in text:
+            holder = re.search(r"PID \d+ on \S+", text)
+            return RepositoryLocked(
+                f"repository {self.location} is locked by {holder[0] if holder else 'another process'}; "
+                "the lock expires 30 minutes after that process has ended"
+            )
+        detail = redact(text, self._environment)
+        if "unable to open config file" not in text:
+            return VolumeError(detail)
+        if _NOT_FOUND.search(text):
+            return RepositoryUnavailable(f"repository {self.location} does not exist")
+        return RepositoryUnavailable(f"cannot open repository {self.location}: {detail}")
+
+
+def _unwrap(scratch: Path, target: Path) -> None:
+    """Move the restored directory's entries and attributes to ``target``, which may be a subvolume."""
+    entries = list(scratch.iterdir())
+    if len(entries) != 1 or entries[0].is_symlink() or not entries[0].is_dir():
+        raise VolumeError("the snapshot is not a backup of a volume: it must contain exactly one directory")
+    root = entries[0]
+    status = root.stat()
+    for entry in root.iterdir():
+        entry.rename(target / entry.name)
+    os.chown(target, status.st_uid, status.st_gid)
+    shutil.copystat(root, target)
+    root.rmdir()
+    scratch.rmdir()
+    os.utime(target, ns=(status.st_atime_ns, status.st_mtime_ns))

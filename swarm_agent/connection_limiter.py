@@ -27,6 +27,7 @@ import struct
 from collections import Counter
 from collections.abc import Awaitable, Callable
 
+from swarm_agent import slowness
 from swarm_agent.objects.limits import GateLimits
 
 log = logging.getLogger(__name__)
@@ -62,7 +63,7 @@ class Visitor:
         self._gate.forget(self)
 
     def seconds_left(self) -> float:
-        left = self.since + self._gate.limits.seconds - asyncio.get_running_loop().time()
+        left = self.since + self._gate.limits.seconds * slowness.get_own() - asyncio.get_running_loop().time()
         return max(0.01, left)
 
 
@@ -334,7 +335,7 @@ class Gate:
         self._look_timer = None
         now = loop.time()
         for visitor in list(self._waiting):
-            if now - visitor.since < self.limits.seconds:
+            if now - visitor.since < self.limits.seconds * slowness.get_own():
                 break
             self._refuse(visitor)
         self._report(now)

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import uvloop
 
-from swarm_agent import heap
+from swarm_agent import heap, slowness
 from swarm_agent.agent.attachment_watcher import AttachmentWatcher
 from swarm_agent.agent.engine_client import EngineClient
 from swarm_agent.api.access import TcpAccess
@@ -339,6 +339,7 @@ async def run(config: AgentConfig, make_network: MakeNetwork) -> None:
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, ended.set)
     keep_thread()
+    slowness.start()
     engine = EngineClient(config.engine_socket)
     rng = random.Random(secrets.randbits(128))
     daemon = Daemon(config, engine, make_network(config, engine), rng)
@@ -369,7 +370,7 @@ async def _host_is_stopping() -> bool:
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.DEVNULL,
         )
-        async with asyncio.timeout(1):
+        async with slowness.timeout(1):
             said, _ = await asked.communicate()
     except (OSError, TimeoutError):
         return False

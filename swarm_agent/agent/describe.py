@@ -8,6 +8,7 @@ import re
 from collections.abc import AsyncIterator
 from typing import Any, NamedTuple
 
+from swarm_agent import slowness
 from swarm_agent.agent.engine_client import Engine, EngineError, json_lines
 from swarm_agent.agent.resources import reported
 from swarm_agent.agent.volume_support import STAGING_PREFIX, is_in_pool
@@ -146,7 +147,7 @@ async def _volumes(
     found = await engine.call("GET", "/volumes", query={"filters": '{"driver":["local"]}'})
     if any(plugin.type == "Volume" and plugin.name != "local" for plugin in plugins):
         try:  # the engine asks every plugin, and waits long for a broken one
-            async with asyncio.timeout(VOLUME_PLUGIN_TIMEOUT_S):
+            async with slowness.timeout(VOLUME_PLUGIN_TIMEOUT_S):
                 found = await engine.call("GET", "/volumes")
         except (TimeoutError, EngineError) as err:
             log.debug("cannot list the volumes of plugins: %r", err)

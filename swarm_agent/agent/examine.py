@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable
 
+from swarm_agent import slowness
 from swarm_agent.agent.engine_client import Engine, EngineError
 from swarm_agent.agent.network_applier import NetworkApplier
 from swarm_agent.agent.port_report import Connect, port_report
@@ -52,7 +53,11 @@ def outdated(parts: Iterable[str]) -> list[Trouble]:
 
 async def _engine(engine: Engine) -> tuple[Trouble, ...]:
     try:
-        await engine.call("GET", "/version", timeout_s=ENGINE_S)
+        async with slowness.timeout(ENGINE_S):
+            await engine.call("GET", "/version")
+    except TimeoutError as err:
+        what = f"the Docker Engine did not answer GET /version: {err}"
+        return (Trouble(code="ENGINE_AWAY", entry="Docker Engine", what=what),)
     except (EngineError, EngineUnreachable) as err:
         return (Trouble(code="ENGINE_AWAY", entry="Docker Engine", what=str(err)),)
     return ()

@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 
+from swarm_agent import slowness
 from swarm_agent.network.host.probe import Echoes, Prober, avoiding
 from swarm_agent.network.model.contract import NetworkView, NodeNetwork
 from swarm_agent.objects.errors import SwarmError
@@ -88,7 +89,7 @@ class NetworkApplier:
     def late(self) -> tuple[Trouble, ...]:
         """Whether a change takes so long that it probably hangs."""
         lasts = asyncio.get_running_loop().time() - self._began if self._began is not None else 0.0
-        if lasts < LATE_S:
+        if lasts < LATE_S * slowness.get_own():
             return ()
         what = f"the latest change of the networks has not been finished for {lasts:.0f} s"
         return (Trouble(code="NETWORK_BROKEN", entry="latest change of the networks", what=what),)

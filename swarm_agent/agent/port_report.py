@@ -7,6 +7,7 @@ import ipaddress
 import os
 from collections.abc import Awaitable, Callable, Mapping
 
+from swarm_agent import slowness
 from swarm_agent.network.model.contract import NetworkView
 from swarm_agent.network.model.plan import port_plan
 from swarm_agent.objects.examination import PortReport
@@ -22,7 +23,7 @@ Connect = Callable[[str, int], Awaitable[str]]
 async def connect(address: str, port: int) -> str:
     """Open a connection from the host, and close it without sending anything."""
     try:
-        async with asyncio.timeout(CONNECT_S):
+        async with slowness.timeout(CONNECT_S):
             _, writer = await asyncio.open_connection(address, port)
     except TimeoutError:
         return f"no answer within {CONNECT_S:.0f} s"

@@ -11,6 +11,7 @@ from typing import Any, Protocol
 
 import msgspec
 
+from swarm_agent import slowness
 from swarm_agent.agent.assigned import Assigned, AssignedTasks
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.ca.join_server import ManagerAddress
@@ -60,10 +61,11 @@ CONNECT_TIMEOUT_S = 3.0
 WELCOME_TIMEOUT_S = 1.5
 CONFIRM_TIMEOUT_S = 2.5  # a manager that confirms no beat for this long is considered deposed
 CONFIRM_BEATS = 2.5  # the same in beats, if these are more than a second apart
+LEASE_STRETCH = 2  # leases do not stretch: leave time to renew one with the next leader
 LATE_S = 0.25  # a timer this late means that this process was not running
 LEAVE_TIMEOUT_S = 2.0
 PAUSE_S = 10.0  # time for a restart of the daemon on a busy host
-PAUSE_TIMEOUT_S = 0.5
+PAUSE_TIMEOUT_S = 1.0
 BACK_OFF_S = (0.05, 1.0)  # first and longest pause between attempts
 SAID = 10_000  # characters of errors already logged that are remembered
 
@@ -125,6 +127,9 @@ class SessionAgent:
         self._goodbye_sent = asyncio.Event()
         self._pauses = False  # the manager supports pauses
         self._takes_usage = False  # the manager accepts usage reports
+        self._stretches = False  # the swarm waits longer for a slow node
+        self._local = False  # the manager runs in this process
+        self._welcome_factors: dict[str, int] = {}  # by address, doubled with each timeout
         self._usage: NodeSample | None = None
         self._takes_volume_reports = False  # this session has delivered volume steps
         self._volume_reports: dict[str, VolumeReport] = {}
@@ -159,7 +164,7 @@ class SessionAgent:
         self._leaving = True
         self._news.set()
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(LEAVE_TIMEOUT_S):
+            async with slowness.timeout(LEAVE_TIMEOUT_S):
                 await self._goodbye_sent.wait()
 
     async def until_served(self, by: Callable[[str], bool]) -> None:
@@ -175,7 +180,7 @@ class SessionAgent:
         self._pausing = True
         self._news.set()
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(PAUSE_TIMEOUT_S):
+            async with slowness.timeout(PAUSE_TIMEOUT_S):
                 await self._over.wait()
 
     async def run(self) -> None:
@@ -241,16 +246,9 @@ class SessionAgent:
         client = self._rpc.client(addr, self._identity())
         call = client.bidirectional("Session")
         try:
-            try:
-                async with asyncio.timeout(CONNECT_TIMEOUT_S):  # gRPC would try a dead host for 20 s
-                    self._described = None  # hello contains a newer description
-                    await call.write(self._hello())
-                async with asyncio.timeout(WELCOME_TIMEOUT_S):
-                    welcome = await call.read()
-            except TimeoutError as err:
-                raise SwarmError("no answer") from err
-            if not isinstance(welcome, Welcome):
-                raise SwarmError(f"unexpected first message {welcome!r}")
+            welcome = await self._open(call, addr)
+            self._stretches = bool(welcome.slowness)
+            self._record_leader(welcome.slowness)
             self.leader = addr
             self.connected.set()
             self._opened.set()
@@ -268,10 +266,39 @@ class SessionAgent:
         finally:
             await client.close()
 
+    async def _open(self, call: Call, addr: str) -> Welcome:
+        self._described = None  # hello contains a newer description
+        hello = msgspec.structs.replace(self._hello(), slowness=slowness.get_own())
+        self._local = addr == hello.rpc_addr
+        try:
+            async with slowness.timeout(CONNECT_TIMEOUT_S):  # gRPC would try a dead host for 20 s
+                await call.write(hello)
+        except TimeoutError as err:
+            raise SwarmError(f"cannot connect: {err}") from err
+        factor = slowness.MAX if self._local else self._welcome_factors.get(addr, 1)
+        try:
+            async with slowness.timeout(WELCOME_TIMEOUT_S * factor):
+                welcome = await call.read()
+        except TimeoutError as err:
+            # Each hello adds to the manager's work and to this node's rate limit,
+            # so retries with the same timeout might never succeed.
+            self._welcome_factors[addr] = min(2 * factor, slowness.MAX)
+            raise SwarmError(f"no response: {err}") from err
+        if not isinstance(welcome, Welcome):
+            raise SwarmError(f"unexpected first message {welcome!r}")
+        self._welcome_factors.clear()
+        return welcome
+
+    def _record_leader(self, factor: int) -> None:
+        if not self._local:
+            slowness.record_peer("leader", factor)
+
     async def _read(self, call: Call, orders: asyncio.Queue[Down]) -> None:
         """Handle confirmations at once and queue all other messages: a lease must not expire because setting up networks takes long."""
         while True:
             message: Down = await call.read()
+            if isinstance(message, Leased | Heard):
+                self._record_leader(message.slowness)
             if isinstance(message, Leased):
                 self._confirmed_at = asyncio.get_running_loop().time()
                 self._orders.leased(message.number)
@@ -358,15 +385,16 @@ class SessionAgent:
             leasing = self._assigned and self._orders.lease_wanted()
             if now >= next_beat or (leasing and self._beat_now):
                 self._beat_now = False
-                await call.write(Beat(self._orders.lease_beat()) if leasing else Beat(answer=self._answers))
+                lease = self._orders.lease_beat() if leasing else 0
+                await call.write(Beat(lease, self._answers and not leasing, slowness.get_own()))
                 self._asked(now, leasing)
                 next_beat = now + (min(beat_s, RENEW_S) if leasing else beat_s)
-            patience = CONFIRM_TIMEOUT_S if leasing else max(CONFIRM_TIMEOUT_S, CONFIRM_BEATS * beat_s)
+            patience = self._compute_confirm_timeout(beat_s, leasing)
             self._must_be_confirmed(loop.time(), patience)
             self._news.clear()
             if self._to_be_said():
                 continue
-            until = next_beat
+            waiting_since, until = loop.time(), next_beat
             if self._confirmed_at is not None:
                 until = min(until, self._confirmed_at + patience)
             try:
@@ -374,10 +402,18 @@ class SessionAgent:
                     await self._news.wait()
             except TimeoutError:
                 late = loop.time() - until
+                slowness.record_delay(min(late, loop.time() - waiting_since))
                 if late > LATE_S and self._confirmed_at is not None:
                     self._confirmed_at += late  # time this process did not run is not the manager's fault
                 continue
             await asyncio.sleep(REPORT_COALESCE_S)
+
+    def _compute_confirm_timeout(self, beat_s: float, leasing: bool) -> float:
+        factor = slowness.get_factor() if self._stretches else 1
+        if leasing:
+            return CONFIRM_TIMEOUT_S * min(factor, LEASE_STRETCH)
+        # A manager in this process cannot vanish, and ends the session when it is deposed.
+        return max(CONFIRM_TIMEOUT_S, CONFIRM_BEATS * beat_s) * (slowness.MAX if self._local else factor)
 
     def _asked(self, now: float, leasing: bool) -> None:
         """A beat was sent."""
@@ -417,7 +453,8 @@ class SessionAgent:
             out.append(Leaving())
             self._leaving = False
         if self._pausing:
-            out.append(Pausing(PAUSE_S))
+            # A strict singleton stops with its lease, so a longer pause would delay its replacement.
+            out.append(Pausing(PAUSE_S if self._leasing else slowness.estimate_restart(PAUSE_S)))
             self._pausing = False
         return out
 

@@ -8,6 +8,7 @@ import itertools
 import logging
 from collections.abc import Callable, Iterable, Mapping
 
+from swarm_agent import slowness
 from swarm_agent.agent import container_check
 from swarm_agent.agent.assigned import Assigned
 from swarm_agent.agent.container_controller import (
@@ -251,7 +252,7 @@ class Worker:
         """What is wrong with the containers of this node, and what other programs did to them within the last hour."""
         found: list[Trouble] = []
         try:
-            async with asyncio.timeout(EXAMINE_S):
+            async with slowness.timeout(EXAMINE_S):
                 found = await self._differing()
         except (SwarmError, TimeoutError) as err:
             log.info("cannot compare the engine's containers with this node's tasks: %s", err)
@@ -266,7 +267,7 @@ class Worker:
             self._look.set()
             for runner in self.runners.values():
                 runner.poke()
-            await asyncio.sleep(SETTLE_S)
+            await asyncio.sleep(SETTLE_S * slowness.get_own())
             still = await self._compare()
             found = [trouble for trouble in found if trouble in still]
         return found

@@ -23,6 +23,7 @@ from typing import Protocol, TypeVar
 import h11
 import msgspec
 
+from swarm_agent import slowness
 from swarm_agent.ca.ca import SERVER_NAME
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.ca.tls import load_pair
@@ -214,10 +215,10 @@ class Https:
 
 
 async def _serve(door: Answering, context: ssl.SSLContext, sock: socket.socket, visitor: Visitor) -> None:
-    async with asyncio.timeout(CALL_TIMEOUT_S):
+    async with slowness.timeout(CALL_TIMEOUT_S):
         reader, writer = await open_streams(sock, context)
     try:
-        async with asyncio.timeout(CALL_TIMEOUT_S * 2):
+        async with slowness.timeout(CALL_TIMEOUT_S * 2):
             connection = ServerConnection(reader, writer, max_head=JOIN_BODY)
             request = await connection.read_head()
             asked = await connection.read_body(JOIN_BODY)
@@ -332,7 +333,7 @@ async def _https(
 ) -> tuple[int, bytes]:
     host, _, port = addr.rpartition(":")
     try:
-        async with asyncio.timeout(CALL_TIMEOUT_S):
+        async with slowness.timeout(CALL_TIMEOUT_S):
             reader, writer = await asyncio.open_connection(
                 host.strip("[]"), int(port), ssl=context, server_hostname=SERVER_NAME
             )

@@ -13,13 +13,14 @@ from swarm_agent.cli.terminal import print_table
 from swarm_agent.objects.durations import parse_duration
 
 EXIT_FINDINGS = 3
+_TIMEOUT_S = 120.0  # the leader waits for slow nodes
 _MUTES = "/swarm-agent/mutes"
 _DAY = 24 * 3600 * 10**9
 
 
 def doctor(path: str, arguments: argparse.Namespace) -> None:
     """Say what is wrong with the swarm, what follows and what to do. Exits with 3 if there is anything that is not muted."""
-    answer = call(path, "GET", "/swarm-agent/doctor")
+    answer = call(path, "GET", "/swarm-agent/doctor", patience_s=_TIMEOUT_S)
     found, muted = answer["Findings"], answer["Muted"]
     if arguments.json:
         print(json.dumps(answer, indent=2))
@@ -52,7 +53,9 @@ def trace(path: str, arguments: argparse.Namespace) -> None:
     """Follow a request from outside through the swarm. Exits with 3 if it may end before it reaches a task."""
     port, _, protocol = arguments.port.partition("/")
     query = urlencode({"client": arguments.client, "protocol": protocol or "tcp"})
-    hops = call(path, "GET", f"/swarm-agent/ports/{quote(port, safe='')}/trace?{query}")
+    hops = call(
+        path, "GET", f"/swarm-agent/ports/{quote(port, safe='')}/trace?{query}", patience_s=_TIMEOUT_S
+    )
     for hop in hops:
         place = f"{hop['Node']}: " if hop["Node"] else ""
         print(f"{'ENDS' if hop['Ends'] else '    '}  {place}{hop['Says']}")
@@ -70,7 +73,7 @@ def mute(path: str, arguments: argparse.Namespace) -> None:
         "For": arguments.length,
         "Because": arguments.because,
     }
-    _list(call(path, "POST", _MUTES, body))
+    _list(call(path, "POST", _MUTES, body, _TIMEOUT_S))
 
 
 def muted(path: str, arguments: argparse.Namespace) -> None:  # noqa: ARG001
@@ -103,7 +106,7 @@ def _length(text: str) -> int:
 
 def probe(path: str, arguments: argparse.Namespace) -> None:
     """Show how packets of containers get from each node (rows) to each other one (columns)."""
-    answer = call(path, "GET", "/swarm-agent/doctor")
+    answer = call(path, "GET", "/swarm-agent/doctor", patience_s=_TIMEOUT_S)
     if arguments.json:
         print(json.dumps(answer["Paths"], indent=2))
         return

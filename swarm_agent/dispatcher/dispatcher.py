@@ -13,11 +13,13 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 
 import msgspec
 
+from swarm_agent import slowness
 from swarm_agent.dispatcher import assignments, claims
 from swarm_agent.dispatcher.fencing import Fence
 from swarm_agent.dispatcher.liveness import Liveness
 from swarm_agent.dispatcher.network_feed import NetworkFeeds
 from swarm_agent.dispatcher.node_session import NodeSession
+from swarm_agent.dispatcher.node_status import mark_left, with_pause, with_state
 from swarm_agent.dispatcher.status_writer import StatusWriter
 from swarm_agent.dispatcher.usage_history import UsageHistory
 from swarm_agent.dispatcher.volume_steps import VolumeDispatcher
@@ -140,7 +142,7 @@ class Dispatcher:
     async def _everybody_unknown(self) -> None:
         """Set all nodes that are not down to unknown: a new leader has no heartbeats yet. Nodes get time to report, and their tasks keep running."""
         loop = asyncio.get_running_loop()
-        grace = self._period_s() * NEW_LEADER_GRACE
+        grace = self._period_s() * NEW_LEADER_GRACE * slowness.get_factor()
         for node in self._store.nodes.all():
             if node.status.state != NodeState.DOWN:
                 self._liveness.wait_for(node.id, loop.time() + grace)
@@ -156,7 +158,7 @@ class Dispatcher:
         if node.id in self._heard:
             return node
         message = 'Node moved to "unknown" state due to leadership change in cluster'
-        return self._with_state(node, NodeState.UNKNOWN, message)
+        return with_state(self._store, node, NodeState.UNKNOWN, message)
 
     # --- sessions --------------------------------------------------------------------------------------------------
     async def session(self, node_id: str, requests: AsyncIterator[Up], peer: str) -> AsyncIterator[Down]:
@@ -167,7 +169,7 @@ class Dispatcher:
         await self._keep_pace(node_id, claims.units(hello))
         session = NodeSession(self._store, node_id, self._new_id(), hello)
         self._heard.add(node_id)
-        self._beat(node_id, self._period_s())
+        self._beat(session, self._period_s())
         await self._register(node_id, hello, peer)
         previous = self.sessions.get(node_id)
         if previous is not None:
@@ -176,11 +178,13 @@ class Dispatcher:
         session.period_s = self._period_s()
         self.sessions[node_id] = session
         self.on_level()
-        self._beat(node_id, session.period_s)
+        self._beat(session, session.period_s)
         session.networks = self.networks.open(node_id, session.touch)
         reader = asyncio.create_task(self._read(session, requests), name=f"session {node_id}")
         try:
-            yield Welcome(session.id, int(session.period_s * 1e9), answers=True, pauses=True, usage=True)
+            period = int(session.period_s * 1e9)
+            factor = slowness.get_own() if self._store.feature_level >= features.LEVEL_5 else 0
+            yield Welcome(session.id, period, answers=True, pauses=True, usage=True, slowness=factor)
             async for message in self._messages(session):
                 yield message
         finally:
@@ -213,8 +217,10 @@ class Dispatcher:
         async for message in requests:
             if session.closed:
                 return  # considered lost, or replaced by a newer session: ignore outdated messages
+            if isinstance(message, Beat):
+                session.slowness = message.slowness
             if not session.leaving:
-                self._beat(node_id, session.period_s)
+                self._beat(session, session.period_s)
             if self._lacks_volume_details(session):
                 await self._change_node(node_id, functools.partial(self._described, session.description))
             await self._keep_pace(node_id, claims.units(message))
@@ -224,6 +230,7 @@ class Dispatcher:
                         self._fence.asked(session, number)
                     elif answer:
                         self._fence.heard(session)
+                    await self._record_slowness(session)
                 case Statuses(items):
                     for task_id, status in items:
                         task = self._store.tasks.get(task_id)
@@ -243,11 +250,11 @@ class Dispatcher:
                 case Pausing(seconds):
                     until = asyncio.get_running_loop().time() + claims.pause(seconds)
                     self._liveness.excuse(node_id, until)
-                    await self._change_node(node_id, functools.partial(self._with_pause, seconds))
+                    await self._change_node(node_id, functools.partial(with_pause, self._store, seconds))
                     return  # the end of the session confirms the announcement to the node
                 case Leaving():
                     session.leaving = True
-                    await self._change_node(node_id, self._left)
+                    await self._change_node(node_id, functools.partial(mark_left, self._store))
                     # only now: if the write fails, the node is found to be silent instead
                     self._liveness.forget(node_id)
                 case _:
@@ -399,8 +406,20 @@ class Dispatcher:
                 session.touch()
 
     # --- liveness --------------------------------------------------------------------------------------------------
-    def _beat(self, node_id: str, period_s: float) -> None:
-        self._liveness.heard(node_id, asyncio.get_running_loop().time(), period_s)
+    def _beat(self, session: NodeSession, period_s: float) -> None:
+        now = asyncio.get_running_loop().time()
+        self._liveness.heard(session.node_id, now, period_s, session.timeout_factor)
+
+    async def _record_slowness(self, session: NodeSession) -> None:
+        """Store a slow node's grace for the next leader, and pass a manager's slowness to Raft."""
+        node = self._store.nodes.get(session.node_id)
+        if node is None or session.leaving or self._store.feature_level < features.LEVEL_5:
+            return
+        if node.role == "manager":
+            slowness.record_peer("follower", session.slowness)
+        if bool(node.status.pause) != (session.slowness > 1):
+            grace = session.period_s * NEW_LEADER_GRACE * slowness.MAX if session.slowness > 1 else 0
+            await self._change_node(node.id, functools.partial(with_pause, self._store, grace))
 
     def _period_changed(self) -> None:
         """A node learns its heartbeat period at the start of a session, so end all sessions with another period. Their nodes have as long to
@@ -438,6 +457,9 @@ class Dispatcher:
             last = now
             if late > LATE_S:
                 self._liveness.paused(late)
+            for node_id in self._liveness.lost(now + CHECK_SELDOM_S):
+                if self._turns[node_id].locked():  # its heartbeats are queued behind a write
+                    self._liveness.extend(node_id, now + CHECK_SELDOM_S)
             lost = self._liveness.lost(now)
             if self._liveness.in_doubt(lost, now, self._period_s()):
                 if lost:
@@ -445,7 +467,8 @@ class Dispatcher:
                     last = loop.time()
             else:
                 for node_id in lost:
-                    await self._silent(node_id)
+                    if self._liveness.is_lost(node_id, now):  # it may have returned during the last write
+                        await self._silent(node_id)
             self._tell_silent(now)
 
     def _silent_after(self) -> float:
@@ -474,7 +497,7 @@ class Dispatcher:
             await self._confirm()
         except SwarmError as err:
             log.warning("cannot confirm that this manager still leads, so no node is marked down: %s", err)
-        self._liveness.ask(asyncio.get_running_loop().time(), self._period_s())
+        self._liveness.ask(asyncio.get_running_loop().time(), self._period_s() * slowness.get_factor())
 
     async def _silent(self, node_id: str) -> None:
         """Mark a node down, and end its session if one is open: only a new hello makes the node ready again."""
@@ -490,7 +513,7 @@ class Dispatcher:
                 lambda n: (
                     n
                     if n.id in self._liveness or n.status.state == NodeState.DOWN  # it may have left properly
-                    else self._with_state(n, NodeState.DOWN, assignments.SILENT)
+                    else with_state(self._store, n, NodeState.DOWN, assignments.SILENT)
                 ),
             )
         except NotFound:
@@ -541,26 +564,6 @@ class Dispatcher:
             and session.description.volume_details is not None
             and self._store.feature_level >= features.LEVEL_4
         )
-
-    def _with_state(self, node: Node, state: NodeState, message: str) -> Node:
-        since, pause = 0, node.status.pause
-        if state == NodeState.DOWN:
-            since, pause = node.status.since or self._store.now, 0
-        status = msgspec.structs.replace(node.status, state=state, message=message, since=since, pause=pause)
-        return msgspec.structs.replace(node, status=status)
-
-    def _with_pause(self, seconds: float, node: Node) -> Node:
-        """Record an announced restart for later leaders."""
-        if self._store.feature_level < features.LEVEL_4:
-            return node
-        status = msgspec.structs.replace(node.status, pause=int(claims.pause(seconds) * defaults.SECOND))
-        return msgspec.structs.replace(node, status=status)
-
-    def _left(self, node: Node) -> Node:
-        """A node that leaves is down, and its desired role is worker, even if it was just being promoted."""
-        spec = msgspec.structs.replace(node.spec, role="worker")
-        gone = self._with_state(node, NodeState.DOWN, "the node left the swarm")
-        return msgspec.structs.replace(gone, spec=spec)
 
     async def _change_node(self, node_id: str, change: Callable[[Node], Node]) -> None:
         """Read-modify-write of a node's row, repeated until no other write interferes. Raises NotFound if the node was removed.

@@ -16,6 +16,7 @@ from typing import Protocol
 
 import msgspec
 
+from swarm_agent import slowness
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.errors import NotFound, SwarmError
 from swarm_agent.objects.leases import FENCE_S
@@ -125,11 +126,11 @@ class Fence:
                 continue  # the nodes will ask again
             for asker in askers.values():
                 if not asker.closed:
-                    asker.tell(Heard())
+                    asker.tell(Heard(slowness.get_own()))
             for node_id, (session, number, heard) in wishes.items():
                 if self._may_hold(session):
                     self._over[node_id] = heard + FENCE_S
-                    session.tell(Leased(number))
+                    session.tell(Leased(number, slowness.get_own()))
 
     def _may_hold(self, session: Holder) -> bool:
         node = self._store.nodes.get(session.node_id)

@@ -23,12 +23,14 @@ class Liveness:
         self._heard: dict[str, float] = {}  # node id -> when it was last heard
         self._deadline: dict[str, float] = {}  # node id -> when it is lost unless it is heard before
         self._excused: set[str] = set()  # nodes that announced a pause
+        self._factors: dict[str, int] = {}  # node id -> by how much its timeouts are stretched
         self._asking = 0  # consecutive times that :meth:`ask` was called
 
-    def heard(self, node_id: str, now: float, period: float) -> None:
+    def heard(self, node_id: str, now: float, period: float, factor: int = 1) -> None:
         self._excused.discard(node_id)
         self._heard[node_id] = now
-        self._deadline[node_id] = now + period * SILENCE
+        self._factors[node_id] = factor
+        self._deadline[node_id] = now + period * SILENCE * factor
 
     def excuse(self, node_id: str, until: float) -> None:
         """The node announced that it will be silent until then."""
@@ -47,6 +49,7 @@ class Liveness:
     def forget(self, node_id: str) -> None:
         self._excused.discard(node_id)
         self._heard.pop(node_id, None)
+        self._factors.pop(node_id, None)
         self._deadline.pop(node_id, None)
 
     def __contains__(self, node_id: str) -> bool:
@@ -62,6 +65,9 @@ class Liveness:
         """The nodes whose deadline has passed."""
         return [node_id for node_id, deadline in self._deadline.items() if deadline < now]
 
+    def is_lost(self, node_id: str, now: float) -> bool:
+        return self._deadline.get(node_id, now) < now
+
     def silent(self, now: float, after: float) -> frozenset[str]:
         """The nodes that were not heard for ``after`` seconds, lost or not."""
         never = (n for n in self._deadline if n not in self._heard)
@@ -75,10 +81,11 @@ class Liveness:
 
     def in_doubt(self, lost: Collection[str], now: float, period: float) -> bool:
         """Whether the fault is probably this manager's own, given the nodes that seem ``lost``. Resets the count of attempts if it is not."""
-        overdue = {n for n, at in self._heard.items() if now - at > period * OVERDUE} - self._excused
-        overdue |= set(lost)
+        overdue = {n for n, at in self._heard.items() if now - at > period * OVERDUE * self._factors[n]}
+        overdue = (overdue - self._excused) | set(lost)
         if self._own in overdue:
-            return self._asking < AGAIN
+            # Without another node, marking its own down would only stop the tasks.
+            return self._asking < AGAIN or len(self._deadline) == 1
         if len(overdue) > 1 and 2 * len(overdue) > len(self._deadline):
             return self._asking < 1
         # Nodes that were never heard are not overdue while their extension runs.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+from swarm_agent import slowness
 from swarm_agent.dispatcher.network_feed import NetworkFeed
 from swarm_agent.dispatcher.node_outbox import NodeOutbox
 from swarm_agent.objects.ports import PortKey
@@ -20,6 +21,7 @@ class NodeSession:
         self.node_id = node_id
         self.level = hello.feature_level
         self.description = hello.description  # as last reported
+        self.slowness = hello.slowness  # as last reported
         self.leaving = False
         self.period_s = 0.0  # the heartbeat period sent in Welcome; the node uses it until its next hello
         self.id = session_id
@@ -38,6 +40,11 @@ class NodeSession:
         self.extra: list[Down] = []
         # examinations to ask for after everything else: their ids, and the published port that each is about
         self.questions: list[tuple[str, PortKey | None]] = []
+
+    @property
+    def timeout_factor(self) -> int:
+        """By how much the slowness of the node, or of this manager, stretches timeouts."""
+        return max(min(self.slowness, slowness.MAX), slowness.get_factor())
 
     def touch(self) -> None:
         """Wake the session: there may be something to send."""

@@ -20,6 +20,7 @@ from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.dispatcher.dispatcher import Dispatcher
 from swarm_agent.manager.examiner import Examiner
 from swarm_agent.objects.defaults import SECOND
+from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.examination import REMEMBERED_S, Examination
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.rpc.messages import UsageQuery
@@ -58,7 +59,8 @@ class Doctor:
 
     async def diagnose(self, examiner: Examiner, request_id: str, port: PortKey | None) -> Diagnosis:
         """Have all nodes examine themselves, and conclude what is wrong. ``port``: a published one to report about."""
-        examined = await examiner.ask(self._dispatcher, request_id, port)
+        expected = [node.id for node in self._store.nodes.all() if node.status.state != NodeState.DOWN]
+        examined = await examiner.ask(self._dispatcher, request_id, port, expected)
         found = [finding async for finding in self._findings(examined)]
         self._of_state = self._of_nodes = found
         self._counted_at = self._clock()

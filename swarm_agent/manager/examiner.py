@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 
+from swarm_agent import slowness
 from swarm_agent.dispatcher.dispatcher import Dispatcher
 from swarm_agent.objects.examination import Examination
 from swarm_agent.objects.ports import PortKey
 
-PATIENCE_S = 4.0
+TIMEOUT_S = 4.0
+SLOW_TIMEOUT_S = 50.0  # less than the clock difference that the doctor reports
+CHECK_S = 0.25
 
 
 class Examiner:
@@ -18,18 +22,28 @@ class Examiner:
         self._waiting: dict[str, dict[str, asyncio.Future[Examination]]] = {}  # by request, by node
 
     async def ask(
-        self, dispatcher: Dispatcher, request_id: str, port: PortKey | None
+        self, dispatcher: Dispatcher, request_id: str, port: PortKey | None, expected: Iterable[str]
     ) -> dict[str, Examination]:
-        """What the nodes with a session find, by node id; without those that do not answer in time. ``request_id``: also the mark of the log's entry at which
+        """What the ``expected`` nodes find, by node id; without those that do not answer in time. ``request_id``: also the mark of the log's entry at which
         managers take the digest of their state. ``port``: a published one to report about."""
         loop = asyncio.get_running_loop()
-        waiting = {node_id: loop.create_future() for node_id in dispatcher.sessions}
+        waiting = {node_id: loop.create_future() for node_id in expected}
+        asked: dict[str, str] = {}  # node id -> session id
+        began = loop.time()
         self._waiting[request_id] = waiting
         try:
-            for session in dispatcher.sessions.values():
-                session.examine(request_id, port)
-            if waiting:
-                await asyncio.wait(waiting.values(), timeout=PATIENCE_S)
+            while pending := {node_id: found for node_id, found in waiting.items() if not found.done()}:
+                timeout_s = TIMEOUT_S * slowness.get_factor()
+                for node_id in pending:
+                    if (session := dispatcher.sessions.get(node_id)) is not None:
+                        if session.timeout_factor > 1:
+                            timeout_s = SLOW_TIMEOUT_S
+                        if asked.get(node_id) != session.id:
+                            asked[node_id] = session.id
+                            session.examine(request_id, port)
+                if loop.time() - began >= timeout_s:
+                    break
+                await asyncio.wait(pending.values(), timeout=CHECK_S)
             return {node_id: found.result() for node_id, found in waiting.items() if found.done()}
         finally:
             del self._waiting[request_id]

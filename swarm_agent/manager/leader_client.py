@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from swarm_agent import slowness
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.manager.rpc_handlers import Execute
 from swarm_agent.objects import features
@@ -81,7 +82,7 @@ class LeaderClient:
         Until a leader accepts the command, it is offered again, to whichever manager leads by then. Once accepted it is never sent again: the
         outcome is what the leader replies, or unknown.
         """
-        deadline = asyncio.get_running_loop().time() + LEADER_WAIT_S
+        deadline = asyncio.get_running_loop().time() + LEADER_WAIT_S * slowness.get_factor()
         while True:
             try:
                 if await self.addr() == self._manager.settings.rpc_addr:

@@ -49,6 +49,18 @@ def say(others: Sequence[Other], port: int) -> str:
     return text
 
 
+def explain_read_timeout(*, leading: bool) -> str:
+    if leading:
+        return (
+            "this manager is the leader, but the read timed out: "
+            "check the managers' CPU load and disk latency, and try again"
+        )
+    return (
+        "this manager has not caught up with the swarm's leader yet: "
+        "try again in a moment, or ask another manager"
+    )
+
+
 def _list(others: Sequence[Other]) -> str:
     named = [f"{other.name} at {other.host}" for other in others]
     return " and ".join([", ".join(named[:-1]), named[-1]] if len(named) > 1 else named)

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import NamedTuple
 
+from swarm_agent import slowness
 from swarm_agent.agent.session import first_to_end
 from swarm_agent.ca.ca import Subject
 from swarm_agent.objects.errors import SwarmError
@@ -69,7 +70,7 @@ class LogBroker:
         try:
             if not await self._ask(answer.node_id, wanted):
                 return "it has no session with the leader"
-            async with asyncio.timeout(OPEN_S):
+            async with slowness.timeout(OPEN_S):
                 await answer.opened.wait()
         except TimeoutError:
             return f"no answer within {OPEN_S:g} s"

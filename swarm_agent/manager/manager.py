@@ -8,6 +8,7 @@ import logging
 import random
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 
+from swarm_agent import slowness
 from swarm_agent.ca import ca
 from swarm_agent.ca.external import ExternalSigner
 from swarm_agent.ca.identity_files import NodeIdentity
@@ -433,7 +434,7 @@ class Manager:
         changed = asyncio.Event()
         self._waiting.add(changed)
         try:
-            async with asyncio.timeout(seconds):
+            async with slowness.timeout(seconds):
                 while not condition():
                     changed.clear()
                     await changed.wait()
@@ -476,7 +477,7 @@ class Manager:
         """Return once reads of the local store see everything that was acknowledged before the call."""
         assert self.raft is not None
         try:
-            async with asyncio.timeout(LEADER_WAIT_S):
+            async with slowness.timeout(LEADER_WAIT_S):
                 await self.raft.read_barrier()
         except NotLeader as err:
             raise NotLeading from err
@@ -503,15 +504,13 @@ class Manager:
             Unavailable: there is a leader, but this manager is far behind it, or cannot reach it.
         """
         now = asyncio.get_running_loop().time
-        deadline = now() + 2 * LEADER_WAIT_S
+        deadline = now() + 2 * LEADER_WAIT_S * slowness.get_factor()
         while not (seconds := self.leaderless_s()):
             with contextlib.suppress(NoLeader):
                 await self.read_barrier()
                 return 0.0
             if now() > deadline:
-                raise Unavailable(
-                    "this manager has not caught up with the swarm's leader yet: try again in a moment, or ask another manager"
-                )
+                raise Unavailable(leaderless.explain_read_timeout(leading=self.status.role == "leader"))
             if self.status.leader is None and self._leaderless_since is not None:
                 left = self._leaderless_since + LEADER_WAIT_S - now()
                 await self.holds(lambda: self.status.leader is not None, max(left, RETRY_S))
@@ -566,7 +565,7 @@ class Manager:
         """Have all nodes examine themselves, and conclude what is wrong. ``port``: a published one to report about."""
         doctor, request_id = self.must_lead().doctor, self.new_id()
         with contextlib.suppress(TimeoutError):  # then nobody compares the managers' states
-            async with asyncio.timeout(MARK_S):
+            async with slowness.timeout(MARK_S):
                 await self._propose(encode_entry(StoreEntry(self.now(), (), mark=request_id)))
         return await doctor.diagnose(self.examiner, request_id, port)
 

@@ -7,6 +7,7 @@ import contextlib
 import socket
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 
+from swarm_agent import slowness
 from swarm_agent.ca.ca import Subject
 from swarm_agent.http.client import TunnelSocket
 from swarm_agent.objects.errors import Unavailable
@@ -62,7 +63,7 @@ class NodeTunnels:
         if not await self._ask(request.node_id, wanted):
             raise Unavailable(f"{node} has no session with the leader: docker node ls shows its state")
         try:
-            async with asyncio.timeout(OPEN_S):
+            async with slowness.timeout(OPEN_S):
                 trouble = await asyncio.shield(request.answer)
         except TimeoutError as err:
             raise Unavailable(f"{node} has not answered within {OPEN_S:g} s") from err

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from swarm_agent import slowness
 from swarm_agent.agent import examine as examining
 from swarm_agent.agent.assigned import Assigned
 from swarm_agent.agent.attachment_client import AttachmentClient
@@ -76,7 +77,7 @@ REDIRECTS = 3
 LEAVE_TIMEOUT_S = 12.0
 ATTACH_TIMEOUT_S = 20.0
 ATTACH_IDLE_S = 10.0
-EXAMINED_TIMEOUT_S = 2.0
+EXAMINED_TIMEOUT_S = 10.0
 STATE_DIGEST_S = 2.0  # after everything else was examined
 FORCED_S = 2.0  # time for tasks to stop when the node leaves by force
 FORCED_TELL_S = 5.0  # time for managers to answer then
@@ -228,7 +229,7 @@ class LocalMember:
         if manager is not None and manager.is_leader:
             assert manager.raft is not None
             with contextlib.suppress(SwarmError, TimeoutError):
-                async with asyncio.timeout(HAND_OVER_S):
+                async with slowness.timeout(HAND_OVER_S):
                     await manager.raft.transfer()
                     await self.session.until_served(lambda leader: leader != manager.settings.rpc_addr)
         await self.session.pause()
@@ -246,7 +247,7 @@ class LocalMember:
     async def wait_connected(self, seconds: float) -> bool:
         """Wait for a session with the leader; returns whether there was one in time."""
         try:
-            async with asyncio.timeout(seconds):
+            async with slowness.timeout(seconds):
                 await self.session.connected.wait()
         except TimeoutError:
             return False
@@ -489,7 +490,7 @@ class LocalMember:
         state = ""
         if self.manager is not None:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(STATE_DIGEST_S):
+                async with slowness.timeout(STATE_DIGEST_S):
                     state = await self.manager.state_digests.at(request_id)
         found = msgspec.structs.replace(
             found, troubles=abridged((*differences, *found.troubles)), state=state

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 import msgspec
 
+from swarm_agent import slowness
 from swarm_agent.addresses import split_addr
 from swarm_agent.agent.engine_client import EngineClient
 from swarm_agent.api.docker.swarm import ALREADY, NOT_LOCKED, NOT_PART
@@ -233,9 +234,9 @@ class LocalNode:
         member = await self._become(Event.JOIN, enrol)
         for text in warnings:
             log.warning("%s", text)
-        deadline = asyncio.get_running_loop().time() + JOIN_WAIT_S
+        began = asyncio.get_running_loop().time()
         await member.wait_connected(JOIN_WAIT_S)
-        left_s = deadline - asyncio.get_running_loop().time()
+        left_s = began + JOIN_WAIT_S * slowness.get_factor() - asyncio.get_running_loop().time()
         await self._life.until(lambda: _has_joined(member) or self.member is not member, left_s)
         if self.member is not member or not _has_joined(member):
             raise PlainUnavailable(JOIN_TIMEOUT)

@@ -57,6 +57,7 @@ LEVELS: dict[int, Level] = {
         (
             "moving, backing up and replicating volumes",
             "the handover of published ports from and to a Docker Swarm",
+            "longer timeouts for slow hosts",
             # one line for each addition
         ),
         in_spec=lambda spec: next(

@@ -196,7 +196,7 @@ class NodeStatus(Part, frozen=True, kw_only=True):
     addr: str = ""
     since: int = 0  # when it was marked down, nanoseconds; 0 while it is not down
     fenced: bool = False  # it is down, and everything that it ran under a lease (strict singletons) has ended
-    pause: int = 0  # the announced duration of its daemon's restart, nanoseconds; 0 once it is back or down
+    pause: int = 0  # how long a new leader waits for a node that restarts or is slow, nanoseconds
 
 
 class Node(Record, frozen=True, kw_only=True, tag="node"):

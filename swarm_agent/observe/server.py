@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Protocol
 
 import h11
 
+from swarm_agent import slowness
 from swarm_agent.connection_limiter import Gate, Visitor, open_streams, tcp_listener
 from swarm_agent.http_connection import ServerConnection
 from swarm_agent.node.member import LocalMember
@@ -83,6 +84,7 @@ class ObserveServer:
             interval = LAG_EVERY_S if self._observed.is_manager else WORKER_LAG_EVERY_S
             await asyncio.sleep(interval)
             lag = loop.time() - before - interval
+            slowness.record_delay(lag)
             self.worst_lag_s = max(self.worst_lag_s, lag)
             if lag > LAG_EVERY_S:
                 self.stalls += 1

@@ -345,7 +345,7 @@ class Driver:
             raise Stopped
         if self.core.leading is not None and self.core.term == term:
             raise TransferFailed(f"member {target} did not take over within an election timeout")
-        for _ in range(self._config.election_ticks):
+        for _ in range(self._config.election_ticks * self.core.stretch):
             if self.core.leader not in {0, self._config.raft_id}:
                 return
             await self.progress()

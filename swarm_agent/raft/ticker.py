@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
+from swarm_agent import slowness
 from swarm_agent.raft.config import RaftConfig
 from swarm_agent.raft.core import Core
 
@@ -20,6 +21,7 @@ class Ticker:
     def __init__(self, config: RaftConfig, core: Core, due: Callable[[], None]) -> None:
         self._tick_s = config.tick_s
         self._most = config.election_ticks - 1
+        self._heartbeat_ticks = config.heartbeat_ticks
         self._core = core
         self._due = due
         self._loop = asyncio.get_running_loop()
@@ -31,7 +33,7 @@ class Ticker:
     def catch_up(self, *, due: bool = False) -> bool:
         """Give the core the ticks that have passed; returns whether the planned one was among them.
 
-        Late ticks all count, but never for a whole election timeout: a host that was suspended must first hear from its peers.
+        A stall counts as one heartbeat interval at most: the peers' messages from that time are still unread.
         """
         passed = self._passed()
         if due:
@@ -39,9 +41,13 @@ class Ticker:
         if passed <= 0:
             return False
         self._last += passed * self._tick_s
-        self.missed += max(0, passed - self._ahead)
+        late = max(0, passed - self._ahead)
+        self.missed += late
+        slowness.record_delay(late * self._tick_s)
+        self._core.stretch = slowness.get_factor("follower") if self._core.leading else slowness.get_factor()
+        most = min(max(1, self._ahead), self._heartbeat_ticks) if late > 1 else self._most
         self._ahead = max(0, self._ahead - passed)
-        for _ in range(min(passed, self._most)):
+        for _ in range(min(passed, most)):
             self._core.tick()
         return not self._ahead
 

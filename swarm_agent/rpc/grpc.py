@@ -16,6 +16,7 @@ import grpc
 import grpc.aio
 import msgspec
 
+from swarm_agent import slowness
 from swarm_agent.ca.ca import SERVER_NAME, Subject
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.objects import limits
@@ -42,6 +43,8 @@ SERVICE = "swarm"
 LEADER_KEY = "swarm-leader"  # trailing metadata of a refusal: the leader's address
 ERROR_KEY = "swarm-error"  # likewise: which of our errors it is, if the status does not tell
 STOP_S = 0.2
+# A handshake takes four trips between the hosts, which may be far apart, and the manager may be busy.
+HANDSHAKE_MS = 2000
 _OPTIONS = [
     ("grpc.max_send_message_length", limits.REPLY),
     ("grpc.keepalive_time_ms", 5000),
@@ -53,8 +56,6 @@ _OPTIONS = [
     ("grpc.http2.lookahead_bytes", 1 << 20),  # the window that this measurement would find
     ("grpc.so_reuseport", 0),
     ("grpc.initial_reconnect_backoff_ms", 100),
-    # Least time for an attempt. A handshake takes four trips between the hosts, which may be far apart, and the manager may be busy.
-    ("grpc.min_reconnect_backoff_ms", 2000),
     ("grpc.max_reconnect_backoff_ms", 1000),
 ]
 
@@ -340,6 +341,7 @@ class RpcClient:
             credentials,
             [
                 *_OPTIONS,
+                ("grpc.min_reconnect_backoff_ms", HANDSHAKE_MS * slowness.get_factor()),
                 ("grpc.max_receive_message_length", limits.REPLY),
                 ("grpc.ssl_target_name_override", server_name),
             ],
@@ -350,7 +352,7 @@ class RpcClient:
         _, decode = DECODERS[name]
         call = self.channel.unary_unary(f"/{SERVICE}/{name}", encode, decode)
         try:
-            return await call(request, timeout=timeout_s)
+            return await call(request, timeout=timeout_s * slowness.get_factor())
         except grpc.aio.AioRpcError as err:
             raise translate(err, self.addr) from err
 

@@ -50,6 +50,7 @@ class Hello(msgspec.Struct, frozen=True, tag="hello"):
     manager_addr: str = ""  # managers only: join server
     rpc_addr: str = ""
     feature_level: int = features.FIRST
+    slowness: int = 1
 
 
 class Beat(msgspec.Struct, frozen=True, tag="beat"):
@@ -57,6 +58,7 @@ class Beat(msgspec.Struct, frozen=True, tag="beat"):
 
     lease: int = 0  # a number that the manager confirms with ``Leased``; 0: no lease is needed
     answer: bool = False  # asks for ``Heard``; only if the manager's ``Welcome`` offers it
+    slowness: int = 1  # the node's, see ``swarm_agent.slowness``
 
 
 class Statuses(msgspec.Struct, frozen=True, tag="statuses"):
@@ -106,6 +108,7 @@ class Welcome(msgspec.Struct, frozen=True, tag="welcome"):
     answers: bool = False  # it answers beats that ask for ``Heard``
     pauses: bool = False  # it understands ``Pausing``
     usage: bool = False  # it understands ``UsageReport``
+    slowness: int = 0  # the manager's; 0: it ignores that of nodes
 
 
 class Trust(msgspec.Struct, frozen=True, tag="trust"):
@@ -197,10 +200,13 @@ class Leased(msgspec.Struct, frozen=True, tag="leased"):
     """The manager was still the leader after it received the beat with this number. Sent only on request."""
 
     number: int
+    slowness: int = 1  # the manager's
 
 
 class Heard(msgspec.Struct, frozen=True, tag="heard"):
     """The manager was still the leader after it received a beat. Sent only on request, and once for all beats within about a second."""
+
+    slowness: int = 1  # the manager's
 
 
 class Silent(msgspec.Struct, frozen=True, tag="silent"):

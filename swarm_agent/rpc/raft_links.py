@@ -17,6 +17,7 @@ import struct
 from collections.abc import Callable
 from typing import Any, Protocol, cast
 
+from swarm_agent import slowness
 from swarm_agent.ca import ca, tls
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.connection_limiter import Gate, Visitor, tcp_listener
@@ -105,7 +106,7 @@ class Tls:
         tls.whatever_date(context)
         context.set_alpn_protocols([ALPN])
         try:
-            async with asyncio.timeout(RAFT_PORT.seconds):
+            async with slowness.timeout(RAFT_PORT.seconds):
                 transport, link = await asyncio.get_running_loop().create_connection(
                     _Outgoing, host.strip("[]"), int(port), ssl=context, server_hostname=node_id
                 )

@@ -38,7 +38,9 @@ class SwarmHost(Host):
     def socket(self) -> str:
         return str(self.folder / "agent.sock")
 
-    def start_agent(self, small_state: str = "", more: str = "", module: str = "swarm_agent.daemon") -> None:
+    def start_agent(
+        self, small_state: str = "", more: str = "", module: str = "swarm_agent.daemon", timeout_s: float = 30
+    ) -> None:
         """``small_state``: put the state on a file system of this size first. ``more``: lines of the configuration."""
         if small_state:
             folder = str(self.folder / "state")
@@ -56,7 +58,7 @@ class SwarmHost(Host):
             log="agent.log", env={**os.environ, "PYTHONPATH": str(self.source)},
         )  # fmt: skip
         # netd answers other calls in the agent's place
-        until(lambda: self.call_api("GET", "/info")[0] == 200, f"agent of host {self.number}", 30)
+        until(lambda: self.call_api("GET", "/info")[0] == 200, f"agent of host {self.number}", timeout_s)
 
     def enable_volumes(self, pool_size: str) -> None:
         """Configure the agent as ``swarm_agent_volumes`` does. The pool is mounted only inside the host."""

@@ -146,7 +146,7 @@ def test_a_leader_that_knows_no_answers_keeps_its_sessions(monkeypatch: pytest.M
 
 
 def test_an_agent_that_asks_for_no_answers_keeps_its_session(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(session, "Beat", lambda lease=0, answer=False: Beat(lease))
+    monkeypatch.setattr(session, "Beat", lambda lease, *_: Beat(lease))
     monkeypatch.setattr(SessionAgent, "_asked", lambda self, now, leasing: None)
     count = counted(monkeypatch)
     test_sessions_of_an_idle_cluster_last(monkeypatch)

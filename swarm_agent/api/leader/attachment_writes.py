@@ -10,6 +10,7 @@ from collections.abc import Callable, Container
 
 import msgspec
 
+from swarm_agent import slowness
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.leader.writes import must_be_free, write_until
 from swarm_agent.api.resolve import resolve
@@ -203,7 +204,7 @@ async def _settled(backend: Backend, id_: str) -> Attachment:
     unwatch = backend.store.watch(look, Attachment)
     try:
         look()
-        async with asyncio.timeout(ALLOCATE_S):
+        async with slowness.timeout(ALLOCATE_S):
             return await done
     except TimeoutError as err:
         raise Unavailable(f"no address was allocated within {ALLOCATE_S:g} s") from err

@@ -18,6 +18,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, Protocol, cast
 
+from swarm_agent import slowness
 from swarm_agent.network.dns import dnswire
 from swarm_agent.network.dns.resolver import read_engine_servers, upstreams
 from swarm_agent.network.kernel import namespaces
@@ -35,20 +36,21 @@ TCP_CLIENTS: Final = 256
 TCP_IDLE: Final = 10.0
 
 
-async def answers(server: str, seconds: float = 1.0) -> bool:
+async def answers(server: str, seconds: float = 3.0, port: int = 53) -> bool:
     """Whether a name server like ours answers at this address. It refuses the query, of a class that nobody uses, without asking anybody else."""
     loop = asyncio.get_running_loop()
     query = dnswire.query(secrets.randbelow(1 << 16), "test", dnswire.A)[:-2] + struct.pack("!H", _CHAOS)
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as udp:
-        try:
-            udp.connect((server, 53))
-            for _ in range(2):
-                await loop.sock_sendall(udp, query)
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(seconds / 2):
+    udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+    with udp, contextlib.suppress(TimeoutError):
+        async with slowness.timeout(seconds):
+            while True:
+                try:
+                    udp.connect((server, port))
+                    await loop.sock_sendall(udp, query)
+                    async with asyncio.timeout(seconds / 4):
                         return (await loop.sock_recv(udp, 512))[:2] == query[:2]
-        except OSError:
-            pass
+                except OSError:  # also a refusal: after a reboot, netd finds the namespace at its next tick
+                    await asyncio.sleep(seconds / 30)
     return False
 
 

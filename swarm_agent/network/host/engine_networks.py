@@ -16,6 +16,7 @@ import urllib.parse
 from collections.abc import Mapping
 from typing import Any, NamedTuple, Protocol
 
+from swarm_agent import slowness
 from swarm_agent.network.model import gateway_networks
 from swarm_agent.network.model.contract import NODE_NETWORK_ID, AttachRequest, ContainerNetwork, LocalNetwork
 from swarm_agent.network.model.plan import Plan
@@ -214,7 +215,7 @@ class EngineNetworks:
         """Likewise, having asked the engine if necessary."""
         if self._bridges is None:
             try:
-                async with asyncio.timeout(_PATIENCE_S):
+                async with slowness.timeout(_PATIENCE_S):
                     self._bridges = await self._list_bridges()
             except (OSError, SwarmError) as error:
                 log.warning(f"cannot list the engine's bridges, trying again with the next change: {error}")
@@ -225,7 +226,7 @@ class EngineNetworks:
         not wait for a slow engine."""
         try:
             if self._strays is None:
-                async with asyncio.timeout(_PATIENCE_S):
+                async with slowness.timeout(_PATIENCE_S):
                     found = await self.ours()
                     if gateway_networks.LEGACY in found and wanted.node is not None:
                         # Its containers move to the shared network; see agent.attachments.
@@ -241,7 +242,7 @@ class EngineNetworks:
         strays = self._strays | before | self._gateways
         for network_id in sorted(strays - keep):
             try:
-                async with asyncio.timeout(_PATIENCE_S):
+                async with slowness.timeout(_PATIENCE_S):
                     await self.remove(network_id)
                 strays.discard(network_id)
             except (OSError, SwarmError) as error:

@@ -95,13 +95,17 @@ class LeaderState:
 
     # -- time ---------------------------------------------------------------------------------------------------------
 
+    @property
+    def _election_ticks(self) -> int:
+        return self._settings.election_ticks * self._core.stretch
+
     def tick(self) -> bool:
         """False if no majority has responded for an election timeout: there may be another leader already."""
         if not self.has_quorum(self._core.conf_voters):
             return False
         if self.transferee:
             self._transfer_ticks += 1
-            if self._transfer_ticks >= self._settings.election_ticks:
+            if self._transfer_ticks >= self._election_ticks:
                 self.transferee = 0
         self._since_heartbeat += 1
         if self._since_heartbeat >= self._settings.heartbeat_ticks:
@@ -117,7 +121,7 @@ class LeaderState:
             core.now if v == core.raft_id else self.peers[v].last_seen if v in self.peers else 0
             for v in core.conf_voters
         )
-        to_doubt = heard + self._settings.election_ticks - core.now
+        to_doubt = heard + self._election_ticks - core.now
         to_heartbeat = self._settings.heartbeat_ticks - self._since_heartbeat
         return min(to_heartbeat, to_doubt) - 1
 
@@ -125,7 +129,7 @@ class LeaderState:
         if raft_id == self._core.raft_id:
             return True
         peer = self.peers.get(raft_id)
-        return peer is not None and self._core.now - peer.last_seen < self._settings.election_ticks
+        return peer is not None and self._core.now - peer.last_seen < self._election_ticks
 
     def has_quorum(self, voters: frozenset[int]) -> bool:
         return sum(map(self.is_active, voters)) >= quorum.size(len(voters))

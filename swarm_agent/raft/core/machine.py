@@ -79,6 +79,7 @@ class Core:
         self.role = Role.FOLLOWER
         self.leader = 0
         self.now = 0
+        self.stretch = 1  # multiplies election timeouts, but not the heartbeat interval
         self.removed = False
         self.leading: LeaderState | None = None
         self.log = _recovered_log(snapshot, entries)
@@ -109,6 +110,8 @@ class Core:
         if self.leading is not None:
             if not self.leading.tick():
                 self.become_follower(self.term, 0)
+            return
+        if self.now % self.stretch and not self._lease_lost and self.role is not Role.PRE_CANDIDATE:
             return
         self._elapsed += 1
         if self._elapsed < self._timeout:

@@ -76,7 +76,7 @@ def look(net: Net, seconds: float, change: Callable[[], None] | None = None, aft
     async def main() -> None:
         anything: Any = net
         orders: Any = Orders()
-        hello: Any = lambda: None  # noqa: E731
+        hello = lambda: Hello(NodeDescription(), "")  # noqa: E731
         known = tuple(ManagerAddress(a, "", a) for a in MANAGERS)
         agent = SessionAgent(orders, lambda: anything, lambda: known, hello, random.Random(7), anything)
         task = asyncio.create_task(agent.run())

@@ -482,7 +482,37 @@ def test_late_ticks_are_counted_and_never_an_election() -> None:
         loop._now += 5.0  # the host slept
         await asyncio.sleep(1)
         assert all(node.status().missed_ticks >= 90 for node in cluster.nodes)
-        assert (await cluster.leader()).core.term <= term + 1
+        assert (await cluster.leader()).core.term == term
+
+    run(main())
+
+
+@pytest.mark.parametrize("stall_s", [0.45, 0.7, 3.0])
+def test_stall_of_all_members_keeps_the_leader(stall_s):
+    async def main():
+        cluster = RaftCluster(16, 3)
+        leader = await cluster.start()
+        term = leader.core.term
+        for _ in range(12):
+            await asyncio.sleep(0.37)
+            asyncio.get_running_loop()._now += stall_s
+        await asyncio.sleep(1)
+        assert (await cluster.leader()).core.term == term
+
+    run(main())
+
+
+def test_slow_members_wait_longer_for_each_other(monkeypatch):
+    async def main():
+        cluster = RaftCluster(16, 3)
+        leader = await cluster.start()
+        monkeypatch.setattr("swarm_agent.slowness.get_factor", lambda *_: 4)
+        await asyncio.sleep(1)
+        monkeypatch.setattr(Driver, "send_frame", lambda *_: None)
+        await asyncio.sleep(1.8)
+        assert {node.core.leader for node in cluster.nodes} == {leader.core.raft_id}
+        await asyncio.sleep(3)
+        assert {node.core.leader for node in cluster.nodes} == {0}
 
     run(main())
 

@@ -1,0 +1,97 @@
+"""Slow nodes and slow managers are not mistaken for dead ones."""
+
+import asyncio
+
+import msgspec
+import pytest
+
+from swarm_agent.agent import session
+from swarm_agent.dispatcher.dispatcher import Dispatcher
+from swarm_agent.dispatcher.liveness import Liveness
+from swarm_agent.objects.enums import NodeState
+from swarm_agent.objects.records import Node, NodeDescription
+from swarm_agent.objects.specs import NodeSpec
+from swarm_agent.rpc.messages import Beat, Described, Hello
+from swarm_agent.store import Group, Put
+from tests.lib.sim_cluster import simulation
+from tests.lib.virtual_loop import run
+from tests.sim.test_sim_doctor import asked
+from tests.unit.dispatcher.test_dispatcher import Log, ids
+
+
+async def measure_time_to_down(*messages, write_s=0):
+    """Seconds from the last message of a node until it is down."""
+    log, loop = Log(), asyncio.get_running_loop()
+    await log.propose((Group("n", (Put(Node(id="n", spec=NodeSpec()), 0),)),))
+    began = loop.time()
+
+    async def propose(groups):
+        if 0.5 < loop.time() - began < 2:
+            await asyncio.sleep(write_s)
+        return await log.propose(groups)
+
+    async def send():
+        for message in (Hello(NodeDescription(), "10.0.0.1"), *messages):
+            yield message
+            await asyncio.sleep(0.6)
+        await asyncio.Event().wait()
+
+    dispatcher = Dispatcher(log.store, propose, ids, log.confirm)
+    task = asyncio.create_task(dispatcher.run())
+    async for _ in dispatcher.session("n", send(), ""):
+        pass
+    assert log.store.nodes.get("n").status.state == NodeState.DOWN
+    task.cancel()
+    await asyncio.gather(task, return_exceptions=True)
+    return loop.time() - began - 0.6 * len(messages)
+
+
+@pytest.mark.parametrize(
+    ("factors", "seconds"), [([1], 3.5), ([4], 14), ([4, 1], 3.5), ([99], 28), ([-1], 3.5)]
+)
+def test_heartbeat_timeout_follows_the_reported_slowness(factors, seconds):
+    assert seconds <= run(measure_time_to_down(*(Beat(slowness=f) for f in factors))) < seconds + 0.3
+
+
+def test_heartbeats_queued_behind_a_slow_write_are_not_missed():
+    assert run(measure_time_to_down(Described(NodeDescription(hostname="new")), Beat(), write_s=10)) > 12
+
+
+def test_only_node_never_marks_itself_down():
+    liveness = Liveness("own")
+    liveness.heard("own", 0, 5)
+    for now in range(10, 100, 10):
+        assert liveness.in_doubt(liveness.lost(now), now, 5)
+        liveness.ask(now, 5)
+
+
+def test_sessions_open_with_a_manager_slower_than_the_welcome_timeout(monkeypatch):
+    register = Dispatcher._register
+
+    async def register_slowly(*arguments):
+        await asyncio.sleep(2)
+        await register(*arguments)
+
+    async def story(cluster):
+        await cluster.start(1, 1)
+        assert len(cluster["m1"].manager.leadership.dispatcher.sessions) == 2
+
+    monkeypatch.setattr(Dispatcher, "_register", register_slowly)
+    with simulation(1) as sim:
+        sim.run(story(sim.cluster))
+
+
+def test_doctor_and_next_leader_wait_for_a_slow_node(monkeypatch):
+    async def story(cluster):
+        await cluster.start(1, 1)
+        nodes = cluster["m1"].manager.store.nodes
+        monkeypatch.setattr(session, "Beat", lambda *f: msgspec.structs.replace(Beat(*f), slowness=2))
+        monkeypatch.setattr(cluster["w1"].network, "examine", lambda: asyncio.sleep(12, ()))
+        assert await asked(cluster) == []
+        assert [node.status.pause for node in nodes.all()] == [32 * 10**9] * 2
+        monkeypatch.setattr(session, "Beat", Beat)
+        await asyncio.sleep(2)
+        assert [node.status.pause for node in nodes.all()] == [0, 0]
+
+    with simulation(1) as sim:
+        sim.run(story(sim.cluster))

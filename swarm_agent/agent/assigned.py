@@ -18,6 +18,7 @@ class Assigned(msgspec.Struct, frozen=True):
     revision: Revision
     logins: Mapping[str, tuple[str, ...]] = {}
     drain: int = 0
+    volumes: tuple[str, ...] = ()
 
 
 class AssignedTasks:
@@ -50,4 +51,4 @@ class AssignedTasks:
             if revision is None:
                 raise SwarmError(f"revision {given.task.revision_id} of task {given.task.id} is missing")
             self._revision_of[given.task.id] = revision.id
-            yield Assigned(given.task, revision, given.logins, given.drain)
+            yield Assigned(given.task, revision, given.logins, given.drain, given.volumes)

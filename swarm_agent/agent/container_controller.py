@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from typing import Any, NamedTuple
 
 import msgspec
@@ -71,14 +71,22 @@ class Shared(NamedTuple):
     cluster_id: str = ""
     connections: LookAt = connections_of
     task_socket: TaskSocket = TaskSocket()
+    prepare_volume: Callable[[str], Awaitable[None]] | None = None
 
 
 class ContainerController:
     """Controls one task's container. ``poke`` makes it check the container again."""
 
     def __init__(
-        self, shared: Shared, task: Task, revision: Revision, logins: Mapping[str, tuple[str, ...]]
+        self,
+        shared: Shared,
+        task: Task,
+        revision: Revision,
+        logins: Mapping[str, tuple[str, ...]],
+        volumes: tuple[str, ...] = (),
     ) -> None:
+        self._volumes = volumes
+        self._prepare_volume = shared.prepare_volume
         self._engine = shared.engine
         self._network = shared.network
         self._images = shared.images
@@ -179,6 +187,9 @@ class ContainerController:
             version = (await self._engine.versions()).negotiate()
             connect = add_endpoint_sysctls(dict(wiring.connect), get_sysctls(revision.template))
             body, connect = adapt_container(shape(body), connect, version)
+            if self._prepare_volume is not None:
+                for volume in self._volumes:
+                    await self._prepare_volume(volume)
             await self._create(name, body)
             for network, endpoint in connect.items():
                 await self._engine.call(

@@ -24,6 +24,7 @@ class StepExecutor(Protocol):
     async def execute(
         self, step: VolumeStep, progress: Callable[[int, int], None]
     ) -> VolumeReport | None: ...
+    async def prepare_start(self, name: str) -> None: ...
     async def close(self) -> None: ...
 
 
@@ -60,6 +61,11 @@ class StepRunner:
                 task = asyncio.create_task(self._run(step, ending), name=f"volume step {step.id}")
                 self._assigned[step.id], self._running[task] = task, step.volume
                 task.add_done_callback(self._running.pop)
+
+    async def prepare_start(self, name: str) -> None:
+        """Raises SwarmError unless a task would find the data of a volume that this node owns."""
+        self._executor = self._executor or self._create_executor()
+        await self._executor.prepare_start(name)
 
     async def close(self) -> None:
         self.assign(())

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import itertools
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 
 from swarm_agent import slowness
 from swarm_agent.agent import container_check
@@ -65,6 +65,7 @@ class Worker:
         engine_networks_changed: Callable[[], None] = lambda: None,
         container_left: Callable[[], None] = lambda: None,
         task_socket: TaskSocket | None = None,
+        prepare_volume: Callable[[str], Awaitable[None]] | None = None,
     ) -> None:
         """``container_left``: called when any container of this host has left a network."""
         self._engine_networks_changed = engine_networks_changed
@@ -86,6 +87,7 @@ class Worker:
             cluster_id,
             connections,
             task_socket or TaskSocket(),
+            prepare_volume,
         )
         self.lease = lease
         self.runners: dict[str, Runner] = {}
@@ -161,7 +163,9 @@ class Worker:
         if task.id in self._closing:
             self._again[task.id] = assignment
             return
-        controller = ContainerController(self._shared, task, assignment.revision, assignment.logins)
+        controller = ContainerController(
+            self._shared, task, assignment.revision, assignment.logins, assignment.volumes
+        )
         self.runners[task.id] = Runner(
             controller, self._report, self._now, self._cannot_write, assignment.drain, self._interfered
         )

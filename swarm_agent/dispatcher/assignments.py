@@ -8,6 +8,7 @@ import msgspec
 
 from swarm_agent.ca.join_server import ManagerAddress
 from swarm_agent.control.orchestrator.slot import FREED_BY_THE_OLD
+from swarm_agent.control.volumes import managed
 from swarm_agent.objects import defaults
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.options import options
@@ -109,7 +110,29 @@ def assignment(store: Store, task: Task) -> Assignment:
     if service is None:
         return Assignment(task)
     return Assignment(
-        task, _logins(store, service, task), _drain(store, service, task) if draining(task) else 0
+        task,
+        _logins(store, service, task),
+        _drain(store, service, task) if draining(task) else 0,
+        _list_required_volumes(store, task),
+    )
+
+
+def _list_required_volumes(store: Store, task: Task) -> tuple[str, ...]:
+    """The task's volumes that its node owns, except where an operator or a claim allows an empty one."""
+    if not len(store.volumes):
+        return ()
+    return tuple(
+        volume.id
+        for volume in managed.list_mounted(store, task)
+        if volume.owner == task.node_id
+        and (
+            volume.replicated
+            or not managed.is_missing(store, volume)
+            or (
+                managed.is_pinned(store, volume)
+                and any(c.confirmed for c in store.volume_claims.by("volume", volume.id))
+            )
+        )
     )
 
 

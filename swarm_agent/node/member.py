@@ -129,6 +129,12 @@ class LocalMember:
             node_files.membership.node_id, self._ask_about_containers, lambda: self.views.done
         )
         self.attachments = AttachmentWatcher(Attachments(attachment_client, engine, network), engine)
+        self._volume_steps = StepRunner(
+            environment.volume_executor or self._create_volume_executor,
+            Images(engine),
+            self.session.report_volume,
+            self._send_description,
+        )
         self.worker = Worker(
             node_files.membership.node_id,
             engine,
@@ -144,15 +150,10 @@ class LocalMember:
             self.views.engine_changed,
             self.attachments.poke,
             TaskSocket(config.socket, config.engine_socket, enabled=config.task_socket == "swarm"),
+            self._volume_steps.prepare_start,
         )
         self.usage = UsageSampler(
             environment.usage(engine), self.worker.runners.values, self.session.report_usage, environment.now
-        )
-        self._volume_steps = StepRunner(
-            environment.volume_executor or self._create_volume_executor,
-            Images(engine),
-            self.session.report_volume,
-            self._send_description,
         )
         self.managing = ManagerRole(
             node_files,

@@ -28,6 +28,7 @@ class Assignment(msgspec.Struct, frozen=True):
     task: Task
     logins: dict[str, tuple[str, ...]] = {}
     drain: int = 0
+    volumes: tuple[str, ...] = ()  # managed ones whose data must be here (feature level 5)
 
 
 class Piece(msgspec.Struct, frozen=True):

@@ -34,6 +34,10 @@ class SimStorage:
     def write(self, name, rows):
         self.host.engine._make_volume(name)["Rows"] = list(rows)
 
+    async def prepare_start(self, name):
+        if name not in self.host.engine.volumes:
+            raise SwarmError(f"volume {name} does not exist on this node")
+
     async def close(self):
         pass
 

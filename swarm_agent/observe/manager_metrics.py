@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from prometheus_client import Metric as Family
 
+from swarm_agent.control.volumes import managed
 from swarm_agent.manager.manager import Manager
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.observe import metrics, usage_metrics
@@ -35,6 +36,7 @@ class ManagerMetrics:
             metrics.MANAGER_NETWORKS.sample(len(store.networks)),
             metrics.MANAGER_SECRETS.sample(len(store.secrets)),
             metrics.MANAGER_CONFIGS.sample(len(store.configs)),
+            *collect_volumes(store),
             metrics.MANAGER_NODES.sample_by("state", nodes),
             metrics.MANAGER_TASKS.sample_by("state", tasks),
             metrics.MANAGER_UPDATES.sample_by("state", updates),
@@ -70,3 +72,15 @@ def first_expiry(store: Store) -> int:
     """
     up = (node for node in store.nodes.all() if node.status.state != NodeState.DOWN)
     return min((node.cert_not_after for node in up if node.cert_not_after), default=0)
+
+
+def collect_volumes(store: Store) -> list[Family]:
+    volumes = [volume for volume in store.volumes.all() if volume.epoch]
+    standbys = {v.id: managed.list_promotable(store, v) for v in volumes if v.replicated}
+    newest = {name: found[0].snapshot // 10**9 if found else 0 for name, found in standbys.items()}
+    return [
+        metrics.VOLUME_AVAILABLE.sample_by("volume", {v.id: int(not v.lost_at) for v in volumes}),
+        metrics.VOLUME_EPOCH.sample_by("volume", {v.id: v.epoch for v in volumes}),
+        metrics.VOLUME_STANDBYS.sample_by("volume", {name: len(found) for name, found in standbys.items()}),
+        metrics.VOLUME_LAST_REPLICATION.sample_by("volume", newest),
+    ]

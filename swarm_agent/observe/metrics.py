@@ -149,6 +149,15 @@ CERTIFICATE_EXPIRY = _gauge(
     "swarm_manager_first_certificate_expiry_timestamp_seconds",
     "When the first certificate of the nodes that are not down expires, as seconds since the epoch",
 )
+VOLUME_AVAILABLE = _gauge(
+    "swarm_volume_available", "1 if the owner of a managed volume is up and has it, else 0"
+)
+VOLUME_EPOCH = _gauge("swarm_volume_epoch", "Increases with each move, failover and restore, by volume")
+VOLUME_STANDBYS = _gauge("swarm_volume_standbys", "Standbys that could be promoted, by replicated volume")
+VOLUME_LAST_REPLICATION = _gauge(
+    "swarm_volume_last_replication_timestamp_seconds",
+    "The newest snapshot that could be promoted, by replicated volume, as Unix time; 0 if none",
+)
 LAST_BACKUP = _gauge(
     "swarm_manager_last_backup_timestamp_seconds",
     "When this manager last made a backup of the swarm, as seconds since the epoch; 0 if not since its agent started",

@@ -127,3 +127,17 @@ def test_report_names_only_local_data(run, level):
         assert "stays on host1: bind mount /srv (db), volume data (db). " in warning
 
     run(scenario, level, mounts=[VOLUME, NFS, {"source": "/srv", "target": "/srv"}])
+
+
+@pytest.mark.parametrize("on_drain", ["move", "wait"])
+def test_owner_of_a_managed_volume_is_not_removed(run, on_drain):
+    async def scenario(cluster):
+        cluster.home.backend.settle()
+        assert ("only current copy" in str(await cluster.step("check_movable"))) == (on_drain == "wait")
+        drained = await cluster.call("swarm_node", node=NODE_ID, availability="drain", wait=False)
+        assert drained["changed"]
+        waited = await cluster.call("swarm_node", node=NODE_ID, availability="drain", wait_timeout=0)
+        assert ("has moved (last attempt: node host1" in str(waited)) == (on_drain == "move"), waited
+        assert "only current copy of volume data" in (await cluster.step("check_moved"))["msg"]
+
+    run(scenario, 5, labels={"swarm-agent.volume.on-drain": on_drain})

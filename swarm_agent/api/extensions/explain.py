@@ -9,6 +9,7 @@ from swarm_agent.api.backend import Backend
 from swarm_agent.api.docker import services
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.diagnostics.explain import history
+from swarm_agent.control.volumes.managed import moves_with_data
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.objects.commands import Examine, ExplainService, PlanService, TraceRequest
 from swarm_agent.objects.records import Node, Task
@@ -63,6 +64,8 @@ async def why_node(backend: Backend, request: Request, wanted: str) -> Response:
             None,
         )
         said = "is stopping" if task.desired_state.word in ("shutdown", "remove") else "runs"
+        if task.ready and moves_with_data(backend.store, task, node):
+            said = f"runs until its volume has moved: see swarmctl why {task.service_name}"
         if successor is not None:
             said = f"waits for its replacement, which is {successor.status.state.word} on {views.host_name(backend.store, successor.node_id) or 'no node yet'}"
             if successor.status.err:

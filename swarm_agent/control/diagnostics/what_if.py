@@ -17,12 +17,13 @@ import msgspec
 
 from swarm_agent.control.model import ClusterModel
 from swarm_agent.control.tasks import live
-from swarm_agent.control.volumes import claims
+from swarm_agent.control.volumes import claims, managed, operations
 from swarm_agent.objects import defaults
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.leases import FENCE_S
 from swarm_agent.objects.records import Node, Service, Task, VolumeClaim
+from swarm_agent.objects.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import has_copy
 from swarm_agent.store import Store
 
@@ -87,6 +88,7 @@ class StrandedVolume(msgspec.Struct, frozen=True, rename="pascal"):
     node: str
     after: str
     text: str
+    loss_seconds: float | None = None  # of writes, if a standby has the rest
 
 
 class Outcome(msgspec.Struct, frozen=True, rename="pascal"):
@@ -154,9 +156,14 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
     left = gone | {question.drain}
     ended = {key: task for id_ in left for key, task in before.on.get(id_, {}).items()}
     at_risk = [c for c in store.volume_claims.all() if _has_data_on(c, left) and claims.is_active(store, c)]
+    owned, now_ns = {volume.id: volume for volume in managed.list_owned_by(store, gone)}, model.now
+    delays = _list_grace_periods(store, owned)
+    for volume in owned.values():
+        model.write(msgspec.structs.replace(volume, lost_at=volume.lost_at or now_ns + int(silence * SECOND)))
     after: dict[Slot, Task] = {}
     if quorum:  # else nobody replaces anything
-        model.advance(HORIZON_S)
+        model.advance(HORIZON_S + max(delays.values(), default=0) + (silence if delays else 0))
+        _complete_volume_operations(model)
         concerned = {service_id for service_id, _ in (*ended, *before.waiting)}
         after = _slots(task for id_ in concerned for task in store.tasks.by("service", id_))
     placed, stranded = [], []
@@ -173,7 +180,14 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
         if now is not None and now.node_id:
             placed.append(Placed(now.service_name, now.slot, "", _host(store, now)))
     stopped = {service_id for service_id, _ in ended}
-    interrupted = tuple(_interrupted(store, before, stopped, gone, after, silence))
+    interrupted = tuple(_interrupted(store, before, stopped, gone, after, silence, delays))
+    # those of a drained node may have moved, and those of a lost one failed over
+    stuck = [
+        c
+        for c in at_risk
+        if (v := store.volumes.get(c.volume)) is None or v.owner in left or not managed.is_pinned(store, v)
+    ]
+    at_risk = [claim for claim in at_risk if claim in stuck or claim.volume in owned]
     return Outcome(
         lost=tuple(sorted(map(_name, lost))),
         added=added,
@@ -183,9 +197,62 @@ def answer(model: ClusterModel, before: Present, question: Supposition, silence:
         managers=up,
         managers_of=len(managers),
         quorum=quorum,
-        harm=bool(stranded or at_risk) or not quorum or any(one.seconds is None for one in interrupted),
-        volumes=tuple(_strand_volume(store, c, left) for c in sorted(at_risk, key=lambda c: c.id)),
+        harm=bool(stranded or stuck) or not quorum or any(one.seconds is None for one in interrupted),
+        volumes=tuple(
+            _add_recovery(store, _strand_volume(store, c, left), owned.get(c.volume), now_ns)
+            for c in sorted(at_risk, key=lambda c: c.id)
+        ),
     )
+
+
+def _list_grace_periods(store: Store, names: Iterable[str]) -> dict[str, float]:
+    """In seconds, by the id of each service whose volume fails over automatically."""
+    return {
+        user.service.id: policy.grace_period / SECOND
+        for name in names
+        if (policy := managed.find_policy(store, name)) and policy.failover == "auto"
+        for user in managed.list_users(store, name)
+    }
+
+
+def _complete_volume_operations(model: ClusterModel) -> None:
+    """Every step on a reachable node succeeds."""
+    store, replace = model.store, msgspec.structs.replace
+    index = -1
+    while index != store.index:
+        index = store.index
+        for volume in store.volumes.all():
+            operation = volume.operation
+            if operation is None or operation.done:
+                continue
+            node = store.nodes.get(operations.get_executor(volume, operation))
+            if node is None or not managed.is_ready(node):
+                continue
+            if operation.steps[0] in ("activate", "adopt"):
+                names = tuple(sorted({*node.description.volumes, volume.id}))
+                model.write(replace(node, description=replace(node.description, volumes=names)))
+            model.write(operations.update(volume, replace(operation, done=True)))
+        model.settle()
+
+
+def _add_recovery(
+    store: Store, stranded: StrandedVolume, volume: ManagedVolume | None, now: int
+) -> StrandedVolume:
+    """What a standby or a backup would save. ``volume``: as it was before the loss."""
+    if volume is None:
+        return stranded
+    if standbys := managed.list_promotable(store, volume):
+        seconds = max(0, round(((volume.lost_at or now) - standbys[0].snapshot) / SECOND))
+        host = managed.get_hostname(store, standbys[0].node_id)
+        then = (
+            f"it would fail over to {stranded.after}" if stranded.after else f"the rest is on standby {host}"
+        )
+        text = f'{stranded.node} would take the last {seconds} s of volume "{volume.id}" with it; {then}'
+        return msgspec.structs.replace(stranded, text=text, loss_seconds=seconds)
+    if volume.last_backup is not None:
+        seconds = max(0, round((now - volume.last_backup.at) / SECOND))
+        return msgspec.structs.replace(stranded, text=f"{stranded.text}; its last backup is {seconds} s old")
+    return stranded
 
 
 def _has_data_on(claim: VolumeClaim, node_ids: set[str]) -> bool:
@@ -253,6 +320,7 @@ def _interrupted(
     gone: set[str],
     after: dict[Slot, Task],
     silence: float,
+    delays: dict[str, float],
 ) -> Iterable[Interrupted]:
     """Those services of ``stopped``, which have lost tasks, that ran on lost hosts alone."""
     again: defaultdict[str, list[Task]] = defaultdict(list)
@@ -267,7 +335,11 @@ def _interrupted(
         if again[service_id]:
             revision = store.revisions.get(tasks[0].revision_id)
             alone = revision is not None and revision.singleton
-            seconds = round(max(silence, FENCE_S if alone else 0.0) + before.starts[service_id], 1)
+            seconds = round(
+                max(silence + delays.get(service_id, 0), FENCE_S if alone else 0.0)
+                + before.starts[service_id],
+                1,
+            )
         yield Interrupted(tasks[0].service_name, seconds)
 
 

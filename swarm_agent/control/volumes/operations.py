@@ -105,6 +105,8 @@ def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation) ->
         return f"node {volume.hostname} is back with the current data"
     if operation.kind == "replicate" and operation.done:
         return ""
+    if operation.kind == "move" and managed.is_evacuating(view.nodes.get(operation.target)):
+        return f"node {managed.get_hostname(view, operation.target)} was drained"
     needs_owner = not {"seal", *TRANSFERS}.isdisjoint(operation.steps)
     for node_id in (operation.target, *([volume.owner] if needs_owner else [])):
         if lost_node(view.nodes.get(node_id)):

@@ -115,6 +115,9 @@ def test_every_change_has_one() -> None:
         "/swarm-agent/logins/x",
         "/swarm-agent/volumes/x/use",
         "/swarm-agent/volumes/x/accept",
+        # these take DryRun in their body
+        *(f"/swarm-agent/volumes/x/{verb}" for verb in ("move", "failover", "backup", "restore")),
+        *(f"/swarm-agent/volumes/x/{verb}" for verb in ("prune", "remove", "cancel")),
         "/swarm-agent/mutes",
         "/swarm-agent/mutes/x",
     }

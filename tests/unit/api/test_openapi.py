@@ -108,6 +108,8 @@ def test_answers_fit(tmp_path: Path) -> None:
         for (method, path), call in CALLS.items():
             if method != "GET" or isinstance(call.gives, str) or "/exec/" in path:
                 continue
+            if path.endswith("/backups"):  # needs a node's session
+                continue
             name = next((name for word, name in names.items() if f"/{word}/" in path), "web")
             answer = await home.get(
                 path.replace("{id}", name) + "?status=1&verbose=1&insertDefaults=1&services=web,stuck"

@@ -406,8 +406,10 @@ def test_each_controller_is_asked_of_what_it_answers_and_of_nothing_else(
         answered |= heard(world, act, monkeypatch)[1]
     watched = {(c.kind, record) for c in EVERYBODY for record in c.watches}
     watched |= {(c.kind, Task) for c in EVERYBODY if asked_of_tasks(c)}
-    # these need feature level 4 and volumes: test_volume_claims.py
-    answered |= {pair for pair in watched if pair[0] in (KeyKind.CLAIM, KeyKind.VOLUME)}
+    # these need volumes: test_volume_claims.py and test_managed_volumes.py
+    answered |= {
+        pair for pair in watched if pair[0] in (KeyKind.CLAIM, KeyKind.VOLUME, KeyKind.MANAGED_VOLUME)
+    }
     assert watched - answered == {
         (KeyKind.SLOT, Service),  # it notes which are global
         (KeyKind.TRACK, Config),  # as secrets

@@ -71,11 +71,25 @@
               ansible_facts.cluster_host.swarm.state == 'active'
               or ansible_facts.cluster_host.stored.role == 'manager'
 
+        - name: Check that managed volumes can move
+          swarm.cluster.swarm_maintenance:
+            node: "{{ item }}"
+            step: check_movable
+          loop: "{{ cluster_own_nodes }}"
+          delegate_to: "{{ cluster_manager or inventory_hostname }}"
+
         - name: Drain the node
           swarm.cluster.swarm_node:
             node: "{{ item }}"
             availability: drain
             wait_timeout: "{{ cluster_timeout | default(600) }}"
+          loop: "{{ cluster_own_nodes }}"
+          delegate_to: "{{ cluster_manager or inventory_hostname }}"
+
+        - name: Check that managed volumes have moved
+          swarm.cluster.swarm_maintenance:
+            node: "{{ item }}"
+            step: check_moved
           loop: "{{ cluster_own_nodes }}"
           delegate_to: "{{ cluster_manager or inventory_hostname }}"
 

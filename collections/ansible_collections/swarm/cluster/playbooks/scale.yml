@@ -31,11 +31,25 @@
       loop: "{{ cluster_found.leaving }}"
       run_once: true
 
+    - name: Check that managed volumes can move
+      swarm.cluster.swarm_maintenance:
+        node: "{{ item }}"
+        step: check_movable
+      loop: "{{ cluster_found.leaving }}"
+      run_once: true
+
     - name: Drain the nodes
       swarm.cluster.swarm_node:
         node: "{{ item }}"
         availability: drain
         wait_timeout: "{{ cluster_timeout | default(600) }}"
+      loop: "{{ cluster_found.leaving }}"
+      run_once: true
+
+    - name: Check that managed volumes have moved
+      swarm.cluster.swarm_maintenance:
+        node: "{{ item }}"
+        step: check_moved
       loop: "{{ cluster_found.leaving }}"
       run_once: true
 

@@ -12,6 +12,8 @@ Json = dict[str, Any]
 # Service label with the id of the node that the service is pinned to. Released agents reject unknown
 # labels that begin with "swarm-agent.".
 PIN_LABEL = "swarm-agent-maintenance-pin"
+MANAGED_VOLUME_LEVEL = 5
+MAINTENANCE_LABEL = "swarm-agent.maintenance"
 AFFINITY_LABEL = "swarm-agent.volume-affinity"
 _SHARED_TYPES = ("nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "tmpfs")
 
@@ -73,3 +75,8 @@ def set_pin(spec: Json, node_id: str, *, pinned: bool) -> Json:
     elif not placement["Constraints"]:
         del placement["Constraints"]
     return spec
+
+
+def moves_on_drain(volume: Json, owner: Json) -> bool:
+    maintenance = (owner["Spec"].get("Labels") or {}).get(MAINTENANCE_LABEL) == "true"
+    return volume.get("OnDrain") == "move" and volume["OwnerAvailable"] and not maintenance

@@ -34,8 +34,10 @@ options:
       - V(report) warns about the data that services have on the node.
       - V(start) records the node's availability, and makes tasks with a volume there wait for the node.
       - V(finish) restores the availability, waits for O(replicas) and rebalances stateless services.
+      - V(check_movable) fails if the node owns a managed volume that a drain would not move.
+      - V(check_moved) fails if it still owns one.
     type: str
-    choices: [report, start, finish]
+    choices: [report, start, finish, check_movable, check_moved]
     required: true
   availability:
     description: With V(finish), the availability to set instead of the recorded one.
@@ -74,11 +76,10 @@ from collections.abc import Callable
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _maintenance, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
-from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import Json
+from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import MAINTENANCE_LABEL, Json
 
 # Node labels, so that an interrupted run can continue.
 AVAILABILITY_LABEL = "swarm-agent.before-maintenance"
-MAINTENANCE_LABEL = "swarm-agent.maintenance"
 VOLUME_TRACKING_LEVEL = 4
 
 
@@ -98,13 +99,15 @@ class MaintenanceModule:
         self.result: Json = {"changed": False}
 
     def run(self) -> Json:
-        {"report": self.report, "start": self.start, "finish": self.finish}[self.module.params["step"]]()
+        getattr(self, self.module.params["step"])()
         return self.result
 
     def report(self) -> None:
         found = []
         tracked = self.level >= VOLUME_TRACKING_LEVEL
         for volume in self.client.get("/swarm-agent/volumes", {"node": self.node_id}) if tracked else ():
+            if _maintenance.moves_on_drain(volume, self.node):
+                continue
             for copy in volume["Copies"]:
                 if copy["NodeID"] == self.node_id and copy["State"] in ("current", "previous"):
                     found += [f"volume {volume['Name']} ({name})" for name in copy["Services"]]
@@ -119,6 +122,27 @@ class MaintenanceModule:
             self.module.warn(
                 f"This data stays on {self.hostname}: {', '.join(sorted(found))}. "
                 "Tasks that move to another node start without it."
+            )
+
+    def check_movable(self) -> None:
+        self.refuse_removal([v for v in self.list_owned() if not _maintenance.moves_on_drain(v, self.node)])
+
+    def check_moved(self) -> None:
+        if not self.module.check_mode:
+            self.refuse_removal(self.list_owned())
+
+    def list_owned(self) -> list[Json]:
+        volumes = (
+            self.client.get("/swarm-agent/volumes") if self.level >= _maintenance.MANAGED_VOLUME_LEVEL else ()
+        )
+        return [v for v in volumes if v["OwnerID"] == self.node_id and v["OnDrain"] and v["Epoch"]]
+
+    def refuse_removal(self, volumes: list[Json]) -> None:
+        if volumes:
+            raise ApiError(
+                f"{self.hostname} was not removed: it has the only current copy of volume "
+                f"{', '.join(volume['Name'] for volume in volumes)}. Move, fail over or restore it with "
+                f"swarmctl volume, or give up the data with docker node rm --force {self.hostname}"
             )
 
     def start(self) -> None:
@@ -275,7 +299,11 @@ def main() -> None:
     spec = dict(
         _client.ARGUMENTS,
         node={"type": "str", "required": True},
-        step={"type": "str", "choices": ["report", "start", "finish"], "required": True},
+        step={
+            "type": "str",
+            "choices": ["report", "start", "finish", "check_movable", "check_moved"],
+            "required": True,
+        },
         availability={"type": "str", "choices": ["active", "pause", "drain"]},
         replicas={"type": "dict", "default": {}},
         wait_timeout={"type": "int", "default": 600},

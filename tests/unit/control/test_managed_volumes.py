@@ -1,0 +1,242 @@
+"""Requests, labels and decisions about managed volumes. Faults are in tests/sim/test_sim_volumes.py."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.control.diagnostics import managed_volumes, what_if
+from swarm_agent.control.volumes import admission, operations
+from swarm_agent.control.volumes.planning import VolumePlanner
+from swarm_agent.objects import features
+from swarm_agent.objects.enums import NodeState
+from swarm_agent.objects.errors import InvalidSpec, UserError
+from swarm_agent.objects.normalise import normalise
+from swarm_agent.objects.records import Service
+from swarm_agent.objects.specs import ServiceSpec
+from swarm_agent.objects.volume_steps import VolumeReport
+from swarm_agent.observe.manager_metrics import collect_volumes
+from tests.unit.control.test_volume_claims import Swarm, mount, with_options
+
+STRICT = {"swarm-agent.singleton": "strict"}
+
+
+def label(text):
+    return dict(f"swarm-agent.volume.{pair}".split("=") for pair in text.split())
+
+
+MOVES, REPLICATED = label("on-drain=move"), label("standbys=1")
+AUTOMATIC = label("standbys=1 failover=auto failover.max-loss=5m") | STRICT
+
+
+class ManagedSwarm(Swarm):
+    def __init__(self):
+        super().__init__(level=5)
+        for name in ("n1", "n2", "n3"):
+            self.report(name, volume_tools=("btrfs", "rsync"))
+
+    @property
+    def volume(self):
+        return self.store.volumes.get("data")
+
+    @property
+    def planner(self):
+        return VolumePlanner(self.store, self.controllers.usage, self.now, self.id())
+
+    def complete(self):
+        what_if._complete_volume_operations(self)
+        for operation in self.volume.operations if self.volume else ():
+            self.write(operations.update(self.volume, replace(operation, done=True)))
+        self.settle()
+
+    def start(self, labels=None, **more):
+        self.deploy(labels=labels, **more)
+        self.complete()
+
+    def begin_move(self, node, name="data", source=""):
+        self.write(*self.planner.plan_move(self.planner.load(name, source), self.node(node)))
+
+    def move(self, *arguments, **more):
+        self.begin_move(*arguments, **more)
+        self.complete()
+
+    def suppose(self, **question):
+        self.write(replace(self.node("n3"), role="manager"))
+        return what_if.answer(self, what_if.present(self.store), what_if.Supposition(**question), 4)
+
+
+@pytest.fixture
+def swarm():
+    return ManagedSwarm()
+
+
+@pytest.mark.parametrize(
+    ("labels", "more", "error"),
+    [
+        (label("standbys=0"), {}, "from 1 to 4"),
+        (label("standby=1"), {}, "did you mean"),
+        (label("failover=auto"), {}, "standbys is required"),
+        (label("standbys=1 failover=auto"), {}, "no leader for 12 s"),
+        (label("standbys=1 failover=auto") | STRICT, {}, "max-loss must be set"),
+        (label("standbys=1 failover.max-loss=5m"), {}, "must be auto"),
+        (MOVES | {"swarm-agent.volume-affinity": "ignore"}, {}, "must be require"),
+        (MOVES, {"Mode": {"Global": {}}}, "must be replicated"),
+        (MOVES, {"Mode": {"Replicated": {"Replicas": 2}}}, "allows one writer"),
+        (MOVES, {"UpdateConfig": {"Order": "start-first"}}, "start-first"),
+        (MOVES, {"Mounts": [mount(ReadOnly=True)]}, "no writable mount"),
+        (MOVES, {"Mounts": [with_options({"o": "bind"})]}, "driver options"),
+        (REPLICATED, {"Mounts": [mount(), mount("wal")]}, "same instant"),
+        ({}, {}, "two writers, db and new"),
+    ],
+)
+def test_invalid_service_is_rejected(swarm, labels, more, error):
+    swarm.start(MOVES)
+    more = dict(more)
+    template = {"ContainerSpec": {"Image": "db", "Mounts": more.pop("Mounts", [mount()])}}
+    spec = normalise({"Name": "new", "Labels": labels, "TaskTemplate": template, **more}, ServiceSpec)
+    assert features.above(4, spec)[0] == (5 if labels else 0)
+    with pytest.raises(InvalidSpec, match=error):
+        admission.check_service(swarm.store, Service(id="new", spec=spec))
+
+
+@pytest.mark.parametrize(
+    ("prepare", "error"),
+    [
+        (lambda s: s.report("n2", volume_tools=()), "n2 has no rsync"),
+        (lambda s: s.report("n1", volume_tools=()), "n1 has no rsync"),
+        (lambda s: s.write(replace(s.node("n2"), feature_level=4)), "below feature level 5"),
+        (lambda s: s.report("n2", volumes=("data",)), "unrelated volume named data"),
+        (lambda s: s.change("n2", availability="pause"), "n2 is paused"),
+        (lambda s: s.change("n2", state=NodeState.DOWN), "n2 is down"),
+        (lambda s: s.deploy("other"), "more than one writer"),
+        (lambda s: s.deploy(replicas=2), "more than one writer"),
+        (lambda s: s.deploy(Placement={"Constraints": ["node.id==n1"]}), "cannot run on n2"),
+        (lambda s: s.begin_move("n3"), "in progress"),
+    ],
+)
+def test_impossible_move_is_refused(swarm, prepare, error):
+    swarm.start()
+    prepare(swarm)
+    with pytest.raises(UserError, match=error):
+        swarm.move("n2")
+
+
+def test_report_is_fenced_by_node_operation_and_epoch(swarm):
+    swarm.start()
+    swarm.begin_move("n2")
+    volume, operation = swarm.volume, swarm.volume.operation
+
+    def is_accepted(node, *about):
+        report = VolumeReport(id=operations.make_step_id(*about), done=True)
+        return operations.apply_report(swarm.store, volume, node, report) != volume
+
+    assert is_accepted("n1", volume, operation)
+    assert not is_accepted("n2", volume, operation)
+    assert not is_accepted("n1", replace(volume, epoch=0), operation)
+    assert not is_accepted("n1", volume, replace(operation, id="earlier"))
+
+
+def test_task_is_not_assigned_by_a_commit_that_is_rejected(swarm):
+    swarm.start()
+    swarm.begin_move("n2")
+    while swarm.volume.operation.steps != ("activate",):
+        swarm.write(operations.update(swarm.volume, replace(swarm.volume.operation, done=True)))
+        swarm.settle()
+    swarm.report("n2", volumes=("data",))
+    swarm.write(operations.update(swarm.volume, replace(swarm.volume.operation, done=True)))
+    groups = swarm.controllers.run(swarm.now)
+    swarm.write(*swarm.planner.plan_cancellation("data", force=False))
+    assert not all(swarm.commit(groups))
+    swarm.settle()
+    assert swarm.hosts() == ["n1"]
+    assert not list(swarm.store.tasks.by("node", "n2"))
+
+
+def test_reader_moves_with_the_writer(swarm):
+    swarm.start(MOVES)
+    swarm.deploy("reader", mounts=[mount(ReadOnly=True), mount("cache")])
+    swarm.change("n1", availability="drain")
+    assert swarm.hosts() == swarm.hosts("reader") == ["n1"]
+    swarm.complete()
+    assert swarm.hosts() == swarm.hosts("reader") == [swarm.store.volumes.get("cache").owner] == ["n2"]
+    assert not swarm.warnings("reader")
+
+
+def test_one_slot_moves_alone(swarm):
+    swarm.start(MOVES, replicas=2, mounts=[mount("data-{{.Task.Slot}}")])
+    swarm.report("n1", volumes=("data-1",))
+    swarm.report("n2", volumes=("data-2",))
+    swarm.move("n3", "data-2")
+    assert swarm.hosts() == ["n1", "n3"]
+
+
+@pytest.mark.parametrize("used", [False, True])
+def test_deployment_follows_a_volume_that_moved_while_unused(swarm, used):
+    swarm.report("n1", volumes=("data",))
+    if used:
+        swarm.start()
+        swarm.undeploy()
+    swarm.move("n3")
+    swarm.start()
+    assert (swarm.hosts(), swarm.warnings()) == (["n3"], "")
+
+
+def test_unlabelled_service_keeps_its_affinity_after_a_move(swarm):
+    swarm.start()
+    swarm.move("n2")
+    swarm.change("n2", state=NodeState.DOWN)
+    assert swarm.hosts() == [swarm.volume.owner] == ["n1"]
+    assert "older copy" in swarm.warnings()
+    assert [(c.node_id, c.reason) for c in swarm.volume.copies] == [("n2", "diverged")]
+
+
+@pytest.mark.parametrize("labels", [MOVES, REPLICATED])
+@pytest.mark.parametrize("node", ["n1", "n2", "n3"])
+def test_operator_can_choose_another_copy_of_a_deleted_volume(swarm, labels, node):
+    swarm.start(labels)
+    swarm.move("n2")
+    swarm.deploy(labels=labels, replicas=0)
+    swarm.report("n2", volumes=())
+    swarm.start(labels)
+    assert swarm.hosts() == []
+    with pytest.raises(UserError, match="missing on node n2"):
+        swarm.planner.plan_prune(swarm.volume, "", force=True)
+    swarm.use(node, allow_empty=True)
+    swarm.complete()
+    assert swarm.hosts() == [swarm.volume.owner] == [node]
+    assert swarm.volume.replicated == (labels is REPLICATED)
+
+
+def test_task_keeps_running_on_a_node_without_a_pool(swarm):
+    swarm.start()
+    swarm.report("n1", volume_tools=("rsync",))
+    swarm.start(REPLICATED)
+    assert swarm.hosts() == ["n1"]
+    assert "n1 has no btrfs pool" in managed_volumes.list_notes(swarm.store, swarm.find(), swarm.now)[0]
+    index = swarm.store.index
+    swarm.advance(600)
+    assert swarm.store.index == index
+
+
+def test_drained_standby_stays_until_its_replacement_has_a_snapshot(swarm):
+    swarm.start(REPLICATED)
+    swarm.change("n2", availability="drain")
+    assert [s.node_id for s in swarm.volume.standbys] == ["n2", "n3"]
+    swarm.complete()
+    assert [s.node_id for s in swarm.volume.standbys] == ["n3"]
+    assert [f.samples[0].value for f in collect_volumes(swarm.store)][:3] == [1, 1, 1]
+
+
+@pytest.mark.parametrize(("labels", "after", "downtime"), [(REPLICATED, "", None), (AUTOMATIC, "n2", 184)])
+def test_what_if_states_the_loss(swarm, labels, after, downtime):
+    swarm.start(labels)
+    swarm.advance(42)
+    outcome = swarm.suppose(lose=("n1",))
+    assert [(v.loss_seconds, v.after) for v in outcome.volumes] == [(42, after)]
+    assert (outcome.harm, outcome.interrupted[0].seconds) == (not after, downtime)
+
+
+def test_what_if_moves_volumes_off_a_drained_node(swarm):
+    swarm.start(MOVES)
+    outcome = swarm.suppose(drain="n1")
+    assert (outcome.harm, outcome.volumes, outcome.placed[0].after) == (False, (), "n2")

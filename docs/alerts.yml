@@ -91,6 +91,30 @@ groups:
         annotations:
           summary: The last backup of the swarm is more than a day old
           description: playbooks/backup.yml makes one (docs/recovery.md).
+      - alert: SwarmVolumeBackupFailed
+        expr: swarm_doctor_findings{code="VOLUME_BACKUP_FAILED"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last backups of {{ $value }} volumes failed"
+      - alert: SwarmVolumeBackupOverdue
+        expr: swarm_doctor_findings{code="VOLUME_BACKUP_OVERDUE"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backups of {{ $value }} volumes are overdue"
+      - alert: SwarmVolumeUnavailable
+        expr: swarm_doctor_findings{code="VOLUME_UNAVAILABLE"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} volumes are unavailable, and their tasks are waiting"
+      - alert: SwarmVolumeReplicationDegraded
+        expr: swarm_doctor_findings{code="VOLUME_REPLICATION_DEGRADED"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} volumes are not fully replicated"
       - alert: SwarmAgentBug
         expr: swarm_control_faults_total > 0
         labels: {severity: warning}

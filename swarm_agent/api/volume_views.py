@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from swarm_agent.api.answers import ApiAnswer
 from swarm_agent.api.views import time_text
 from swarm_agent.control.volumes import claims, managed
+from swarm_agent.objects.backup_credentials import locate_repository
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.records import VolumeClaim
 from swarm_agent.objects.volume_records import ManagedVolume, VolumeBackup, VolumeOperation, VolumeStandby
@@ -68,6 +69,14 @@ class VolumeBackupView(ApiAnswer, frozen=True, kw_only=True):
     size: int
 
 
+class BackupPolicyView(ApiAnswer, frozen=True, kw_only=True):
+    """``Repository``: the volume's own, as ``restic --repo`` takes it."""
+
+    repository: str
+    consistency: str
+    schedule: str
+
+
 class VolumeOperationView(ApiAnswer, frozen=True, kw_only=True):
     """``Transferred``, ``Total``: bytes of the current step. ``LossSeconds``: of a failover, at most."""
 
@@ -115,6 +124,7 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
     on_drain: str = ""
     standbys: tuple[VolumeStandbyView, ...] = ()
     kept: tuple[KeptCopyView, ...] = ()
+    backup: BackupPolicyView | None = None
     last_backup: VolumeBackupView | None = None
     operation: VolumeOperationView | None = None
     results: tuple[VolumeOperationView, ...] = ()
@@ -122,6 +132,14 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
 
 def show_backup(backup: VolumeBackup) -> VolumeBackupView:
     return VolumeBackupView(id=backup.id, at=time_text(backup.at), size=backup.size)
+
+
+def _show_backup_policy(store: Store, name: str) -> BackupPolicyView | None:
+    policy = managed.find_backup(store, name)
+    if policy is None:
+        return None
+    repository = locate_repository(policy.repository, name)
+    return BackupPolicyView(repository=repository, consistency=policy.consistency, schedule=policy.schedule)
 
 
 def _show_operation(
@@ -173,6 +191,7 @@ def _add_record(
             )
             for c in volume.copies
         ),
+        backup=_show_backup_policy(store, volume.id),
         last_backup=show_backup(volume.last_backup) if volume.last_backup else None,
         operation=_show_operation(store, volume.operation, live.progress.get(volume.id))
         if volume.operation

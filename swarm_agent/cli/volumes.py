@@ -243,6 +243,8 @@ def _register_operations(verbs: Any) -> None:
 
 
 def register(commands: Any) -> None:
+    from swarm_agent.cli import volume_backups  # noqa: PLC0415 - it imports this module
+
     group = add_command(commands, "volume", "list, move, back up and recover the volumes of all nodes")
     verbs = group.add_subparsers(dest="verb", required=True, metavar="COMMAND", title="commands")
     verb = add_command(verbs, "ls", "list every copy of each named volume", list_)
@@ -251,6 +253,7 @@ def register(commands: Any) -> None:
     verb = add_command(verbs, "inspect", "show the copies of a volume and the slots that use them", inspect)
     verb.add_argument("volume", metavar="VOLUME", help="name of the volume")
     _register_operations(verbs)
+    volume_backups.register(verbs)
     verb = add_command(verbs, "use", "restart a task on a node's copy; no data is copied or deleted", use)
     _add_selection(verb)
     verb.add_argument("node", metavar="NODE", help="id or host name of the node that has the copy")

@@ -87,7 +87,7 @@ def _build_step(
 
 
 def _add_image(store: Store, step: VolumeStep) -> VolumeStep:
-    for user in managed.list_writers(store, step.volume):
+    for user in managed.list_writers(store, step.volume) or managed.list_writers(store, step.backup_of):
         image = defaults.container(user.service.spec.task_template).image or ""
         logins = assignments.assignment(store, sketch_task(user.service, user.slot)).logins
         return replace(step, image=image, logins=logins.get(image, ()))

@@ -72,7 +72,7 @@ def parse_repository(value: str) -> str:
 
 
 def parse_retention(value: str) -> tuple[tuple[str, int], ...]:
-    rules = []
+    rules: list[tuple[str, int]] = []
     for part in value.split(","):
         match = _RETENTION.fullmatch(part.strip())
         if match is None:

@@ -41,6 +41,7 @@ class ManagerMetrics:
             metrics.MANAGER_TASKS.sample_by("state", tasks),
             metrics.MANAGER_UPDATES.sample_by("state", updates),
             metrics.LAST_BACKUP.sample(manager.backed_up_at // 10**9),
+            *collect_backups(store),
         ]
         if expiry := first_expiry(store):
             out.append(metrics.CERTIFICATE_EXPIRY.sample(expiry // 10**9))
@@ -63,6 +64,16 @@ class ManagerMetrics:
                 metrics.DOCTOR_EXAMINED.sample(round(manager.leadership.doctor.examined_at, 3)),
             ]
         return out
+
+
+def collect_backups(store: Store) -> list[Family]:
+    last = {v.id: v.last_backup for v in store.volumes.all() if managed.find_backup(store, v.id)}
+    times = {name: backup.at // 10**9 if backup else 0 for name, backup in last.items()}
+    sizes = {name: backup.size for name, backup in last.items() if backup}
+    return [
+        metrics.VOLUME_LAST_BACKUP.sample_by("volume", times),
+        metrics.VOLUME_BACKUP_SIZE.sample_by("volume", sizes),
+    ]
 
 
 def first_expiry(store: Store) -> int:

@@ -162,6 +162,13 @@ LAST_BACKUP = _gauge(
     "swarm_manager_last_backup_timestamp_seconds",
     "When this manager last made a backup of the swarm, as seconds since the epoch; 0 if not since its agent started",
 )
+VOLUME_LAST_BACKUP = _gauge(
+    "swarm_volume_last_backup_timestamp_seconds",
+    "When the last successful backup began, by volume with backup labels, as Unix time; 0 if never",
+)
+VOLUME_BACKUP_SIZE = _gauge(
+    "swarm_volume_last_backup_size_bytes", "Size of the data in the last successful backup, by volume"
+)
 
 # One manager: not the leader, as long as there is another.
 HOSTS_THAT_MAY_BE_LOST = _gauge(

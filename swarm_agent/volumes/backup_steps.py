@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import IO
 
-from swarm_agent.agent.engine_client import EngineError
+from swarm_agent.agent.engine_client import EngineClient, EngineError
 from swarm_agent.agent.images import Images
 from swarm_agent.objects.backup_credentials import parse_password, parse_variables
 from swarm_agent.objects.durations import duration_text
@@ -188,6 +188,7 @@ class _Runner:
     async def _run_docker(self, what: str, *argv: str, stdout: int, stdin: int | None = None) -> None:
         """Through the CLI, so that the data bypasses the agent's event loop."""
         processes.require("docker")
+        assert isinstance(self._storage.engine, EngineClient)
         host = f"--host=unix://{self._storage.engine.socket_path}"
         try:
             await processes.run(["docker", host, *argv], stdin=stdin, stdout=stdout)

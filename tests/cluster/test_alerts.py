@@ -40,6 +40,10 @@ ILL = {
     "SwarmNetworkFull": ('swarm_doctor_findings{code="NETWORK_FULL"}', "1"),
     "SwarmStateDiffers": ('swarm_doctor_findings{code="STATE_DIFFERS"}', "1"),
     "SwarmBackupOld": ('swarm_manager_last_backup_timestamp_seconds{instance="a"}', "0"),
+    "SwarmVolumeBackupFailed": ('swarm_doctor_findings{code="VOLUME_BACKUP_FAILED"}', "1"),
+    "SwarmVolumeBackupOverdue": ('swarm_doctor_findings{code="VOLUME_BACKUP_OVERDUE"}', "1"),
+    "SwarmVolumeUnavailable": ('swarm_doctor_findings{code="VOLUME_UNAVAILABLE"}', "1"),
+    "SwarmVolumeReplicationDegraded": ('swarm_doctor_findings{code="VOLUME_REPLICATION_DEGRADED"}', "1"),
     "SwarmAgentBug": ("swarm_control_faults_total", "3"),
 }
 

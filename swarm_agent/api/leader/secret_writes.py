@@ -10,6 +10,7 @@ from swarm_agent.api.backend import Backend
 from swarm_agent.api.leader.writes import must_be_free, write_spec, write_until
 from swarm_agent.api.resolve import content_of, resolve
 from swarm_agent.control.references import references, versions
+from swarm_agent.control.volumes.backups import list_secrets
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects import commands, contents, defaults, templates
 from swarm_agent.objects.errors import AlreadyExists, InvalidSpec, OutOfSequence
@@ -111,4 +112,5 @@ def _users(view: View, owner: Secret | Config) -> list[str]:
         s.spec.name or s.id
         for s in view.services.all()
         if any(r.owner == owner.id for r in references(defaults.container(s.spec.task_template)))
+        or (isinstance(owner, Secret) and owner.spec.name in list_secrets(view, s))
     )

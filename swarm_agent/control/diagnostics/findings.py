@@ -224,6 +224,13 @@ CODES: Final[dict[str, Code]] = {
         "the previous owner kept the writes that it had not replicated, and copies are never merged",
         "export what you need from that Docker volume, then: swarmctl volume prune {name} --force",
     ),
+    "VOLUME_BACKUP_FAILED": Code(
+        "there is no further attempt before the next scheduled backup",
+        "fix the cause, then: swarmctl volume backup {name}",
+    ),
+    "VOLUME_BACKUP_OVERDUE": Code(
+        "a restore would lose more data than the schedule allows", "swarmctl volume backup {name}"
+    ),
     "VOLUME_OPTIONS_DIFFER": Code(
         "Docker applies a volume's driver and options only when it creates the volume",
         "use a new volume name, or back up the data and run docker volume rm {name} on each of those nodes",

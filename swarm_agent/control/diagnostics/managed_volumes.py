@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.tasks import MINUTE, lost_node
-from swarm_agent.control.volumes import managed
+from swarm_agent.control.volumes import backups, managed
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.records import Service
@@ -51,6 +51,7 @@ def list_notes(view: View, service: Service, now: int) -> list[str]:
 def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tuple[str, str]]:
     policy = managed.find_policy(view, volume.id) or VolumePolicy()
     name, move = f'volume "{volume.id}"', volume.results.get("move")
+    yield from _list_backup_problems(view, volume, now)
     if volume.lost_at:
         if managed.is_pinned(view, volume):
             yield (
@@ -73,6 +74,22 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
     if diverged and "failover" in volume.results:
         where = ", ".join(f"{c.name} on {managed.get_hostname(view, c.node_id)}" for c in diverged)
         yield "VOLUME_COPY_DIVERGED", f"writes that {name} lacks may be in {where}"
+
+
+def _list_backup_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tuple[str, str]]:
+    backup = managed.find_backup(view, volume.id)
+    if backup is None:
+        return
+    if error := backups.get_error(volume):
+        yield "VOLUME_BACKUP_FAILED", f'the last backup of volume "{volume.id}" failed: {error}'
+    if backups.is_overdue(volume, backup, now):
+        last = volume.last_backup
+        state = (
+            f"the latest is {duration_text((now - last.at) // MINUTE * MINUTE)} old"
+            if last
+            else "it has none"
+        )
+        yield "VOLUME_BACKUP_OVERDUE", f'a backup of volume "{volume.id}" is overdue: {state}'
 
 
 def _list_replication_gaps(

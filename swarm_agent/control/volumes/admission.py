@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarm_agent.control.volumes import managed
+from swarm_agent.control.volumes import backups, managed
 from swarm_agent.objects import defaults
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.options import options
@@ -19,7 +19,7 @@ def check_service(view: View, service: Service) -> None:
     if policy is None and not list_mounts(service.spec.task_template):
         return
     slots = managed.list_slots(view, service)
-    if policy is not None and (problem := _find_problem(service, policy, slots[0])):
+    if policy is not None and (problem := _find_problem(view, service, policy, slots[0])):
         raise InvalidSpec(f"labels {PREFIX}*: {problem}", "Labels")
     written = {name for user in slots for name in user.written}
     for other in view.services.all():
@@ -34,7 +34,7 @@ def check_service(view: View, service: Service) -> None:
             )
 
 
-def _find_problem(service: Service, policy: VolumePolicy, user: managed.VolumeUser) -> str:
+def _find_problem(view: View, service: Service, policy: VolumePolicy, user: managed.VolumeUser) -> str:
     spec = service.spec
     if policy.backup is not None and policy.backup.schedule:
         Timetable.parse(policy.backup.schedule, policy.backup.timezone)
@@ -55,4 +55,5 @@ def _find_problem(service: Service, policy: VolumePolicy, user: managed.VolumeUs
             return f"volume {name} allows one writer: use one replica, or put {{{{.Task.Slot}}}} in its name"
         if classify_mount(mount).digest:
             return f"volume {name} has driver options, so Docker does not hold its data"
-    return ""
+    written = {name: user.mounts[name] for name in user.written}
+    return backups.find_problem(view, service, policy.backup, written) if policy.backup else ""

@@ -7,14 +7,14 @@ from typing import NamedTuple
 
 from swarm_agent.control.scheduler.feasibility import options_of, state_of
 from swarm_agent.control.tasks import live, lost_node, stopped
-from swarm_agent.control.volumes import claims
+from swarm_agent.control.volumes import backups, claims
 from swarm_agent.objects import defaults
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.leases import LEASE_S
 from swarm_agent.objects.records import Node, Service, Task
-from swarm_agent.objects.specs import STACK_LABEL, Mount
+from swarm_agent.objects.specs import Mount
 from swarm_agent.objects.volume_options import BackupPolicy, VolumePolicy
 from swarm_agent.objects.volume_records import ManagedVolume, VolumeStandby
 from swarm_agent.objects.volumes import (
@@ -200,10 +200,7 @@ def list_owned_by(view: View, node_ids: Iterable[str]) -> list[ManagedVolume]:
 
 def find_backup(view: View, name: str) -> BackupPolicy | None:
     for user in list_writers(view, name):
-        policy = options_of(user.service).volume
-        if policy is not None and policy.backup is not None:
-            names = {name, user.mounts[name].source or ""}
-            names |= {n.removeprefix(f"{user.service.spec.labels.get(STACK_LABEL, '')}_") for n in names}
-            if not policy.backup.volumes or names.intersection(policy.backup.volumes):
-                return policy.backup
+        backup = backups.resolve_policy(view, user.service)
+        if backup and backups.is_selected(user.service, backup.volumes, name, user.mounts[name]):
+            return backup
     return None

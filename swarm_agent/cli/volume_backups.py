@@ -1,0 +1,77 @@
+"""``swarmctl volume backup``, ``backups`` and ``restore``."""
+
+from __future__ import annotations
+
+import argparse
+import json
+from typing import Any
+from urllib.parse import quote, urlencode
+
+from swarm_agent.cli.client import add_command, call
+from swarm_agent.cli.terminal import print_table
+from swarm_agent.cli.volumes import add_operation_arguments, run_operation
+from swarm_agent.objects.units import format_bytes
+
+
+def _build_target(arguments: argparse.Namespace) -> str:
+    return f"/swarm-agent/volumes/{quote(arguments.volume, safe='')}"
+
+
+def back_up(path: str, arguments: argparse.Namespace) -> None:
+    if run_operation(path, arguments, "backup", {}):
+        backup = call(path, "GET", _build_target(arguments))["LastBackup"]
+        print(f"stored as {backup['ID']} ({format_bytes(backup['Size'])})")
+
+
+def list_backups(path: str, arguments: argparse.Namespace) -> None:
+    given = {
+        "repository": arguments.repository,
+        "secret": arguments.secret,
+        "env-secret": arguments.env_secret,
+    }
+    query = urlencode({key: value for key, value in given.items() if value})
+    backups = call(path, "GET", f"{_build_target(arguments)}/backups?{query}")
+    if arguments.json:
+        print(json.dumps(backups, indent=2))
+    else:
+        rows = ((one["ID"], f"{one['At'][:19]}Z", format_bytes(one["Size"])) for one in backups)
+        print_table(("ID", "CREATED", "SIZE"), rows)
+
+
+def restore(path: str, arguments: argparse.Namespace) -> None:
+    body = {
+        "Node": arguments.node,
+        "Backup": arguments.backup,
+        "BackupOf": arguments.backup_of,
+        "Repository": arguments.repository,
+        "Secret": arguments.secret,
+        "EnvSecret": arguments.env_secret,
+        "Force": arguments.force,
+    }
+    if run_operation(path, arguments, "restore", body):
+        copies = call(path, "GET", _build_target(arguments))["Kept"]
+        if kept := ", ".join(f"{copy['Name']} on {copy['Node']}" for copy in copies if copy["Name"]):
+            print(f"earlier data is kept in {kept} until: swarmctl volume prune {arguments.volume} --force")
+
+
+def register(verbs: Any) -> None:
+    add_operation_arguments(
+        add_command(verbs, "backup", "back up a volume now, as its service's labels configure", back_up)
+    )
+    verb = add_command(verbs, "backups", "list the backups in a volume's repository", list_backups)
+    verb.add_argument("volume", metavar="VOLUME", help="name of the volume")
+    verb.add_argument("--json", action="store_true", help="print the response as JSON")
+    _add_repository(verb)
+    verb = add_command(verbs, "restore", "restore a volume from a backup; its present data is kept", restore)
+    add_operation_arguments(verb)
+    verb.add_argument("--node", metavar="NODE", help="the target; by default the owner, if it is available")
+    verb.add_argument("--backup", metavar="ID", help="the backup to restore; by default the latest")
+    verb.add_argument("--backup-of", metavar="NAME", help="restore this other volume's backup as VOLUME")
+    verb.add_argument("--force", action="store_true", help="confirm that the unreachable owner is off")
+    _add_repository(verb)
+
+
+def _add_repository(verb: argparse.ArgumentParser) -> None:
+    verb.add_argument("--repository", metavar="LOCATION", help="overrides the label backup.repository")
+    verb.add_argument("--secret", metavar="NAME", help="the swarm secret with the repository's password")
+    verb.add_argument("--env-secret", metavar="NAME", help="the swarm secret with the backend's variables")

@@ -14,6 +14,7 @@ from swarm_agent.agent.attachment_watcher import AttachmentWatcher
 from swarm_agent.agent.engine_client import Answer, EngineClient
 from swarm_agent.api.backend import RemoteManager
 from swarm_agent.api.cluster_events import ClusterEvents
+from swarm_agent.api.leader.execute import serve
 from swarm_agent.api.router import Api
 from swarm_agent.api_socket import listening_at
 from swarm_agent.ca.ca import SYSTEM
@@ -41,6 +42,7 @@ from swarm_agent.objects.specs import (
     NodeSpec,
     RecoverOptions,
 )
+from swarm_agent.objects.volume_steps import VolumeReport
 from swarm_agent.rpc.messages import CommandReply, ManagerHealth, Order, UsageQuery, UsageResponse
 from swarm_agent.store import ApplyResult, Group, Put, Store, StoreEntry, encode_entry
 from tests.unit.api.engine_double import EngineDouble, engine_double
@@ -53,10 +55,20 @@ def replace(row: Any, **changes: Any) -> Any:
     return msgspec.structs.replace(row, **changes)
 
 
+class VolumeDispatcherDouble:
+    def __init__(self):
+        self.progress, self.sizes, self.queries = {}, {}, 0
+
+    async def query(self, node_id, step, timeout_s):
+        self.queries += 1
+        return VolumeReport(id=step.id, done=True, sizes=self.sizes)
+
+
 class BackendDouble:
     """``before_write`` runs once before the next write, as somebody faster would."""
 
     def __init__(self, engine: EngineClient) -> None:
+        self.volume_dispatcher = VolumeDispatcherDouble()
         self.engine = engine
         self.state, self.error, self.role = "active", "", "manager"
         self.after_start = "active"
@@ -209,7 +221,9 @@ class BackendDouble:
         return self.stale_s
 
     async def ask_leader(self, order: Order) -> CommandReply:
-        assert self.leader is not None
+        if self.leader is None:
+            assert self.is_leader
+            return await serve(self, order)
         return await self.leader(order.command)
 
     def cluster_events(self) -> ClusterEvents:

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_volume_info
-short_description: Get information about the volumes of a host
+short_description: Get information about the volumes of a host or the swarm
 version_added: 0.1.0
 description:
   - Returns the volumes that the host's own engine has. A volume of the same name on another host is another volume.
@@ -19,6 +19,20 @@ options:
     description:
       - Name of the volume. All volumes, if omitted.
     type: str
+  scope:
+    description:
+      - V(swarm) returns the volumes of all nodes as C(swarmctl volume inspect) does, with owner, copies,
+        sizes and last backup. It must run on a manager.
+    type: str
+    choices: [host, swarm]
+    default: host
+    version_added: 0.3.0
+  backups:
+    description:
+      - With O(scope=swarm), read each volume's repository and add its C(Backups), oldest first.
+    type: bool
+    default: false
+    version_added: 0.3.0
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -33,6 +47,12 @@ EXAMPLES = r"""
   ansible.builtin.debug:
     msg: "{{ inventory_hostname }} has it"
   when: volume.exists
+
+- name: Get a volume's node, size and backups
+  swarm.cluster.swarm_volume_info:
+    name: db-data
+    scope: swarm
+    backups: true
 """
 
 RETURN = r"""
@@ -49,14 +69,41 @@ volumes:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _volumes
+
+
+def list_swarm_volumes(module: AnsibleModule) -> list[_volumes.Json]:
+    client, name = _client.Client.of(module), module.params["name"]
+    _client.require_manager(client)
+    try:
+        found = client.get(_volumes.build_path(name) if name else _volumes.PATH, {"size": 1})
+    except _client.ApiError as error:
+        if error.status != 404 or not name:
+            raise
+        return []
+    found = [found] if name else found
+    for volume in found if module.params["backups"] else ():
+        path = f"{_volumes.build_path(volume['Name'])}/backups"
+        volume["Backups"] = client.get(path) if volume.get("Backup") else []
+    return found
 
 
 def main():
-    module = AnsibleModule(argument_spec=dict(_client.ARGUMENTS, name={"type": "str"}), supports_check_mode=True)
+    spec = dict(
+        _client.ARGUMENTS,
+        name={"type": "str"},
+        scope={"type": "str", "choices": ["host", "swarm"], "default": "host"},
+        backups={"type": "bool", "default": False},
+    )
+    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
 
     def run():
-        found = _client.Client.of(module).get("/volumes")["Volumes"] or ()
+        if module.params["scope"] == "swarm":
+            found = list_swarm_volumes(module)
+        elif module.params["backups"]:
+            raise _client.ApiError("backups needs scope=swarm")
+        else:
+            found = _client.Client.of(module).get("/volumes")["Volumes"] or ()
         found = sorted((v for v in found if module.params["name"] in (None, v["Name"])), key=lambda v: v["Name"])
         return {"changed": False, "exists": bool(found), "volumes": found}
 

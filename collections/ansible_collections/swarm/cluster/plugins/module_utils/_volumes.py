@@ -1,0 +1,95 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection: start an operation on a volume, and wait for its result."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Any
+from urllib.parse import quote
+
+from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils import _client
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+
+Json = dict[str, Any]
+PATH = "/swarm-agent/volumes"
+ARGUMENTS = dict(_client.ARGUMENTS, wait_timeout={"type": "int", "default": 3600})
+LEVEL = 5
+POLL_S = 0.5
+
+
+def build_path(name: str) -> str:
+    return f"{PATH}/{quote(name, safe='')}"
+
+
+class VolumeClient:
+    """``changed``: the volumes on which an operation has succeeded, or would start in check mode."""
+
+    def __init__(self, module: AnsibleModule) -> None:
+        self.module = module
+        self.client = _client.Client.of(module)
+        self.level = _client.require_manager(self.client)["Swarm"].get("FeatureLevel", 1)
+        self.changed: list[str] = []
+        if module.params["name"] == "":
+            raise ApiError("name is empty")
+        if module.params["name"] and self.level < LEVEL:
+            raise ApiError(f"the swarm is at feature level {self.level}, not {LEVEL}: run upgrade.yml")
+
+    def apply(self, label: str, action: Callable[[str], object]) -> Json:
+        """Act on the named volume, or on all that have backup labels. One failure does not stop the rest."""
+        names = [self.module.params["name"]]
+        if names == [None]:
+            volumes = self.client.get(PATH) if self.level >= LEVEL else ()
+            names = [volume["Name"] for volume in volumes if volume["Backup"]]
+        errors = []
+        for name in names:
+            try:
+                if name not in self.changed:
+                    action(name)
+            except ApiError as error:
+                errors.append(f"{name}: {error}")
+        result = {"changed": bool(self.changed), "volumes": self.changed}
+        if errors:
+            self.module.fail_json(msg=f"{label} {'; '.join(errors)}", **result)
+        return result
+
+    def find(self, name: str) -> Json:
+        """The volume, or an empty dict."""
+        try:
+            return dict(self.client.get(build_path(name)))
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            return {}
+
+    def wait_until_idle(self, name: str) -> Json:
+        """A scheduled backup, or the operation of an interrupted play, may be running."""
+        return self._wait(name, lambda volume: not volume.get("Operation"))
+
+    def operate(self, name: str, verb: str, body: Json) -> Json:
+        body = {key: value for key, value in body.items() if value is not None}
+        body["DryRun"] = self.module.check_mode
+        started: Json = self.client.call("POST", f"{build_path(name)}/{verb}", body=body)
+        if started["Changed"] and not self.module.check_mode:
+            volume = self._wait(name, lambda now: (now.get("Operation") or {}).get("ID") != started["ID"])
+            errors = [one["Error"] for one in volume.get("Results", ()) if one["ID"] == started["ID"]]
+            if errors != [""]:
+                raise ApiError(errors[0] if errors else f"the result of the {verb} is no longer known")
+        if started["Changed"]:
+            self.changed += started["Volumes"]
+        return started
+
+    def _wait(self, name: str, condition: Callable[[Json], bool]) -> Json:
+        deadline = time.monotonic() + self.module.params["wait_timeout"]
+        while True:
+            volume = self.find(name)
+            if condition(volume):
+                return volume
+            if time.monotonic() >= deadline:
+                operation = volume["Operation"]
+                raise ApiError(
+                    f"timed out: the {operation['Kind']} continues at step {operation['Step']}. Run the task "
+                    f"again to wait for it, or run swarmctl volume cancel {name}"
+                )
+            time.sleep(POLL_S)

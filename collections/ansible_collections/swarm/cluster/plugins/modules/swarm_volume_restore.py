@@ -1,0 +1,165 @@
+#!/usr/bin/python
+# SPDX-License-Identifier: Apache-2.0
+# ruff: noqa: EXE001 - Ansible requires this shebang, and a file that is not executable
+"""Restore volumes from restic backups."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: swarm_volume_restore
+short_description: Restore volumes from restic backups
+version_added: 0.3.0
+description:
+  - Restores a volume whose data is missing or on a lost node, and schedules its task on the restored copy.
+  - Existing data is never overwritten. It stays until C(swarmctl volume prune).
+  - Must run on a manager. Needs C(swarm_agent_volumes) on the nodes involved.
+extends_documentation_fragment:
+  - swarm.cluster.connection
+  - swarm.cluster.attributes
+attributes:
+  check_mode:
+    support: full
+    details:
+      - Opens the repository and checks that the backup exists.
+  diff_mode:
+    support: none
+  idempotent:
+    support: partial
+    details:
+      - With O(replace=true), every run restores.
+options:
+  name:
+    description: Name of the volume. If omitted, all volumes that have backup labels.
+    type: str
+  node:
+    description: ID or host name of the target. By default the volume's node, or one that can run its task.
+    type: str
+  backup:
+    description: ID of the backup. By default the latest.
+    type: str
+  backup_of:
+    description: Restore the backup of this other volume as O(name).
+    type: str
+  repository:
+    description: Location of the repositories, if no service's labels give it.
+    type: str
+  secret:
+    description: Name of the swarm secret with the password of O(repository).
+    type: str
+  env_secret:
+    description: Name of the swarm secret with the variables of the storage backend.
+    type: str
+  replace:
+    description: Restore even if the volume, a standby or another copy is available.
+    type: bool
+    default: false
+  force:
+    description: Confirm that the volume's unreachable node is switched off.
+    type: bool
+    default: false
+  wait_timeout:
+    description: Seconds to wait for each operation. It continues after a timeout.
+    type: int
+    default: 3600
+author:
+  - The swarm-agent authors (@swarm-agent)
+"""
+
+EXAMPLES = r"""
+- name: Restore every lost volume
+  swarm.cluster.swarm_volume_restore:
+
+- name: Return to an earlier backup
+  swarm.cluster.swarm_volume_restore:
+    name: shop_data
+    backup: 5cbcea09
+    replace: true
+"""
+
+RETURN = r"""
+volumes:
+  description: Names of the volumes that were restored.
+  returned: success
+  type: list
+  elements: str
+  sample: [shop_data]
+"""
+
+from ansible.module_utils.basic import AnsibleModule
+from ansible_collections.swarm.cluster.plugins.module_utils import _outcome, _volumes
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+
+FIELDS = {
+    "node": "Node",
+    "backup": "Backup",
+    "backup_of": "BackupOf",
+    "repository": "Repository",
+    "secret": "Secret",
+    "env_secret": "EnvSecret",
+    "force": "Force",
+}
+
+
+def needs_restore(volumes: _volumes.VolumeClient, volume: _volumes.Json) -> bool:
+    if volume["Epoch"] and volume["OwnerAvailable"]:
+        return False
+    up = {node["ID"] for node in volumes.client.get("/nodes") if node["Status"]["State"] != "down"}
+    if not volume["Epoch"]:
+        return not any(copy["NodeID"] in up for copy in volume["Copies"])
+    kept = {copy["NodeID"] for copy in volume["Kept"] if copy["Name"] == volume["Name"]}
+    others = [copy for copy in volume["Copies"] if copy["NodeID"] not in (volume["OwnerID"], *kept)]
+    others += [standby for standby in volume["Standbys"] if standby["SnapshotAt"]]
+    hosts = sorted({other["Node"] for other in others if other["NodeID"] in up})
+    if hosts:
+        raise ApiError(
+            f"the copy on {', '.join(hosts)} may be newer than the backup: choose it with swarmctl volume "
+            "failover or use, or restore with replace=true or swarmctl volume restore"
+        )
+    return True
+
+
+def check_backup(volumes: _volumes.VolumeClient, name: str) -> None:
+    params = volumes.module.params
+    keys = ("repository", "secret", "env_secret")
+    query = {key.replace("_", "-"): params[key] for key in keys if params[key]}
+    backups = volumes.client.get(f"{_volumes.build_path(params['backup_of'] or name)}/backups", query)
+    wanted = params["backup"] or "latest"
+    if not any(wanted == "latest" or backup["ID"].startswith(wanted[:8]) for backup in backups):
+        raise ApiError(f"the repository has no backup {wanted!r}")
+
+
+def restore(volumes: _volumes.VolumeClient, name: str) -> None:
+    params = volumes.module.params
+    volume = volumes.wait_until_idle(name)
+    if params["replace"] or not volume or needs_restore(volumes, volume):
+        if volumes.module.check_mode:
+            check_backup(volumes, name)
+        volumes.operate(name, "restore", {field: params[option] for option, field in FIELDS.items()})
+
+
+def main() -> None:
+    spec = dict(
+        _volumes.ARGUMENTS,
+        name={"type": "str"},
+        node={"type": "str"},
+        backup={"type": "str"},
+        backup_of={"type": "str"},
+        repository={"type": "str"},
+        secret={"type": "str", "no_log": False},
+        env_secret={"type": "str", "no_log": False},
+        replace={"type": "bool", "default": False},
+        force={"type": "bool", "default": False},
+    )
+    module = AnsibleModule(
+        argument_spec=spec, required_by={"backup": "name", "backup_of": "name"}, supports_check_mode=True
+    )
+
+    def run() -> _volumes.Json:
+        volumes = _volumes.VolumeClient(module)
+        return volumes.apply("swarm_volume_restore", lambda name: restore(volumes, name))
+
+    _outcome.finish(module, "swarm_volume_restore", run)
+
+
+if __name__ == "__main__":
+    main()

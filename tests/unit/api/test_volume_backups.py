@@ -1,0 +1,108 @@
+"""Backup labels at admission, and what the doctor, the metrics and the modules report."""
+
+from swarm_agent.control.diagnostics.managed_volumes import find_problems
+from swarm_agent.control.volumes.managed import find_backup
+from swarm_agent.objects.defaults import SECOND
+from swarm_agent.objects.enums import NodeState
+from swarm_agent.objects.specs import STACK_LABEL
+from swarm_agent.objects.volume_records import ManagedVolume, VolumeBackup, VolumeOperation, VolumeStandby
+from swarm_agent.observe.manager_metrics import collect_backups
+from tests.ansible.in_process import Modules
+from tests.unit.api.backend_double import a_node, play, replace
+
+HOUR = 3600 * SECOND
+MIDNIGHT = 20_000 * 24 * HOUR
+
+
+def build_service(volumes=("data",), **given):
+    given = {
+        "repository": "/backups",
+        "secret": "restic",
+        "consistency": "stop",
+        "schedule": "@daily",
+    } | given
+    labels = {f"swarm-agent.volume.backup.{key}": value for key, value in given.items()}
+    mounts = [{"Type": "volume", "Source": f"shop_{name}", "Target": f"/{name}"} for name in volumes]
+    return {
+        "Name": "shop_db",
+        "Labels": {STACK_LABEL: "shop", **labels},
+        "TaskTemplate": {"ContainerSpec": {"Image": "postgres:15", "Mounts": mounts}},
+    }
+
+
+async def deploy(home, spec):
+    await home.ask("POST", "/secrets/create", {"Name": "shop_restic", "Data": "eA=="})
+    return (await home.ask("POST", "/services/create", spec))[1].get("message", "")
+
+
+def add_node(home, name, *volumes, state=NodeState.READY):
+    node = a_node(name.ljust(25, "0"), name, feature_level=5)
+    description = replace(node.description, volumes=volumes, volume_tools=("restic", "rsync"))
+    home.backend.put(replace(node, description=description, status=replace(node.status, state=state)))
+    return node.id
+
+
+def test_labels_must_name_existing_secrets_and_volumes(tmp_path):
+    async def scenario(home):
+        dump = build_service(("data", "logs"), consistency="dump", command="pg_dumpall")
+        assert "secret not found: other" in await deploy(home, build_service(secret="other"))
+        assert "a dump belongs to one volume" in await deploy(home, dump)
+        dump["Labels"]["swarm-agent.volume.backup.volumes"] = "date"
+        assert "names date, but the service writes to shop_data, shop_logs" in await deploy(home, dump)
+        dump["Labels"]["swarm-agent.volume.backup.volumes"] = "data"
+        assert await deploy(home, dump) == ""
+        assert find_backup(home.backend.store, "shop_data").secret == "shop_restic"
+        assert find_backup(home.backend.store, "shop_logs") is None
+        assert (
+            "in use by the following service: shop_db"
+            in (await home.refusal("DELETE", "/secrets/shop_restic"))[1]
+        )
+
+    play(tmp_path, scenario)
+
+
+def test_failed_and_overdue_backups_are_reported(tmp_path):
+    async def scenario(home):
+        store = home.backend.store
+        await deploy(home, build_service())
+        (service,) = store.services.all()
+        last = VolumeBackup(id="5cbcea09", at=MIDNIGHT, size=7)
+        home.backend.put(
+            ManagedVolume(id="shop_data", owner=add_node(home, "host2", "shop_data"), last_backup=last)
+        )
+
+        def find(hours, **changes):
+            home.backend.put(replace(store.volumes.get("shop_data"), **changes))
+            found = find_problems(store, service, MIDNIGHT + hours * HOUR)
+            return [one.code.removeprefix("VOLUME_BACKUP_") for one in found]
+
+        assert find(25) == []
+        assert find(26) == ["OVERDUE"]
+        assert find(26, backup_due=MIDNIGHT + 25 * HOUR) == []  # the schedule was only just added
+        failed = VolumeOperation(id="1", kind="backup", target="", error="wrong password")
+        assert find(25, results={"backup": failed}) == ["FAILED"]
+        assert find(26) == ["FAILED", "OVERDUE"]
+        assert [family.samples[0].value for family in collect_backups(store)] == [MIDNIGHT // SECOND, 7]
+
+    play(tmp_path, scenario)
+
+
+def test_modules_predict_a_move_and_do_not_restore_over_a_standby(tmp_path, capsys):
+    async def scenario(home):
+        def run(verb, **options):
+            return Modules(home, capsys).run(f"swarm_volume_{verb}", **options)
+
+        assert (await run("backup"))["volumes"] == []
+        await deploy(home, build_service())
+        lost = add_node(home, "host2", "shop_data", state=NodeState.DOWN)
+        standby = VolumeStandby(node_id=add_node(home, "host3", "files"), snapshot=MIDNIGHT, epoch=1)
+        add_node(home, "host4")
+        home.backend.put(ManagedVolume(id="shop_data", owner=lost, standbys=(standby,)))
+        assert "the copy on host3 may be newer" in (await run("restore"))["msg"]
+
+        assert (await run("move", name="files", node="host4", check=True))["volumes"] == ["files"]
+        assert home.backend.store.volumes.get("files") is None
+        assert "the move continues" in (await run("move", name="files", node="host4", wait_timeout=0))["msg"]
+        assert not (await run("info", name="absent", scope="swarm"))["exists"]
+
+    play(tmp_path, scenario)

@@ -212,6 +212,7 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("GET", "/swarm-agent/dashboard/logs/{id}"): Operation("Dashboard: the logs of a service or a task", "text/html"),
     ("GET", "/swarm-agent/dashboard/logs/{id}/lines"): Operation("Dashboard: follow logs as server-sent events", "text/event-stream"),
     ("GET", "/swarm-agent/dashboard/stacks"): Operation("Dashboard: stacks", "text/html"),
+    ("GET", "/swarm-agent/dashboard/volumes"): Operation("Dashboard: volumes", "text/html"),
     ("GET", "/swarm-agent/dashboard/network"): Operation("Dashboard: networks and latency; runs diagnostics", "text/html"),
     ("GET", "/swarm-agent/dashboard/managers"): Operation("Dashboard: managers", "text/html"),
     ("GET", "/swarm-agent/dashboard/what-if"): Operation("Dashboard: simulated node failures", "text/html"),

@@ -203,6 +203,7 @@ ROUTES: tuple[ApiRoute, ...] = (
         Where.NODE, "GET", "/swarm-agent/dashboard/logs/{id}/lines", _defer("dashboard_pages", "log_lines")
     ),
     _route(Where.NODE, "GET", "/swarm-agent/dashboard/stacks", _defer("dashboard_pages", "all_stacks")),
+    _route(Where.NODE, "GET", "/swarm-agent/dashboard/volumes", _defer("volume_page", "volumes")),
     _route(Where.NODE, "GET", "/swarm-agent/dashboard/network", _defer("dashboard_pages", "network")),
     _route(Where.NODE, "GET", "/swarm-agent/dashboard/managers", _defer("dashboard_pages", "managers")),
     _route(Where.NODE, "GET", "/swarm-agent/dashboard/what-if", _defer("dashboard_pages", "losses")),

@@ -9,7 +9,7 @@ _TONES = {
     "good": ("healthy", "running", "ready", "reachable", "converged", "complete"),
     "busy": ("updating", "starting", "rolling back"),
     "warn": ("degraded", "paused", "pending", "restarting", "unknown", "drain", "pause", "rolled back"),
-    "bad": ("down", "failed", "rejected", "lost", "orphaned", "unreachable", "crash loop"),
+    "bad": ("down", "failed", "rejected", "lost", "orphaned", "unreachable", "unavailable", "crash loop"),
 }
 _TONE_BY_STATE = {state: tone for tone, states in _TONES.items() for state in states}
 

@@ -1,0 +1,100 @@
+"""The dashboard's page of volumes."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import NamedTuple
+from weakref import WeakKeyDictionary
+
+from swarm_agent.api.backend import Backend
+from swarm_agent.api.dashboard.serving import answered_with_a_page, headed
+from swarm_agent.api.extensions.volumes import load_volumes
+from swarm_agent.api.volume_views import SwarmVolumeView, VolumeCopyView
+from swarm_agent.control.diagnostics.managed_volumes import find_problems
+from swarm_agent.dashboard.layout import age, filter_rows, render
+from swarm_agent.http.server import Request, Response
+from swarm_agent.manager.overview import SwarmFacts
+from swarm_agent.store import Store
+
+SIZES_FRESH_S = 300.0  # measuring walks every volume, and a live page reloads up to twice a second
+
+
+@dataclass
+class _Sizes:
+    expires: float = -math.inf
+    by_copy: dict[tuple[str, str], int] = field(default_factory=dict)  # volume and node id
+
+
+class VolumeRow(NamedTuple):
+    volume: SwarmVolumeView
+    state: str
+    nodes: list[str]
+    services: list[str]
+    size: int | None
+    others: list[str]
+    backup_age: str
+    problems: list[str]
+
+
+_sizes: WeakKeyDictionary[Store, _Sizes] = WeakKeyDictionary()
+
+
+@answered_with_a_page
+async def volumes(backend: Backend, request: Request, facts: SwarmFacts) -> Response:
+    store, clock = backend.store, asyncio.get_running_loop().time()
+    sizes = _sizes.setdefault(store, _Sizes())
+    if measure := clock >= sizes.expires:
+        sizes.expires = clock + SIZES_FRESH_S
+    found = await load_volumes(backend, sizes=measure)
+    if measure:
+        sizes.by_copy = {(v.name, c.node_id): c.size for v in found for c in v.copies if c.size is not None}
+    problems: dict[str, list[str]] = {}
+    for service in store.services.all():
+        for finding in find_problems(store, service, backend.now()):
+            problems.setdefault(finding.entry.removeprefix("volume "), []).append(finding.what)
+    rows = [_build_row(v, sizes, [*v.warnings, *problems.get(v.name, ())], facts) for v in found]
+    query = request.query.get("q", "")
+    shown, notice = filter_rows(
+        rows, query, lambda r: (r.volume.name, r.state, *r.nodes, *r.services), lambda r: not r.problems
+    )
+    values = {"rows": shown, "total": len(rows), "unhealthy": sum(bool(row.problems) for row in rows)}
+    return headed(await asyncio.to_thread(render, "volumes", facts, notice=notice, query=query, **values))
+
+
+def _build_row(volume: SwarmVolumeView, sizes: _Sizes, problems: list[str], facts: SwarmFacts) -> VolumeRow:
+    main = [copy for copy in volume.copies if copy.state == "current"]
+    if not main and not volume.owner:
+        main = volume.copies
+    measured = [sizes.by_copy[key] for copy in main if (key := (volume.name, copy.node_id)) in sizes.by_copy]
+    services = sorted({*(name for c in main for name in c.services), *(c.service for c in volume.claims)})
+    down = {node.id for node in facts.nodes if node.state == "down"}
+    if volume.operation:
+        state = "updating"
+    elif all(copy.node_id in down for copy in main) or (volume.owner and not volume.owner_available):
+        state = "unavailable"
+    else:
+        state = "degraded" if problems else "healthy" if services else "no service"
+    backup = volume.last_backup
+    return VolumeRow(
+        volume,
+        state,
+        [volume.owner] if volume.owner else [copy.node for copy in main],
+        services,
+        sum(measured) if measured else None,
+        _describe_others(volume, main),
+        age(int(datetime.fromisoformat(backup.at).timestamp() * 1e9), facts.at) if backup else "",
+        problems,
+    )
+
+
+def _describe_others(volume: SwarmVolumeView, main: list[VolumeCopyView]) -> list[str]:
+    lines = []
+    for standby in volume.standbys:
+        lag = "no snapshot yet" if standby.lag_seconds is None else f"{standby.lag_seconds:.0f} s behind"
+        lines.append(f"{standby.node}: standby, {lag}")
+    lines += [f"{copy.node}: kept, {copy.reason}" for copy in volume.kept]
+    listed = {c.node_id for c in main} | {c.node_id for c in volume.kept if c.name == volume.name}
+    return lines + [f"{copy.node}: {copy.state}" for copy in volume.copies if copy.node_id not in listed]

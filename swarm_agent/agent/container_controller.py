@@ -29,6 +29,7 @@ from swarm_agent.network.model.contract import NODE_NETWORK_ID, ContainerNetwork
 from swarm_agent.objects import defaults, ports
 from swarm_agent.objects.driver_options import get_sysctls
 from swarm_agent.objects.errors import FailedPrecondition, SwarmError, Unavailable
+from swarm_agent.objects.handover import MIGRATION
 from swarm_agent.objects.records import ContainerStatus, Revision, Task
 
 log = logging.getLogger(__name__)
@@ -149,8 +150,9 @@ class ContainerController:
         await self._must_have_its_ports()
         spec = defaults.container(self.revision.template)
         pre_start = self.revision.pre_start.image if self.revision.pre_start is not None else ""
+        refresh = MIGRATION not in self.task.service_labels  # a migrating task keeps the image that it ran
         for image in filter(None, (spec.image, pre_start)):
-            await self._images.ensure(image, self._logins.get(image, ()))
+            await self._images.ensure(image, self._logins.get(image, ()), refresh=refresh)
         await self._make(container_name(self.task), lambda body: body)
         await self._inspect()
 

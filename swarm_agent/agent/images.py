@@ -23,15 +23,17 @@ class Images:
         self._pulls: dict[tuple[str, str], asyncio.Task[None]] = {}
         self._rest: dict[str, float] = {}
 
-    async def ensure(self, image: str, logins: Sequence[str] = ()) -> None:
+    async def ensure(self, image: str, logins: Sequence[str] = (), *, refresh: bool = True) -> None:
         """Make the image available. ``logins``: headers X-Registry-Auth; the next one is tried where a pull fails with the one before.
+
+        Without ``refresh``, a tag that is present is not looked up either.
 
         Raises:
             EngineError: the image is not present and cannot be pulled.
         """
         here = await self._present(image)
         reference = parse_image(image)
-        if here and (is_image_id(image) or (reference is not None and reference.digest)):
+        if here and (not refresh or is_image_id(image) or (reference is not None and reference.digest)):
             return
         now = asyncio.get_running_loop().time()
         if here and self._rest.get(image, 0.0) > now:

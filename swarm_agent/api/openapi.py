@@ -228,6 +228,20 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("POST", "/swarm-agent/tasks/{id}/exec/{exec}/start"): Operation("Start an exec instance and attach to it", STREAM, Json),
     ("POST", "/swarm-agent/tasks/{id}/exec/{exec}/resize"): Operation("Resize an exec instance's TTY", query=("h", "w")),
     ("GET", "/swarm-agent/tasks/{id}/exec/{exec}/json"): Operation("Inspect an exec instance", Json),
+    ("GET", "/swarm-agent/nodes/{id}/engine/info"):
+        Operation("Migration: get the system information of a node's engine", Json),
+    ("GET", "/swarm-agent/nodes/{id}/engine/containers"):
+        Operation("Migration: list a node's running containers", list[Json]),
+    ("GET", "/swarm-agent/nodes/{id}/engine/networks"):
+        Operation("Migration: list the networks of a node's engine", list[Json]),
+    ("POST", "/swarm-agent/nodes/{id}/engine/leave"):
+        Operation("Migration: make a node's engine leave Docker Swarm"),
+    ("POST", "/swarm-agent/nodes/{id}/engine/secret-reader"):
+        Operation("Migration: import the secret reader's image from a tar archive", Json),
+    ("DELETE", "/swarm-agent/nodes/{id}/engine/secret-reader"):
+        Operation("Migration: remove the secret reader's image", list[Json]),
+    ("POST", "/swarm-agent/nodes/{id}/engine/secret-reader/attach"):
+        Operation("Migration: stream the secret reader's output", STREAM, query=("container",)),
 }  # fmt: skip
 CALLS |= {
     (method, f"/swarm-agent/dry-run{path}"): call._replace(what=f"Dry run: {call.what}")

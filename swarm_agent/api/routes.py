@@ -25,6 +25,7 @@ backup = DeferredHandlers("api.extensions.backup")
 explain = DeferredHandlers("api.extensions.explain")
 logins = DeferredHandlers("api.extensions.logins")
 mutes = DeferredHandlers("api.extensions.mutes")
+node_engine = DeferredHandlers("api.extensions.node_engine")
 progress = DeferredHandlers("api.extensions.progress")
 revisions = DeferredHandlers("api.extensions.revisions")
 stacks = DeferredHandlers("api.extensions.stacks")
@@ -228,6 +229,20 @@ ROUTES: tuple[ApiRoute, ...] = (
     _route(Where.MANAGER, "POST", "/swarm-agent/tasks/{id}/exec/{exec}/start", task_exec.start),
     _route(Where.MANAGER, "POST", "/swarm-agent/tasks/{id}/exec/{exec}/resize", task_exec.resize),
     _route(Where.MANAGER, "GET", "/swarm-agent/tasks/{id}/exec/{exec}/json", task_exec.inspect),
+    _route(Where.MANAGER, "GET", "/swarm-agent/nodes/{id}/engine/info", node_engine.get_info),
+    _route(Where.MANAGER, "GET", "/swarm-agent/nodes/{id}/engine/containers", node_engine.list_containers),
+    _route(Where.MANAGER, "GET", "/swarm-agent/nodes/{id}/engine/networks", node_engine.list_networks),
+    _route(Where.MANAGER, "POST", "/swarm-agent/nodes/{id}/engine/leave", node_engine.leave),
+    _route(Where.MANAGER, "POST", "/swarm-agent/nodes/{id}/engine/secret-reader", node_engine.load_reader),
+    _route(
+        Where.MANAGER, "DELETE", "/swarm-agent/nodes/{id}/engine/secret-reader", node_engine.remove_reader
+    ),
+    _route(
+        Where.MANAGER,
+        "POST",
+        "/swarm-agent/nodes/{id}/engine/secret-reader/attach",
+        node_engine.attach_reader,
+    ),
 )
 _BY_METHOD = {method: [r for r in ROUTES if r.method == method] for method in {r.method for r in ROUTES}}
 

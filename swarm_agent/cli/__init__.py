@@ -13,6 +13,7 @@ from swarm_agent.cli import (
     dashboard,
     doctor,
     logins,
+    migrate,
     plot,
     secrets,
     services,
@@ -97,6 +98,7 @@ def arguments_parser() -> argparse.ArgumentParser:
     secrets.register(commands)
     volumes.register(commands)
     logins.register(commands)
+    migrate.register(commands)
     doctor.register(commands)
     what_if.register(commands)
     dashboard.register(commands)

@@ -36,13 +36,18 @@ class Failed(Exception):
 class ApiConnection(http.client.HTTPConnection):
     """``path``: the socket's, or ``ssh://[USER@]HOST[:PORT]`` for that of another host's agent."""
 
-    def __init__(self, path: str, patience_s: float = PATIENCE_S) -> None:
+    def __init__(self, path: str, patience_s: float = PATIENCE_S, remote_socket: str = "") -> None:
         super().__init__("agent", timeout=patience_s)
         self._path = path
+        self._remote_socket = remote_socket  # over SSH, instead of the agent's
 
     def connect(self) -> None:
         if self._path.startswith((SSH, CONTEXT)):
-            self.sock = _over_ssh(self._path) if self._path.startswith(SSH) else _dial_context(self._path)
+            self.sock = (
+                _over_ssh(self._path, self._remote_socket)
+                if self._path.startswith(SSH)
+                else _dial_context(self._path)
+            )
             self.sock.settimeout(self.timeout)
             return
         self.sock = socket.socket(socket.AF_UNIX)
@@ -50,7 +55,7 @@ class ApiConnection(http.client.HTTPConnection):
         self.sock.connect(self._path)
 
 
-def _over_ssh(url: str) -> socket.socket:
+def _over_ssh(url: str, remote_socket: str = "") -> socket.socket:
     """A connection with the agent's socket on another host, as the docker command makes one: ssh keeps to its own configuration, and says itself what fails.
 
     Raises:
@@ -65,7 +70,7 @@ def _over_ssh(url: str) -> socket.socket:
         raise Failed(f"{url} is not like ssh://USER@HOST or ssh://HOST:PORT")
     words = ["ssh", "-T", "-o", "ConnectTimeout=30"]
     words += [*(("-l", parts.username) if parts.username else ()), *(("-p", str(port)) if port else ())]
-    remote = f"docker --host unix://{AgentConfig().socket} system dial-stdio"
+    remote = f"docker --host unix://{remote_socket or AgentConfig().socket} system dial-stdio"
     return _open_tunnel([*words, "--", name, remote])
 
 

@@ -9,7 +9,7 @@ import textwrap
 from collections.abc import Iterator
 
 GROUPS = {
-    "Deploy": "stack plan revisions rollback pause run rebalance",
+    "Deploy": "stack plan revisions rollback pause run rebalance migrate",
     "Data": "volume secret config registry backup restore",
     "Monitor": "status versions top stats logs dashboard plot audit",
     "Troubleshoot": "doctor why history drain exec whatif net log-level",
@@ -24,6 +24,8 @@ EXAMPLES = {
     "plan": ("web --image nginx:1.27 --replicas 5",),
     "rollback": ("web --to 3 --wait",),
     "rebalance": ("web", "--apply --wait"),
+    "migrate check": ("--from ssh://root@manager-1 --inventory inventories/mine/hosts.yml",),
+    "migrate switch": ("shop --overlap shop_proxy", "--all --check"),
     "secret set": ("db_password password.txt",),
     "config set": ("nginx_conf nginx.conf",),
     "registry login": ("-u deploy --password-stdin registry.example.com < token.txt",),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from swarm_agent.control.transaction import Transaction
-from swarm_agent.objects import defaults
+from swarm_agent.objects import defaults, handover
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.options import options
 from swarm_agent.objects.records import Node, Service, Task, TaskStatus
@@ -52,6 +52,9 @@ def make(
         iteration=service.job.iteration if service.job is not None else 0,
         cause=cause,
     )
+    if service.spec.labels.get(handover.MIGRATION) == handover.COMPLETED:
+        status = TaskStatus(state=TaskState.COMPLETE, message="completed in Docker Swarm", timestamp=p.now)
+        task = msgspec.structs.replace(task, status=status)
     p.put(task)
     return task
 

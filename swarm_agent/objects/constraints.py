@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from swarm_agent.objects.errors import SwarmError
+from swarm_agent.objects.handover import DOCKER_NODE_ID
 from swarm_agent.objects.records import Node
 
 _KEY = re.compile(r"(?i)[a-z_][a-z0-9\-_.]+")
@@ -78,6 +79,8 @@ def _look_up(constraint: Constraint, node: Node) -> bool | None:
         return None
     if constraint.key.lower() == "node.ip":
         return _ip_matches(found, constraint.value)
+    if constraint.key.lower() == "node.id":
+        return constraint.value.lower() in (found.lower(), node.spec.labels.get(DOCKER_NODE_ID))
     return found.lower() == constraint.value.lower()
 
 

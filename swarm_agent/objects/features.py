@@ -56,6 +56,7 @@ LEVELS: dict[int, Level] = {
     LEVEL_5: Level(
         (
             "moving, backing up and replicating volumes",
+            "the completed tasks and former node ids of a migrated Docker Swarm",
             "the handover of published ports from and to a Docker Swarm",
             "longer timeouts for slow hosts",
             # one line for each addition

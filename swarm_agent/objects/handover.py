@@ -10,6 +10,12 @@ import re
 
 LABEL = "swarm-agent.publish.handover"
 NONE, ALL = "none", "all"
+MIGRATION = "swarm-agent-migration"
+"""The label of a service that ``swarmctl migrate`` is moving, and the name of its journal, a config."""
+DOCKER_NODE_ID = "swarm-agent.docker-node-id"
+"""Node label: the id that the host had in Docker Swarm, which ``node.id`` constraints still match."""
+COMPLETED = '{"Completed": true}'
+"""While ``MIGRATION`` has this value, new tasks are created as complete: they have run in Docker Swarm."""
 
 STANDBY = "standby"  # Docker gets the new connections
 SERVING = "serving"

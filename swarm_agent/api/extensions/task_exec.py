@@ -67,10 +67,13 @@ def _task(backend: Backend, wanted: str) -> Task:
 async def _pass(backend: Backend, request: Request, task: Task, path: str) -> object:
     query = request.target.partition("?")[2]
     target = f"{path}{'?' if query else ''}{query}".encode("latin-1")
-    if task.node_id == backend.node_id:
-        engine = await EngineConnection.open(backend.engine.socket_path)
-    else:
-        sock = await backend.engine_of(task.node_id)
-        engine = EngineConnection(*await open_streams(sock, limit=MAX_HEAD))
-        engine.is_broken = lambda: isinstance(sock, TunnelSocket) and sock.broken
-    return await pass_to(engine, request, target)
+    return await pass_to(await connect_engine(backend, task.node_id), request, target)
+
+
+async def connect_engine(backend: Backend, node_id: str) -> EngineConnection:
+    if node_id == backend.node_id:
+        return await EngineConnection.open(backend.engine.socket_path)
+    sock = await backend.engine_of(node_id)
+    engine = EngineConnection(*await open_streams(sock, limit=MAX_HEAD))
+    engine.is_broken = lambda: isinstance(sock, TunnelSocket) and sock.broken
+    return engine

@@ -106,7 +106,7 @@ def test_answers_fit(tmp_path: Path) -> None:
         names = {"nodes": NODE_ID, "tasks": task, "secrets": "key", "configs": "key", "networks": "net", "stacks": "shop", "ports": "8080"}  # fmt: skip
         asked = 0
         for (method, path), call in CALLS.items():
-            if method != "GET" or isinstance(call.gives, str) or "/exec/" in path:
+            if method != "GET" or isinstance(call.gives, str) or "/exec/" in path or "/engine/" in path:
                 continue
             if path.endswith("/backups"):  # needs a node's session
                 continue

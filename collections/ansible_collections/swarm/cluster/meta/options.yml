@@ -101,3 +101,39 @@ reset:
     description: Drain timeout in seconds.
     type: int
     default: 600
+migrate:
+  cluster_step:
+    description: The step of the migration from Docker Swarm. C(finish) cannot be undone.
+    type: str
+    choices: [check, install, import, switch, back, finish]
+    default: check
+  cluster_groups:
+    description: For C(switch) and C(back), the groups, or any of their stacks or services, or C(all).
+    type: list
+    elements: str
+  cluster_accept:
+    description: Blockers to accept, as C(CODE) or C(CODE:NAME).
+    type: list
+    elements: str
+  cluster_overlap:
+    description: Stateless services whose single replica may briefly run in both swarms.
+    type: list
+    elements: str
+  cluster_stop_first:
+    description: Further services that must never run in both swarms at once.
+    type: list
+    elements: str
+  cluster_drain:
+    description: Seconds for open connections to finish.
+    type: int
+    default: 30
+  cluster_timeout:
+    description: Limit of each wait, as for healthy tasks, in seconds.
+    type: int
+    default: 300
+  cluster_inventory:
+    description: The inventory file that C(check) writes, unless it exists. Without a group C(managers), C(hosts.yml).
+    type: path
+  cluster_report:
+    description: A file for the result of a successful step, as JSON.
+    type: path

@@ -1,0 +1,82 @@
+---
+# Moves a running Docker Swarm here, or back, one cluster_step at a time. See docs/migrating.md.
+- name: Migrate from Docker Swarm
+  # The first check has no inventory yet: --inventory root@MANAGER,
+  hosts: "{{ 'managers' if groups.managers | default([]) else 'all' }}"
+  gather_facts: false
+  any_errors_fatal: true
+  vars:
+    cluster_current_step: "{{ cluster_step | default('check') }}"
+  tasks:
+    - name: Check the options
+      swarm.cluster.swarm_inventory:
+        playbook: migrate
+      run_once: true
+
+    - name: Select a manager
+      ansible.builtin.include_tasks: tasks/select_manager.yml
+      vars:
+        cluster_candidates: "{{ ansible_play_hosts }}"
+      when: cluster_current_step != 'install'
+
+    - name: Run the step {{ cluster_current_step }}
+      swarm.cluster.swarm_takeover:
+        step: "{{ cluster_current_step }}"
+        groups: "{{ cluster_groups | default(omit) }}"
+        accept: "{{ cluster_accept | default(omit) }}"
+        overlap: "{{ cluster_overlap | default(omit) }}"
+        stop_first: "{{ cluster_stop_first | default(omit) }}"
+        drain: "{{ cluster_drain | default(omit) }}"
+        timeout: "{{ cluster_timeout | default(omit) }}"
+        engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
+        source: "{{ swarm_agent_source | default(omit) }}"
+      delegate_to: "{{ cluster_manager | default('') or inventory_hostname }}"
+      run_once: true
+      register: cluster_migrated
+      when: cluster_current_step != 'install'
+
+    - name: Show the groups
+      ansible.builtin.debug:
+        msg: "{{ cluster_migrated.summary | join('\n') }}"
+      run_once: true
+      when: cluster_migrated.summary | default([]) | length > 0
+
+    - name: Write files on the controller
+      ansible.builtin.copy:
+        content: "{{ item.content }}"
+        dest: "{{ item.path | expanduser | realpath }}"
+        force: "{{ item.replace }}"
+        mode: "0644"
+      loop:
+        - path: "{{ cluster_inventory | default('hosts.yml') }}"
+          content: "{{ cluster_migrated.report.Inventory | default({}) | to_nice_yaml(indent=2) }}"
+          replace: false
+          wanted: "{{ cluster_current_step == 'check' and (cluster_inventory is defined or 'managers' not in groups) }}"
+        - path: "{{ cluster_report | default('') }}"
+          content: "{{ cluster_migrated.report | default({}) | to_nice_json }}"
+          replace: true
+          wanted: "{{ cluster_report is defined }}"
+      loop_control:
+        label: "{{ item.path }}"
+      vars:
+        ansible_become: false
+        ansible_python_interpreter: "{{ ansible_playbook_python }}"
+      delegate_to: localhost
+      run_once: true
+      when: item.wanted
+
+- name: Choose the mode of the hosts
+  hosts: "{{ 'managers:workers' if cluster_step | default('') == 'install' else '!all' }}"
+  gather_facts: false
+  tasks:
+    - name: Share the engines with Docker Swarm
+      ansible.builtin.set_fact:
+        swarm_engine_guest: true
+        swarm_agent_socket: own
+
+- name: Install beside Docker Swarm, or end guest mode
+  ansible.builtin.import_playbook: site.yml
+  vars:
+    cluster_playbook: migrate
+  # In check mode the hosts have not left, so site.yml would reject them.
+  when: cluster_step | default('') == 'install' or (cluster_step | default('') == 'finish' and not ansible_check_mode)

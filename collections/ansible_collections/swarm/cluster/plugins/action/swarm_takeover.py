@@ -1,0 +1,53 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Send the migration's code with the module, so that the check needs no agent, and show its progress."""
+
+from __future__ import annotations
+
+import base64
+import io
+import zipfile
+from pathlib import Path
+from typing import Any
+
+from ansible.plugins.action import ActionBase
+from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source
+
+_SHARED = ("__init__.py", "objects/__init__.py", "objects/handover.py", "objects/images.py")
+
+
+def find_source() -> Path:
+    """As the role swarm_agent finds it."""
+    collection = Path(__file__).resolve().parents[2]
+    bundled = collection / "roles/swarm_agent/files/dist"
+    return bundled if bundled.is_dir() else (collection / "../../../..").resolve()
+
+
+def build_program(source: Any) -> bytes:
+    """A zip application with the package ``swarm_agent.takeover``."""
+    package = (zipfile.Path(source.wheel) if source.wheel else source.path) / "swarm_agent"
+    names = [
+        f"takeover/{file.name}" for file in (package / "takeover").iterdir() if file.name.endswith(".py")
+    ]
+    program = io.BytesIO()
+    with zipfile.ZipFile(program, "w", zipfile.ZIP_DEFLATED) as archive:
+        for name in (*_SHARED, *names):
+            target = "__main__.py" if name.endswith("__main__.py") else f"swarm_agent/{name}"
+            archive.writestr(target, (package / name).read_bytes())
+    return program.getvalue()
+
+
+class ActionModule(ActionBase):
+    _supports_check_mode = True
+
+    def run(self, tmp: None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
+        super().run(tmp, task_vars)
+        program = build_program(Source(self._task.args.get("source") or find_source()))
+        extra, shown = {"program": base64.b64encode(program).decode()}, 0
+        while True:
+            result = dict(self._execute_module(module_args={**self._task.args, **extra}, task_vars=task_vars))
+            log = result.pop("log", [])
+            for line in log[shown:]:
+                self._display.display(line)
+            if "job" not in result:
+                return result
+            extra, shown = {"job": result["job"]}, len(log)

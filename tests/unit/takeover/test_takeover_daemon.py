@@ -1,0 +1,63 @@
+"""What the daemon does for a migration."""
+
+import pytest
+
+from swarm_agent.agent.images import Images
+from swarm_agent.objects.constraints import node_matches
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.handover import COMPLETED, DOCKER_NODE_ID, MIGRATION
+from swarm_agent.objects.normalise import normalise
+from swarm_agent.objects.records import Config, Node
+from swarm_agent.objects.specs import ConfigSpec, NodeSpec, RestartPolicy, ServiceMode
+from tests.lib.model_cluster import ModelCluster
+from tests.lib.specs import a_spec
+from tests.lib.virtual_loop import run
+from tests.unit.api.backend_double import play
+
+
+@pytest.mark.parametrize("mode", [None, normalise({"Global": {}}, ServiceMode)])
+@pytest.mark.parametrize("condition", ["none", "on-failure"])
+def test_completed_service_runs_only_after_a_change(mode, condition):
+    cluster = ModelCluster.of("n1", "n2")
+    common = {"replicas": 2, "mode": mode, "restart_policy": RestartPolicy(condition=condition)}
+    id_ = cluster.create(a_spec(labels={MIGRATION: COMPLETED}, **common))
+    cluster.settle()
+    cluster.update(id_, a_spec(**common))
+    cluster.new_leader()
+    cluster.advance(600)
+    assert [(t.status.state, t.node_id) for t in cluster.tasks(id_, live=False)] == [
+        (TaskState.COMPLETE, "")
+    ] * 2
+    cluster.update(id_, a_spec(image="web:2", **common))
+    cluster.advance(600)
+    assert len(cluster.running(id_)) == 2
+
+
+def test_constraint_matches_both_node_ids():
+    node = Node(id="new", spec=NodeSpec(labels={DOCKER_NODE_ID: "old"}))
+    tests = ("==new", "==old", "!=old", "==other")
+    assert [node_matches((f"node.id{test}",), node) for test in tests] == [True, True, False, False]
+
+
+def test_present_tag_is_not_pulled_without_refresh():
+    calls = []
+
+    class Engine:
+        async def call(self, _, path):
+            calls.append(path)
+
+    run(Images(Engine()).ensure("web:1", refresh=False))
+    assert calls == ["/images/web:1/json"]
+
+
+def test_engine_is_changed_only_during_a_migration(tmp_path):
+    async def scenario(home):
+        path = "/swarm-agent/nodes/far/engine"
+        home.backend.put(Node(id="far", spec=NodeSpec()))
+        assert (await home.ask("POST", f"{path}/leave"))[0] == 403
+        home.backend.put(Config(id="c1", spec=ConfigSpec(name=MIGRATION)))
+        assert (await home.ask("POST", f"{path}/secret-reader/attach?container=web"))[0] == 400
+        await home.ask("POST", f"{path}/leave")
+        assert home.engine.asked() == ["POST /swarm/leave?force=1"]
+
+    play(tmp_path, scenario)

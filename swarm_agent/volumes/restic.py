@@ -25,6 +25,7 @@ from swarm_agent.volumes.processes import VolumeError
 TAG = "swarm-agent"
 DUMP = "dump"
 OPEN_TIMEOUT_S = 60.0  # restic itself retries an unavailable backend for up to 15 minutes
+_UNPROTECTED = ("choom", "-n", "1000", "--")  # under memory pressure, restic goes before a task
 _NOT_FOUND = re.compile("does not exist|no such file|not ?found", re.IGNORECASE)
 
 
@@ -54,6 +55,7 @@ class ResticRepository:
             "HOME": str(Path.home()),  # for the configuration of ssh and rclone
             "RESTIC_CACHE_DIR": str(cache),
             "RESTIC_PROGRESS_FPS": "1",
+            "GOMAXPROCS": str(max(1, (os.cpu_count() or 1) // 2)),  # the agent's cgroup outweighs tasks
             **build_environment(self.location, password, variables),
         }
 
@@ -157,7 +159,7 @@ class ResticRepository:
         ca = self._environment.get("RESTIC_CACERT")  # restic 0.14 has only the flag
         command = ["restic", *([f"--cacert={ca}"] if ca else []), *argv]
         try:
-            return await processes.run(command, env=self._environment, **options)
+            return await processes.run(command, env=self._environment, prefix=_UNPROTECTED, **options)
         except VolumeError as error:
             raise self._translate(str(error)) from None
 

@@ -189,7 +189,9 @@ def _update_claims(
         if replaced:
             changed = replace(changed, current=current, confirmed=exists, awaits_host=False)
         if replaced and operation.kind != "adopt":
-            changed = replace(changed, restored=False)
+            # a restored swarm took the new copy for an unknown one when the node first reported it
+            previous = tuple(c for c in claim.previous if not (c.untracked and c.node_id == new.owner))
+            changed = replace(changed, restored=False, previous=previous)
         tx.put(changed)
 
 

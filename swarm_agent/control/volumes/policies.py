@@ -169,6 +169,8 @@ class VolumePolicyPass:
         node = view.nodes.get(standby.node_id)
         if node is None or managed.is_evacuating(node) or "btrfs" not in node.description.volume_tools:
             return False
+        if lost_node(node) and standby.epoch != self._volume.epoch:
+            return False  # it has no snapshot that is worth waiting for
         if lost_node(node) and self._is_due(standby.attempted_at + self._policy.interval + STANDBY_TIMEOUT):
             return False
         revisions = (

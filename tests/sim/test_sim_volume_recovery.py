@@ -1,0 +1,53 @@
+"""A swarm is restored on new hosts: a task waits for its volume, and continues from the backup."""
+
+import asyncio
+import math
+
+import pytest
+
+from swarm_agent.objects.specs import RecoverOptions
+from tests.sim.test_sim_life import KEY
+from tests.sim.test_sim_volumes import BACKED_UP, PREFIX, REPLICATED, simulate
+
+pytestmark = pytest.mark.slow
+
+
+async def recover(world, labels, step, remove_nodes):
+    cluster = world.cluster
+    await world.deploy(labels | {f"{PREFIX}backup.schedule": "@yearly"})
+    assert await world.run("backup") == ""
+    if step:  # the swarm's backup then contains a running operation
+        await world.request("backup")
+        await world.reach(step)
+    old = cluster["m1"]
+    archive = b"".join(await old.process.run(old.daemon.backup(KEY)))
+    former = [host.node_id for host in cluster.hosts.values()]
+    for host in cluster.hosts.values():
+        await host.power_cut()
+    world.max_loss_s = math.inf  # an empty volume is still a violation
+
+    new = cluster.add_host("m2")
+    await new.process.run(new.daemon.recover(RecoverOptions(advertise_addr=new.addr), archive, KEY))
+    await cluster.any_leader()
+    for name in ("w3", "w4"):
+        await cluster.join(cluster.add_host(name), "Worker")
+    await world.until("the owner is lost", lambda: world.record.lost_at and not world.record.operation)
+    for node_id in former if remove_nodes else ():
+        await cluster.api("DELETE", f"/nodes/{node_id}", query="force=1")
+    await asyncio.sleep(10)
+    assert not world.owner
+    assert "swarmctl volume restore data" in await world.explain()
+
+    assert await world.run("restore", Force=not remove_nodes) == ""
+    if world.record.replicated:
+        await world.until(
+            "a new standby", lambda: any(s.epoch == world.record.epoch for s in world.record.standbys)
+        )
+    assert await world.run("backup") == ""
+    assert await world.list_findings() == {}
+
+
+@pytest.mark.parametrize("remove_nodes", [False, True])
+@pytest.mark.parametrize(("labels", "step"), [(BACKED_UP, "backup"), (BACKED_UP | REPLICATED, "")])
+def test_task_continues_from_its_backup(labels, step, remove_nodes):
+    simulate(recover, labels, step, remove_nodes)

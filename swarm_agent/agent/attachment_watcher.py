@@ -14,7 +14,7 @@ from functools import partial
 from typing import NamedTuple
 
 from swarm_agent.agent.attached_container import AttachedContainer, Json, read_address
-from swarm_agent.agent.attachment_client import LeaderRefused
+from swarm_agent.agent.attachment_client import APPLY_TIMEOUT_S, LeaderRefused
 from swarm_agent.agent.attachments import ENGINE_28, Attachments, tolerate_failure
 from swarm_agent.agent.engine_client import Engine, EngineError, json_lines
 from swarm_agent.network.host.engine_networks import BESIDE, GATEWAY, parse_network_id
@@ -65,7 +65,8 @@ class AttachmentWatcher:
     async def flush(self) -> None:
         """Report the containers that have just ended, so that their addresses and networks are free."""
         if self._active:
-            async with tolerate_failure():
+            # The caller fails without the result, and a busy host has other containers to sync first.
+            async with tolerate_failure(APPLY_TIMEOUT_S):
                 await self.reconcile(restart=False)
             self._changed.set()
 

@@ -15,6 +15,7 @@ from urllib.parse import quote
 
 import msgspec
 
+from swarm_agent import slowness
 from swarm_agent.agent.attached_container import (
     AttachedContainer,
     EndpointRequest,
@@ -41,10 +42,10 @@ ENGINE_28 = (1, 48)  # its API version
 
 
 @contextlib.asynccontextmanager
-async def tolerate_failure() -> AsyncIterator[None]:
+async def tolerate_failure(timeout_s: float | None = None) -> AsyncIterator[None]:
     """For updates that the watcher repeats: containers must stop and restart without a leader."""
     try:
-        async with asyncio.timeout(REPORT_TIMEOUT_S):
+        async with slowness.timeout(timeout_s or REPORT_TIMEOUT_S):
             yield
     except (SwarmError, OSError) as err:
         log.info("cannot update a container's attachment now: %s", str(err) or "timeout")

@@ -265,6 +265,23 @@ def test_attachment_without_a_container_is_released(tmp_path, monkeypatch):
     story(tmp_path, scenario)
 
 
+def test_fixed_address_of_a_removed_container_is_freed_on_a_busy_host(tmp_path, monkeypatch):
+    async def scenario(a):
+        await a.client.update("removed", "removed", "running", [WantedNetwork("open", "10.7.0.77")])
+        await a.create(endpoint={"IPAMConfig": {"IPv4Address": "10.7.0.77"}})
+
+        async def list_slowly(call):
+            await asyncio.sleep(0.05)
+            await a._list(call)
+
+        a.home.engine.answers["/containers/json"] = list_slowly
+        monkeypatch.setattr("swarm_agent.agent.attachments.REPORT_TIMEOUT_S", 0.01)
+        await a.call("start")
+        assert [(row.name, row.networks[0].address) for row in a.rows] == [("plain", "10.7.0.77/24")]
+
+    story(tmp_path, scenario)
+
+
 def test_broken_container_does_not_block_the_restart_of_another(tmp_path):
     async def scenario(a):
         await a.create({"RestartPolicy": {"Name": "always"}})

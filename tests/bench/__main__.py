@@ -24,7 +24,19 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from tests.bench import api, dashboard, dispatcher, loop, network, playbook, raft, scale, scheduler, usage
+from tests.bench import (
+    api,
+    capacity,
+    dashboard,
+    dispatcher,
+    loop,
+    network,
+    playbook,
+    raft,
+    scale,
+    scheduler,
+    usage,
+)
 from tests.bench.report import render
 from tests.bench.sections import sections
 from tests.bench.subjects import Docker, Ours, Subject, cpu_seconds, floor, pss_mb, timed
@@ -232,6 +244,7 @@ def main() -> None:
         "dispatcher": dispatcher.main,
         "network": network.main,
         "api": api.main,
+        "capacity": capacity.main,
         "dashboard": dashboard.main,
         "playbook": playbook.main,
         "scale": scale.main,

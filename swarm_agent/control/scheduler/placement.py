@@ -14,10 +14,13 @@ from swarm_agent.control.controller import Controller, Wanted
 from swarm_agent.control.memory import Memory
 from swarm_agent.control.scheduler.rejections import ADDRESS
 from swarm_agent.control.scheduler.scheduler import pend, place
+from swarm_agent.control.scheduler.unschedulable import NodeDependency, UnschedulableTasks
 from swarm_agent.control.tasks import live, same_for_tasks
 from swarm_agent.control.transaction import RESCHEDULE, Key, KeyKind, Transaction
+from swarm_agent.objects import defaults, encryption
 from swarm_agent.objects.enums import TaskState
-from swarm_agent.objects.records import Attachment, Network, Node, Service, Task
+from swarm_agent.objects.records import Attachment, Cluster, Network, Node, Service, Task
+from swarm_agent.objects.volumes import list_mounts
 from swarm_agent.store import Change, Store
 
 MAX_PLACED = 1000  # tasks per pass, including waiting ones that are tried again
@@ -38,13 +41,14 @@ class PlacementController(Controller):
     """Places tasks at the end of each pass. Its keys stand for all waiting tasks, or for those that one kind of change may help."""
 
     kind = KeyKind.PENDING
-    watches = (Service, Node, Network, Attachment)
+    watches = (Service, Node, Network, Attachment, Cluster)
 
     def __init__(self, store: Store, memory: Memory) -> None:
         super().__init__(store, memory)
         self._waiting: dict[str, None] = {}  # ids of tasks without a node that must be tried again
         # ids of tasks that no node accepted, by the kind of change after which they are tried again
         self._helped_by: dict[Key, dict[str, None]] = {key: {} for key in _HELPS}
+        self._unschedulable = UnschedulableTasks()
 
     @property
     def waiting(self) -> bool:
@@ -58,18 +62,13 @@ class PlacementController(Controller):
         match change.row:
             case Service():
                 return self._of_service(change)
-            case Node() as node:
-                if (
-                    change.old is not None
-                    and change.new is not None
-                    and same_for_tasks(change.old, change.new)
-                ):
-                    return ()
-                self.memory.node_changed(node.id)
-                return (RESCHEDULE,)
+            case Node():
+                return self._handle_node(change)
+            case Cluster():
+                return (RESCHEDULE,) if encryption.of_all(change.old) != encryption.of_all(change.new) else ()
             case Network() as network if network.spec.ingress:
                 self.memory.rankings.forget_requirements()  # it may be encrypted, or not any more
-                return self._if_it_helps(OTHERS_CHANGED)
+                return (RESCHEDULE,)
             case Attachment() if change.old is None:  # takes addresses, and frees none
                 return ()
             case _:
@@ -86,6 +85,16 @@ class PlacementController(Controller):
             return self._if_it_helps(TASK_ENDED)
         return self._if_it_helps(OTHERS_CHANGED) if self.memory.rankings.is_awaited(change.row) else ()
 
+    def _handle_node(self, change: Change) -> Iterable[Wanted]:
+        old, new = change.old, change.new
+        if old is None or new is None:  # all pending reasons count the nodes
+            self.memory.node_changed(change.row.id)
+            return (RESCHEDULE,)
+        if not same_for_tasks(old, new):
+            self.memory.node_changed(new.id)
+            self._waiting |= self._unschedulable.find_affected(old, new)
+        return ()
+
     def _of_service(self, change: Change) -> Iterable[Wanted]:
         """Queues its own waiting tasks if they may now go elsewhere."""
         old, new = change.old, change.new
@@ -101,6 +110,7 @@ class PlacementController(Controller):
 
     def _is_tried(self, task_id: str, codes: Sequence[str]) -> None:
         """Remember what may help a task that was refused for these reasons; none if it does not wait."""
+        self._unschedulable.discard(task_id)
         for key, helped in self._helped_by.items():
             if _HELPS[key].isdisjoint(codes):
                 helped.pop(task_id, None)
@@ -147,6 +157,20 @@ class PlacementController(Controller):
             self._is_tried(
                 id_, () if task is None or task.node_id else [reason.code for reason in task.reasons]
             )
+            if task is not None and not task.node_id and live(task) and task.service_id not in p.quarantined:
+                self._record_unschedulable(p, task)
+
+    def _record_unschedulable(self, p: Transaction, task: Task) -> None:
+        revision, service = p.view.revisions.get(task.revision_id), p.view.services.get(task.service_id)
+        if revision is None or service is None or task.id in self._waiting:
+            return
+        p.view.group(service.id)
+        dependency = NodeDependency(
+            self.memory.rankings.requirements(revision, p.view),
+            defaults.constraints(service.spec.task_template),
+            broad=bool(list_mounts(revision.template)) or any(r.code == ADDRESS for r in task.reasons),
+        )
+        self._unschedulable.add(task.id, dependency)
 
 
 def _frees_something(old: Task | None, new: Task | None) -> bool:

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from swarm_agent.objects.records import HostNet, Network, Node
 from swarm_agent.objects.underlay import NODE_NETWORK, VXLAN_PORT, Underlay
-from swarm_agent.store.uniqueness import all_subnets_of
+from swarm_agent.store.uniqueness import all_subnets_of, parse_span
 
 IPNetwork = ipaddress.IPv4Network | ipaddress.IPv6Network
 
@@ -66,23 +66,20 @@ def free(
     Raises:
         Exhausted: there is no free block.
     """
-    ours = [ipaddress.IPv4Network(subnet) for subnet in taken]
-    used = by_hosts(nodes)
-    connected = [u.subnet for u in used if u.connected]
-    addresses = [
-        ipaddress.IPv4Network(f"{address}/{size}", strict=False)
-        for node in nodes
-        for address in node.description.addresses
-    ]
-    for avoided in ([u.subnet for u in used], connected, addresses):
+    ours = list(taken)
+    hosts = [node.description for node in nodes]
+    used = {s.subnet for host in hosts for s in host.subnets}
+    connected = (s.subnet for host in hosts for s in host.subnets if s.connected)
+    addresses = (address for host in hosts for address in host.addresses)
+    for avoided in (used, connected, addresses):
         found = _free([*ours, *avoided], pools, size)
         if found is not None:
             return found
     raise Exhausted("no free subnet in the default address pools")
 
 
-def _free(taken: list[IPNetwork], pools: tuple[str, ...], size: int) -> ipaddress.IPv4Network | None:
-    spans = sorted((int(t.network_address), int(t.broadcast_address)) for t in taken if t.version == 4)
+def _free(taken: list[str], pools: tuple[str, ...], size: int) -> ipaddress.IPv4Network | None:
+    spans = sorted((first, last) for version, first, last in map(parse_span, taken) if version == 4)
     length = 1 << (32 - size)
     for text in pools:
         pool = ipaddress.IPv4Network(text)

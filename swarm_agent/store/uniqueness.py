@@ -6,6 +6,7 @@ find a name free, the second write is rejected, even across a change of leaders.
 
 from __future__ import annotations
 
+import functools
 import ipaddress
 from typing import Any, NamedTuple
 
@@ -56,16 +57,25 @@ def _claim(port: PortConfig) -> tuple[PortKey, str]:
     return (defaults.protocol(port), port.published_port or 0), defaults.publish_mode(port)
 
 
+@functools.lru_cache(maxsize=16384)  # each new network is compared with all others
+def parse_span(subnet: str) -> tuple[int, int, int]:
+    """The IP version of a subnet, and its first and last address."""
+    parsed = ipaddress.ip_network(subnet)
+    return parsed.version, int(parsed.network_address), int(parsed.broadcast_address)
+
+
 def overlapping(networks: Rows[Network], wanted: Network) -> Network | None:
     """Another network of which a subnet overlaps an allocated or requested subnet of ``wanted``."""
-    subnets = [ipaddress.ip_network(subnet) for subnet in all_subnets_of(wanted)]
+    subnets = [parse_span(subnet) for subnet in all_subnets_of(wanted)]
     for other in networks.all() if subnets else ():
-        if other.id != wanted.id and any(
-            subnet.overlaps(ipaddress.ip_network(taken))
-            for taken in all_subnets_of(other)
-            for subnet in subnets
-        ):
-            return other
+        if other.id == wanted.id:
+            continue
+        allocated = [text for one in other.subnets for text in (one.subnet, one.subnet6) if text]
+        for taken in allocated if other.subnets else all_subnets_of(other):
+            version, first, last = parse_span(taken)
+            for own_version, own_first, own_last in subnets:
+                if version == own_version and first <= own_last and own_first <= last:
+                    return other
     return None
 
 

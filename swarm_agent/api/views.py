@@ -45,6 +45,7 @@ Json = dict[str, Any]
 ROUTED_OPTION = "swarm-agent.routed"  # of the ingress network: what really carries published ports
 
 
+@functools.lru_cache(maxsize=1024)  # rows of one commit share their times
 def time_text(ns: int) -> str:
     """RFC 3339 with nanoseconds, Go's zero time for 0."""
     if not ns:
@@ -296,10 +297,14 @@ def service_status(record: Service, store: Store) -> Json:
 
 
 # --- tasks -----------------------------------------------------------------------------------------------------------
-def task(record: Task, revision: Revision | None, store: Store, not_taken: str = "") -> Json:
-    """``revision``: the task's. ``not_taken``: the problem with its service's published ports, shown as the error of a running task that has none."""
-    spec: Json = render_template(revision.template, store.feature_level) if revision is not None else {}
-    spec.pop("Runtime", None)
+def task(record: Task, revision: Revision | None, store: Store, not_taken: str, cache: Json) -> Json:
+    """``revision``: the task's. ``not_taken``: the problem with its service's published ports, shown as the error of a running task that has none.
+    ``cache``: the parts that the tasks of one response share."""
+    spec = cache.get(record.revision_id)
+    if spec is None:
+        spec = render_template(revision.template, store.feature_level) if revision is not None else {}
+        spec.pop("Runtime", None)
+        cache[record.revision_id] = spec
     out = {**_meta(record), "Labels": {}, "Spec": spec, "ServiceID": record.service_id, "Volumes": None}
     if record.slot:
         out["Slot"] = record.slot
@@ -314,7 +319,9 @@ def task(record: Task, revision: Revision | None, store: Store, not_taken: str =
     if record.reasons:  # our own field, which Docker's clients ignore
         out["Reasons"] = reasons(record.reasons)
     out.update(_generic(record.generic))
-    attachments = [_attachment(a.network_id, record.address_on(a.network_id), store) for a in record.networks]
+    attachments = [
+        _attachment(a.network_id, record.address_on(a.network_id), store, cache) for a in record.networks
+    ]
     if attachments:
         out["NetworksAttachments"] = [a for a in attachments if a]
     if revision is not None and defaults.publishes_on_ingress(revision.endpoint) and record.node_address:
@@ -370,42 +377,42 @@ def _host_ports(revision: Revision) -> list[Json]:
     ]
 
 
-def _attachment(network_id: str, address: str, store: Store) -> Json | None:
+def _attachment(network_id: str, address: str, store: Store, cache: Json) -> Json | None:
     found = store.networks.get(network_id)
     if found is None:
         return None
+    key = f"network/{network_id}"
+    if key not in cache:
+        cache[key] = _render_task_network(found)
+    return {"Network": cache[key], "Addresses": [address, *_ipv6_address(found, address)] if address else []}
+
+
+def _render_task_network(found: Network) -> Json:
     spec = found.spec
     driver = spec.driver or "overlay"
     configs = [
         _omit_empty(Subnet=c["Subnet"], Range=c.get("IPRange"), Gateway=c["Gateway"]) for c in _ipam(found)
     ]
     return {
-        "Network": {
-            **_meta(found),
-            "Spec": {
-                "Name": found.spec.name,
-                "Labels": found.spec.labels or {},
-                "DriverConfiguration": _omit_empty(Name=driver, Options=spec.options),
-                **_omit_empty(
-                    IPv6Enabled=spec.enable_ipv6, Internal=spec.internal, Attachable=spec.attachable
-                ),
-                "IPAMOptions": _omit_empty(
-                    Driver={"Name": "default"}, Configs=spec.ipam and spec.ipam.config and configs
-                ),
-                "Scope": "swarm",
-            },
-            "DriverState": {
-                "Name": driver,
-                "Options": {}
-                if is_local(found.spec)
-                else {VNI_OPTION: str(found.vni), **(spec.options or {})},
-            },
-            "IPAMOptions": {
-                "Driver": {"Name": "default"},
-                "Configs": configs,
-            },
+        **_meta(found),
+        "Spec": {
+            "Name": found.spec.name,
+            "Labels": found.spec.labels or {},
+            "DriverConfiguration": _omit_empty(Name=driver, Options=spec.options),
+            **_omit_empty(IPv6Enabled=spec.enable_ipv6, Internal=spec.internal, Attachable=spec.attachable),
+            "IPAMOptions": _omit_empty(
+                Driver={"Name": "default"}, Configs=spec.ipam and spec.ipam.config and configs
+            ),
+            "Scope": "swarm",
         },
-        "Addresses": [address, *_ipv6_address(found, address)] if address else [],
+        "DriverState": {
+            "Name": driver,
+            "Options": {} if is_local(found.spec) else {VNI_OPTION: str(found.vni), **(spec.options or {})},
+        },
+        "IPAMOptions": {
+            "Driver": {"Name": "default"},
+            "Configs": configs,
+        },
     }
 
 

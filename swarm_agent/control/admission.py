@@ -58,11 +58,11 @@ def ingress_holders(view: View, service: Service) -> dict[PortKey, list[tuple[st
 
 def held_everywhere(view: View, service: Service) -> set[PortKey]:
     """The ingress ports of a service that no ready node can publish."""
-    wanted = _ingress(service)
-    if not wanted:
+    holders = ingress_holders(view, service)
+    if not holders:
         return set()
     up = sum(1 for node in view.nodes.all() if node.status.state == NodeState.READY)
-    return {key for key, where in _where(view, service.spec, wanted).items() if len(where) == up}
+    return {key for key, where in holders.items() if len(where) == up}
 
 
 def _sentences(view: View, spec: ServiceSpec, wanted: list[PortKey]) -> list[str]:
@@ -77,7 +77,8 @@ def _where(view: View, spec: ServiceSpec, wanted: list[PortKey]) -> dict[PortKey
         return found
     keys = set(wanted)
     shared = handover.LABEL in spec.labels
-    for node in sorted(view.nodes.all(), key=lambda n: (n.description.hostname, n.id)):
+    holding = {node.id: node for key in keys for node in view.nodes.by("held-port", key)}
+    for node in sorted(holding.values(), key=lambda n: (n.description.hostname, n.id)):
         if node.status.state != NodeState.READY:
             continue
         for port in node.description.held_ports:

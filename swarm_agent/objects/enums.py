@@ -25,7 +25,7 @@ class TaskState(enum.IntEnum):
 
     @property
     def word(self) -> str:
-        return self.name.lower()
+        return self._name_.lower()
 
     @property
     def terminal(self) -> bool:
@@ -41,7 +41,7 @@ class NodeState(enum.IntEnum):
 
     @property
     def word(self) -> str:
-        return self.name.lower()
+        return self._name_.lower()
 
 
 ROLES = ("worker", "manager")

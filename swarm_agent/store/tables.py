@@ -58,7 +58,10 @@ INDEXES: dict[type[Record], dict[str, KeyOf]] = {
     ManagedVolume: {},
 }
 
-MULTI_INDEXES: dict[type[Record], dict[str, KeysOf]] = {Service: {"port": published_ports}}
+MULTI_INDEXES: dict[type[Record], dict[str, KeysOf]] = {
+    Service: {"port": published_ports},
+    Node: {"held-port": lambda n: {(p.protocol, p.number) for p in n.description.held_ports}},
+}
 """Indexes in which a row can have any number of keys."""
 
 

@@ -56,11 +56,13 @@ def _view(backend: Backend, rows: list[Task]) -> Callable[[Task], views.Json]:
             not_taken[service_id] = "; ".join(held_ingress(store, service))
     # they may be removed while a long list is made
     revisions = {id_: store.revisions.get(id_) for id_ in {task.revision_id for task in rows}}
+    cache: views.Json = {}
     return lambda task: views.task(
         task,
         revisions[task.revision_id],
         store,
         format_task_warning(store, task) or not_taken.get(task.service_id, ""),
+        cache,
     )
 
 

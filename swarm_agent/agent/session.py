@@ -128,6 +128,7 @@ class SessionAgent:
         self._pauses = False  # the manager supports pauses
         self._takes_usage = False  # the manager accepts usage reports
         self._stretches = False  # the swarm waits longer for a slow node
+        self._reconnect_s = 0.0  # see ``Welcome``
         self._local = False  # the manager runs in this process
         self._welcome_factors: dict[str, int] = {}  # by address, doubled with each timeout
         self._usage: NodeSample | None = None
@@ -192,6 +193,7 @@ class SessionAgent:
         pause = BACK_OFF_S[0]
         hint = tried = ""
         vain = said = ""  # the last redirect that led to no session; the errors logged since the last session
+        failures = 0  # since the last session
         while True:
             addr = tried = hint or self._choose(tried)
             vain = hint or vain
@@ -225,16 +227,29 @@ class SessionAgent:
                 finally:
                     self.connected.clear()
                     self.leader = ""
+                failures = 0 if opened else failures + 1
                 if opened:
                     pause, vain, said = BACK_OFF_S[0], "", ""
             if self._paused:
                 break
-            if hint and hint != vain:
+            # In a large swarm, retry the same leader soon. If it is gone, all nodes have lost it, and their
+            # handshakes with the next one would time out together.
+            window = self._reconnect_window
+            if window and not failures:
+                hint = tried
+                await asyncio.sleep(self._rng.uniform(0, window / 10))
+            elif window and (failures == 1 or not hint or hint == vain):
+                await asyncio.sleep(self._rng.uniform(0, window if failures == 1 else window / 5))
+            elif hint and hint != vain:
                 await asyncio.sleep(self._rng.uniform(0, BACK_OFF_S[0]))
             else:
                 await asyncio.sleep(self._rng.uniform(0, pause))
                 pause = min(BACK_OFF_S[1], pause * 2)
         self._over.set()
+
+    @property
+    def _reconnect_window(self) -> float:
+        return 0.0 if self._leasing else self._reconnect_s  # a lease cannot wait
 
     def _choose(self, tried: str) -> str:
         """A random manager, if possible not the one that was just tried."""
@@ -277,7 +292,7 @@ class SessionAgent:
             raise SwarmError(f"cannot connect: {err}") from err
         factor = slowness.MAX if self._local else self._welcome_factors.get(addr, 1)
         try:
-            async with slowness.timeout(WELCOME_TIMEOUT_S * factor):
+            async with slowness.timeout(WELCOME_TIMEOUT_S * factor + self._reconnect_window / 2):
                 welcome = await call.read()
         except TimeoutError as err:
             # Each hello adds to the manager's work and to this node's rate limit,
@@ -287,6 +302,7 @@ class SessionAgent:
         if not isinstance(welcome, Welcome):
             raise SwarmError(f"unexpected first message {welcome!r}")
         self._welcome_factors.clear()
+        self._reconnect_s = 0.0 if hello.rpc_addr else welcome.reconnect_s
         return welcome
 
     def _record_leader(self, factor: int) -> None:

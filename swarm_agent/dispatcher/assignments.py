@@ -16,7 +16,7 @@ from swarm_agent.objects.records import Revision, Service, Task
 from swarm_agent.objects.registries import login_for, registry_of, repository
 from swarm_agent.objects.specs import DriverSpec
 from swarm_agent.rpc.messages import Assignment, Piece
-from swarm_agent.store import Store, slot_index_key
+from swarm_agent.store import Change, Store, slot_index_key
 
 SILENT = "heartbeat failure"  # status message of a node that is down because its heartbeats stopped
 NODE_DOWN = "node down"  # cause of a task whose predecessor lost its node
@@ -185,6 +185,15 @@ def pieces(store: Store, ids: Iterable[str]) -> Iterator[Piece]:
         owner = store.secrets.get(content.owner) or store.configs.get(content.owner)
         if owner is not None:
             yield Piece(id_, content.data, owner.spec.templating is not None)
+
+
+def affects_managers(change: Change) -> bool:
+    """Whether a node's change may alter the list of managers."""
+    old, new = (
+        (node.manager_addr, node.rpc_addr) if node is not None and node.role == "manager" else None
+        for node in (change.old, change.new)
+    )
+    return old != new
 
 
 def managers(store: Store) -> tuple[ManagerAddress, ...]:

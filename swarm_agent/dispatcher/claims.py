@@ -56,11 +56,11 @@ def line(said: str) -> str:
 def description(said: NodeDescription, node: Node, others: Iterable[Node]) -> NodeDescription:
     """``node``: the record of the one that says it; ``others``: all nodes."""
     changes: dict[str, Any] = {}
-    for field in msgspec.structs.fields(NodeDescription):
-        value = getattr(said, field.name)
-        kept = _kept(field.name, value)
+    for name in NodeDescription.__struct_fields__:
+        value = getattr(said, name)
+        kept = _kept(name, value)
         if kept is not value:
-            changes[field.name] = kept
+            changes[name] = kept
     key, port = said.tunnel_key, said.tunnel_port
     stolen = key != node.description.tunnel_key and _is_taken(
         key, node.id, others

@@ -20,6 +20,8 @@ from swarm_agent.dispatcher.liveness import Liveness
 from swarm_agent.dispatcher.network_feed import NetworkFeeds
 from swarm_agent.dispatcher.node_session import NodeSession
 from swarm_agent.dispatcher.node_status import mark_left, with_pause, with_state
+from swarm_agent.dispatcher.send_pacer import SendPacer
+from swarm_agent.dispatcher.session_timing import compute_timing
 from swarm_agent.dispatcher.status_writer import StatusWriter
 from swarm_agent.dispatcher.usage_history import UsageHistory
 from swarm_agent.dispatcher.volume_steps import VolumeDispatcher
@@ -59,7 +61,6 @@ from swarm_agent.rpc.messages import (
     UsageReport,
     UsageResponse,
     VolumeReports,
-    Welcome,
 )
 from swarm_agent.store import ApplyResult, Change, Group, Put, Store, slot_index_key
 
@@ -69,7 +70,6 @@ Propose = Callable[[tuple[Group, ...]], Awaitable[ApplyResult]]
 
 NEW_LEADER_GRACE = 0.8  # heartbeat periods that nodes have to find a new leader; most need a tenth of one
 FIRST_HELLO_S = 30.0  # from a node's certificate until its first session must have started
-COALESCE_S = 0.02  # changes within this time are sent together
 CHECK_S = 0.25
 CHECK_SELDOM_S = 1.0  # while no node is about to be silent
 SILENT_S = 2.0  # nodes not heard for at least this long are reported to all others
@@ -77,6 +77,7 @@ SILENT_BEATS = 2.5  # ... and for this many heartbeats, so that one may be late 
 TELL_SILENT_S = 1.0  # minimum interval between two lists of silent nodes; each goes to every session
 RENEWAL_NS = 50_000_000  # time for each node to renew its certificate, when all have to
 LATE_S = 0.02  # a loop that wakes up later than this did not have time to receive heartbeats
+REOPENED = 2  # sessions with outdated timing, for each node that joins or is removed
 RETRY_S = 0.05
 
 
@@ -106,6 +107,7 @@ class Dispatcher:
         self._turns: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._reports = StatusWriter(store, propose)
         self._paces: dict[str, claims.Pace] = {}  # node id -> how fast its messages are taken
+        self._pacer = SendPacer(self.sessions)
         self.networks = NetworkFeeds(store)
         self.volumes = VolumeDispatcher(store, propose, self.sessions)
         self._usage = UsageHistory(store, self._began)
@@ -135,23 +137,27 @@ class Dispatcher:
             session.touch()
 
     def _period_s(self) -> float:
-        cluster = self._store.cluster
-        period = defaults.heartbeat_period(cluster.spec) if cluster is not None else defaults.HEARTBEAT_PERIOD
-        return period / 1e9
+        return compute_timing(self._store).period_s
 
     async def _everybody_unknown(self) -> None:
         """Set all nodes that are not down to unknown: a new leader has no heartbeats yet. Nodes get time to report, and their tasks keep running."""
         loop = asyncio.get_running_loop()
-        grace = self._period_s() * NEW_LEADER_GRACE * slowness.get_factor()
+        timing = compute_timing(self._store)
+        grace = timing.period_s * NEW_LEADER_GRACE * slowness.get_factor()
         for node in self._store.nodes.all():
             if node.status.state != NodeState.DOWN:
-                self._liveness.wait_for(node.id, loop.time() + grace)
+                extra = timing.reconnect_grace_s if node.role == "worker" else 0
+                self._liveness.wait_for(node.id, loop.time() + grace + extra)
                 if node.status.pause and node.id not in self._heard:
                     self._liveness.excuse(node.id, loop.time() + node.status.pause / defaults.SECOND)
-                try:
-                    await self._change_node(node.id, self._unknown)
-                except SwarmError as err:
-                    log.info("cannot mark a node unknown: %s", err, extra={"node": node.id})
+        # Concurrently, to share commits: no heartbeat is confirmed before this returns.
+        await asyncio.gather(*(self._mark_unknown(n) for n in self._store.nodes.rows if n in self._liveness))
+
+    async def _mark_unknown(self, node_id: str) -> None:
+        try:
+            await self._change_node(node_id, self._unknown)
+        except SwarmError as err:
+            log.info("cannot mark a node unknown: %s", err, extra={"node": node_id})
 
     def _unknown(self, node: Node) -> Node:
         """Unless the node has said hello meanwhile; checked again before each write attempt."""
@@ -175,16 +181,14 @@ class Dispatcher:
         if previous is not None:
             previous.closed = True
             previous.touch()
-        session.period_s = self._period_s()
+        session.period_s, session.reconnect_s = compute_timing(self._store)
         self.sessions[node_id] = session
         self.on_level()
         self._beat(session, session.period_s)
         session.networks = self.networks.open(node_id, session.touch)
         reader = asyncio.create_task(self._read(session, requests), name=f"session {node_id}")
         try:
-            period = int(session.period_s * 1e9)
-            factor = slowness.get_own() if self._store.feature_level >= features.LEVEL_5 else 0
-            yield Welcome(session.id, period, answers=True, pauses=True, usage=True, slowness=factor)
+            yield session.build_welcome(self._store.feature_level)
             async for message in self._messages(session):
                 yield message
         finally:
@@ -266,8 +270,7 @@ class Dispatcher:
             for message in self._due(session):
                 yield message
             await session.wake.wait()
-            if not session.extra:  # such messages need not wait for others
-                await asyncio.sleep(COALESCE_S)
+            await self._pacer.wait(session)
 
     def _due(self, session: NodeSession) -> list[Down]:
         """The messages about everything that has changed for this node since the last call."""
@@ -366,12 +369,14 @@ class Dispatcher:
                     self._task_changed(change)
                 case Node() as node:
                     self._fence.changed(node.id, change.new)
+                    if change.old is None or change.new is None:
+                        self._period_changed(REOPENED)
                     if change.old is None:  # it was issued a certificate, but may never have received it
                         first = asyncio.get_running_loop().time() + FIRST_HELLO_S
                         self._liveness.wait_for(node.id, first)
                     elif change.old.spec.availability != node.spec.availability:
                         self._recheck_held(self._store.tasks.by("node", node.id))
-                    managers = managers or _managers_see(change)
+                    managers = managers or assignments.affects_managers(change)
                     session = self.sessions.get(node.id)
                     if session is not None:
                         session.node_dirty = True
@@ -421,15 +426,16 @@ class Dispatcher:
             grace = session.period_s * NEW_LEADER_GRACE * slowness.MAX if session.slowness > 1 else 0
             await self._change_node(node.id, functools.partial(with_pause, self._store, grace))
 
-    def _period_changed(self) -> None:
+    def _period_changed(self, limit: int | None = None) -> None:
         """A node learns its heartbeat period at the start of a session, so end all sessions with another period. Their nodes have as long to
         come back as nodes have to find a new leader."""
-        now, period = asyncio.get_running_loop().time(), self._period_s()
-        for session in self.sessions.values():
-            if session.period_s != period:
-                self._liveness.extend(session.node_id, now + NEW_LEADER_GRACE * max(session.period_s, period))
-                session.closed = True
-                session.touch()
+        now, timing = asyncio.get_running_loop().time(), compute_timing(self._store)
+        outdated = [s for s in self.sessions.values() if (s.period_s, s.reconnect_s) != timing]
+        for session in [s for s in outdated if not s.closed][:limit]:
+            grace = NEW_LEADER_GRACE * max(session.period_s, timing.period_s) + 2 * session.reconnect_s
+            self._liveness.extend(session.node_id, now + grace)
+            session.closed = True
+            session.touch()
 
     def _trust_changed(self) -> None:
         """Tell all nodes which root to trust, and which one has to sign their certificates."""
@@ -479,7 +485,10 @@ class Dispatcher:
         if now - self._silent_at < TELL_SILENT_S:
             return
         after = self._silent_after()
-        unheard = self._liveness.silent(now, after) if now - self._began > after else frozenset()
+        settled = now - self._began > after + compute_timing(self._store).reconnect_s
+        unheard = self._liveness.silent(now, after) if settled else frozenset()
+        # A node that is still joining has no address to probe, and each list goes to all nodes.
+        unheard = frozenset(n for n in unheard if (row := self._store.nodes.get(n)) and row.data_addr)
         away = (n.id for n in self._store.nodes.all() if n.status.state == NodeState.DOWN)
         silent = tuple(sorted({*unheard, *away}))
         if silent != self._silent_nodes:
@@ -581,12 +590,3 @@ class Dispatcher:
                 result = await self._propose((Group(f"node/{node_id}", (Put(changed, node.version),)),))
                 if result.accepted[0]:
                     return
-
-
-def _managers_see(change: Change) -> bool:
-    """Whether the list of managers may have changed."""
-    return change.old is None or change.new is None or _as_manager(change.old) != _as_manager(change.new)
-
-
-def _as_manager(node: Node) -> tuple[str, ...]:
-    return (node.role, node.manager_addr, node.rpc_addr)

@@ -7,10 +7,11 @@ import asyncio
 from swarm_agent import slowness
 from swarm_agent.dispatcher.network_feed import NetworkFeed
 from swarm_agent.dispatcher.node_outbox import NodeOutbox
+from swarm_agent.objects import features
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.records import Node
 from swarm_agent.objects.volume_steps import VolumeStep
-from swarm_agent.rpc.messages import Down, Hello, Trust
+from swarm_agent.rpc.messages import Down, Hello, Trust, Welcome
 from swarm_agent.store import Store
 
 
@@ -24,8 +25,10 @@ class NodeSession:
         self.slowness = hello.slowness  # as last reported
         self.leaving = False
         self.period_s = 0.0  # the heartbeat period sent in Welcome; the node uses it until its next hello
+        self.reconnect_s = 0.0  # likewise
         self.id = session_id
         self.wake = asyncio.Event()
+        self.flush = asyncio.Event()  # ends the wait in ``SendPacer``
         self.closed = False
         self.outbox = NodeOutbox(store, node_id)
         self.networks: NetworkFeed | None = None  # set while the session is open
@@ -46,15 +49,30 @@ class NodeSession:
         """By how much the slowness of the node, or of this manager, stretches timeouts."""
         return max(min(self.slowness, slowness.MAX), slowness.get_factor())
 
+    def build_welcome(self, swarm_level: int) -> Welcome:
+        return Welcome(
+            self.id,
+            int(self.period_s * 1e9),
+            answers=True,
+            pauses=True,
+            usage=True,
+            slowness=slowness.get_own() if swarm_level >= features.LEVEL_5 else 0,
+            reconnect_s=self.reconnect_s,
+        )
+
     def touch(self) -> None:
         """Wake the session: there may be something to send."""
         self.wake.set()
+        if self.closed:
+            self.flush.set()
 
     def tell(self, message: Down) -> None:
         """Send this message before anything else."""
         self.extra.append(message)
+        self.flush.set()
         self.wake.set()
 
     def examine(self, request_id: str, port: PortKey | None) -> None:
         self.questions.append((request_id, port))
+        self.flush.set()
         self.wake.set()

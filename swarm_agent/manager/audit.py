@@ -162,14 +162,14 @@ def _name(row: Any) -> str:
 
 def _fields(old: Record, new: Record) -> tuple[str, ...]:
     found: list[str] = []
-    for field in msgspec.structs.fields(type(new)):
-        before, after = getattr(old, field.name), getattr(new, field.name)
-        if before == after or field.name in _STAMPS:
+    for name in new.__struct_fields__:
+        before, after = getattr(old, name), getattr(new, name)
+        if before == after or name in _STAMPS:
             continue
-        if field.name == "spec":
+        if name == "spec":
             found += changed_paths(before, after)
-        elif field.name == "mutes":  # their keys say what is muted
+        elif name == "mutes":  # their keys say what is muted
             found += [f"mutes.{key}" for key in {**before, **after} if before.get(key) != after.get(key)]
         else:
-            found.append(field.name)
+            found.append(name)
     return tuple(found[:MOST_FIELDS])

@@ -14,6 +14,7 @@ from typing import NamedTuple
 import msgspec
 
 from swarm_agent.migrations import records as migration
+from swarm_agent.objects import features
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.records import Cluster, Node
 from swarm_agent.raft import RaftNode
@@ -114,6 +115,8 @@ class FeatureLevelManager:
             return True
         if migration.is_format_1(cluster):
             return await self._complete_migration(cluster)
+        if cluster.feature_level >= features.latest():  # spares a scan of all nodes for each change
+            return True
         level = self.outlook().level
         if level <= cluster.feature_level:
             return True

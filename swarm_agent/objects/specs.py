@@ -405,12 +405,12 @@ def merged(base: S, over: S) -> S:
     """``base`` overlaid, at any depth, with the fields that ``over`` sets. Empty values and false count as not set, because Docker's clients
     always send them."""
     changes: dict[str, Any] = {}
-    for field in msgspec.structs.fields(type(base)):
-        stated, present = getattr(over, field.name), getattr(base, field.name)
+    for name in base.__struct_fields__:
+        stated, present = getattr(over, name), getattr(base, name)
         if isinstance(stated, Spec) and isinstance(present, Spec):
-            changes[field.name] = merged(present, stated)
+            changes[name] = merged(present, stated)
         elif stated is not None and stated is not False and stated not in ({}, (), ""):
-            changes[field.name] = stated
+            changes[name] = stated
     return msgspec.structs.replace(base, **changes)
 
 

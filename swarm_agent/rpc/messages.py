@@ -110,6 +110,7 @@ class Welcome(msgspec.Struct, frozen=True, tag="welcome"):
     pauses: bool = False  # it understands ``Pausing``
     usage: bool = False  # it understands ``UsageReport``
     slowness: int = 0  # the manager's; 0: it ignores that of nodes
+    reconnect_s: float = 0.0  # a worker that loses this leader may wait so long before it tries another
 
 
 class Trust(msgspec.Struct, frozen=True, tag="trust"):

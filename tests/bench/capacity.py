@@ -120,7 +120,7 @@ class Swarm:
 
     def wait_for_sessions(self):
         def synced():
-            time.sleep(0.1)
+            time.sleep(0.25)
             leaders = [int(addr.split(":")[0][-1]) for addr in self.query_agents()["synced"]]
             return sum(number in self.managers for number in leaders) == self.nodes
 
@@ -172,7 +172,7 @@ def deploy(swarm, services):
         swarm.call(leader, "POST", "/services/create", spec)
 
     def running():
-        time.sleep(1)
+        time.sleep(2)
         listed = swarm.call(leader, "GET", "/services?status=true")
         return all(service["ServiceStatus"]["RunningTasks"] == REPLICAS for service in listed)
 
@@ -215,7 +215,7 @@ def run_phases(swarm, services, seconds):
     with swarm.measure("create all services, until their tasks run"):
         deploy(swarm, services)
     with swarm.measure("idle"):
-        time.sleep(10)
+        time.sleep(5)
     latencies, leader = defaultdict(list), swarm.find_leader()
     with swarm.measure("API calls"), ThreadPoolExecutor() as pool:
         list(pool.map(lambda n: call_api(swarm, n, seconds, latencies), (leader, leader % 3 + 1)))
@@ -229,8 +229,9 @@ def run_phases(swarm, services, seconds):
         swarm.managers.pop(swarm.find_leader()).kill()
         swarm.wait_for_sessions()
     with swarm.measure("after the leader change"):
-        until(lambda: killed in swarm.list_marked_down(), "the killed manager to be marked down", 60)
-        time.sleep(5)
+        time.sleep(10)
+        # This also shows that the count of nodes marked down works.
+        until(lambda: time.sleep(0.5) or killed in swarm.list_marked_down(), "the old leader to be down", 180)
     return rows
 
 

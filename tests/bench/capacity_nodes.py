@@ -118,6 +118,9 @@ class Agent:
     def silent(self, nodes):
         pass
 
+    def assign_volume_steps(self, steps):
+        pass
+
     async def _ignore(self, message):
         pass
 
@@ -135,7 +138,8 @@ async def run_agents(addr, token, count):
             key, csr = ca.make_request(ca.SYSTEM)
             request = IssueRequest(csr=csr, token=token, feature_level=features.latest())
             issued = await ask_for_certificate(https, addr, root, request)
-            agent = Agent(number, NodeIdentity(key, issued.cert, issued.root), issued.managers)
+            first = tuple(manager for manager in issued.managers if manager.addr == addr)
+            agent = Agent(number, NodeIdentity(key, issued.cert, issued.root), first)
             agents.append(agent)
             group.create_task(agent.session.run())
             group.create_task(agent.report_usage())

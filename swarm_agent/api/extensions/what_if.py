@@ -16,9 +16,8 @@ from swarm_agent.api.query import flag
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.diagnostics.what_if import Outcome, Paper, Supposition
 from swarm_agent.dispatcher.liveness import SILENCE
+from swarm_agent.dispatcher.session_timing import compute_timing
 from swarm_agent.http.server import HttpError, Request, Response
-from swarm_agent.objects import defaults
-from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.limits import WHAT_IF_PAIRS, WHAT_IF_S
 from swarm_agent.objects.records import Node
 from swarm_agent.store import Store
@@ -119,12 +118,11 @@ async def forecast(store: Store, now: int, questions: tuple[Supposition, ...], c
     Raises:
         HttpError: it took too long.
     """
-    cluster = store.cluster
-    period = defaults.heartbeat_period(cluster.spec) if cluster is not None else defaults.HEARTBEAT_PERIOD
+    period_s = compute_timing(store).period_s
     view, index, level = store.snapshot(), store.index, store.feature_level
 
     def write() -> bytes:
-        paper = Paper(tuple(view), index, level, now, SILENCE * period / SECOND, questions, cores)
+        paper = Paper(tuple(view), index, level, now, SILENCE * period_s, questions, cores)
         return msgspec.msgpack.encode(paper)
 
     paper = await asyncio.to_thread(write)

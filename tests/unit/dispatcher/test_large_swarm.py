@@ -1,0 +1,139 @@
+"""Pacing, heartbeat periods and reconnects above a hundred nodes, in virtual time."""
+
+import asyncio
+import random
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.agent.session import SessionAgent
+from swarm_agent.ca.join_server import ManagerAddress
+from swarm_agent.dispatcher.dispatcher import Dispatcher
+from swarm_agent.dispatcher.node_session import NodeSession
+from swarm_agent.dispatcher.send_pacer import BURST, SendPacer
+from swarm_agent.dispatcher.session_timing import compute_timing
+from swarm_agent.objects.enums import NodeState
+from swarm_agent.objects.errors import Unavailable
+from swarm_agent.objects.records import NodeDescription
+from swarm_agent.objects.specs import ClusterSpec, DispatcherConfig
+from swarm_agent.rpc.messages import Heard, Hello, Welcome
+from tests.lib.model_cluster import ModelCluster
+from tests.lib.virtual_loop import run
+from tests.unit.dispatcher.test_dispatcher import Log, ids
+from tests.unit.dispatcher.test_reconnect import Orders
+from tests.unit.dispatcher.test_silence import beating
+
+HELLO = Hello(NodeDescription(), "")
+
+
+def build_cluster(nodes, level=5):
+    cluster = ModelCluster(level=level)
+    for number in range(nodes):
+        cluster.add_node(f"n{number}")
+    return cluster
+
+
+def build_dispatcher(cluster):
+    log = Log()
+    log.store = cluster.store
+
+    async def propose(groups):
+        await asyncio.sleep(0.05)
+        return await log.propose(groups)
+
+    return Dispatcher(log.store, propose, ids, log.confirm)
+
+
+async def cancel(tasks):
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "level", "period", "expected"),
+    [(100, 5, 1, (1, 0)), (101, 4, 5, (10, 0)), (101, 5, 300, (300, 8)), (401, 5, 5, (20, 25))],
+)
+def test_timing_follows_the_size(nodes, level, period, expected):
+    cluster = build_cluster(nodes, level)
+    spec = ClusterSpec(dispatcher=DispatcherConfig(heartbeat_period=period * 10**9))
+    cluster.write(replace(cluster.store.cluster, spec=spec))
+    assert compute_timing(cluster.store) == expected
+
+
+def test_broadcast_is_paced_but_a_heartbeat_response_is_not():
+    async def main():
+        sessions = [NodeSession(None, f"n{number}", "", HELLO) for number in range(300)]
+        pacer = SendPacer(sessions)
+        waits = [asyncio.create_task(pacer.wait(session)) for session in sessions]
+        await asyncio.sleep(0.03)
+        assert sum(wait.done() for wait in waits) == BURST
+        sessions[-1].tell(Heard())
+        await asyncio.sleep(0.001)
+        assert waits[-1].done()
+        await asyncio.sleep(2)
+        assert all(wait.done() for wait in waits)
+
+    run(main())
+
+
+def test_new_leader_waits_for_staggered_workers():
+    async def main():
+        cluster = build_cluster(101)
+        task = asyncio.create_task(build_dispatcher(cluster).run())
+        for seconds, state in ((0.2, NodeState.UNKNOWN), (23, NodeState.UNKNOWN), (30, NodeState.DOWN)):
+            await asyncio.sleep(seconds)
+            assert cluster.store.nodes.tallies["state"] == {state: 101}
+        await cancel([task])
+
+    run(main())
+
+
+def test_growth_reopens_sessions_gradually():
+    async def main():
+        cluster = build_cluster(99)
+        dispatcher = build_dispatcher(cluster)
+
+        async def serve(name):
+            return [message async for message in dispatcher.session(name, beating(name, 1), "")]
+
+        tasks = [asyncio.create_task(serve(f"n{number}")) for number in range(6)]
+        await asyncio.sleep(1)
+        for left in (6, 4, 2):
+            cluster.add_node(f"new{left}")
+            await asyncio.sleep(1)
+            assert len(dispatcher.sessions) == left
+        await cancel(tasks)
+
+    run(main())
+
+
+@pytest.mark.parametrize(("rpc_addr", "earliest", "latest"), [("", 15, 28), ("own", 0, 0.1)])
+def test_only_workers_stagger_their_reconnects(rpc_addr, earliest, latest):
+    async def measure(seed):
+        clock, attempts = asyncio.get_running_loop().time, {}
+        messages = [Welcome("s", 20 * 10**9, reconnect_s=25)]
+
+        async def read():
+            if not messages:
+                raise Unavailable("connection refused")
+            return messages.pop()
+
+        def connect(addr, identity):
+            attempts.setdefault(addr, clock())
+            call = SimpleNamespace(read=read, write=lambda _: asyncio.sleep(0))
+            return SimpleNamespace(bidirectional=lambda _: call, close=lambda: asyncio.sleep(0))
+
+        managers = tuple(ManagerAddress(name, "", name) for name in "ab")
+        hello, rpc = replace(HELLO, rpc_addr=rpc_addr), SimpleNamespace(client=connect)
+        agent = SessionAgent(Orders(), object, lambda: managers, lambda: hello, random.Random(seed), rpc)
+        task = asyncio.create_task(agent.run())
+        await asyncio.sleep(latest)
+        await cancel([task])
+        return abs(attempts["a"] - attempts["b"])
+
+    async def main():
+        assert max(await asyncio.gather(*map(measure, range(20)))) > earliest
+
+    run(main())

@@ -183,10 +183,8 @@ class ClientConnection:
                 raise h11.RemoteProtocolError("the client closed the connection early")
 
     async def send(self, *events: h11.Event) -> None:
-        for event in events:
-            data = self.http.send(event)
-            if data:
-                self.writer.write(data)
+        if data := b"".join([self.http.send(event) or b"" for event in events]):
+            self.writer.write(data)
         await self.writer.drain()
 
     async def gone(self) -> None:

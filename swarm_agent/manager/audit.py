@@ -131,9 +131,11 @@ class AuditLog:
         line = msgspec.json.encode(entry)
         log.info("audit: %s", line.decode())
         try:
-            self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            if self._path.exists() and self._path.stat().st_size > MOST_BYTES:
-                self._path.replace(self._path.with_suffix(".1"))
+            try:
+                if self._path.stat().st_size > MOST_BYTES:
+                    self._path.replace(self._path.with_suffix(".1"))
+            except FileNotFoundError:
+                self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             with self._path.open("ab") as file:
                 file.write(line + b"\n")
         except OSError as err:

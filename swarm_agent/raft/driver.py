@@ -21,6 +21,7 @@ from typing import Protocol
 
 from swarm_agent.objects.errors import UNDECODABLE, ReleaseTooOld
 from swarm_agent.raft import wire
+from swarm_agent.raft.commit_delay import CommitDelay
 from swarm_agent.raft.compaction import Compaction, State
 from swarm_agent.raft.config import RaftConfig, Retention
 from swarm_agent.raft.core import (
@@ -122,6 +123,7 @@ class Driver:
         self._closed: asyncio.Future[None] = self._loop.create_future()
         self._failure: Exception | None = None
         self._woken = False
+        self._commit_delay = CommitDelay(self.wake)
         self._ticker = Ticker(config, self.core, self._tick)
         self._seen = self._outline()
         self._seen_leader = (0, 0)
@@ -409,7 +411,8 @@ class Driver:
             return
         try:
             self._offer_proposals()
-            self._carry_out(self.core.flush())
+            delay = self.core.leading is not None and self._commit_delay.is_active(self.core.log.commit)
+            self._carry_out(self.core.flush(delay_commit=delay))
             if self.core.has_ready():
                 self._make_durable(self.core.ready())
             self._notice_changes()
@@ -542,6 +545,7 @@ class Driver:
             return
         self._closed.set_result(None)
         self._ticker.stop()
+        self._commit_delay.cancel()
         self._logged.end()
         self._offered.clear()
         self._release_watchers()

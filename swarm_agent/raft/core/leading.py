@@ -266,10 +266,12 @@ class LeaderState:
 
     # -- sending ------------------------------------------------------------------------------------------------------
 
-    def send_appends(self) -> None:
+    def send_appends(self, *, delay_commit: bool = False) -> None:
         """Called once per flush, so that everything new since the last one goes to each peer in one append."""
         self._start_round()
         last, commit = self._core.log.last_index, self._core.log.commit
+        if delay_commit and not self.transferee:
+            commit = min(commit, self._pending_conf)  # membership changes are never delayed
         for raft_id, peer in self.peers.items():
             while not peer.paused and (peer.next <= last or peer.sent_commit < commit or peer.wake):
                 if not self._send_append(raft_id, peer):

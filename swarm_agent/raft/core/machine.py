@@ -253,9 +253,10 @@ class Core:
         """Queue a message that other members will rely on: it is sent after the next sync."""
         self._late.append(m)
 
-    def flush(self) -> Effects:
+    def flush(self, *, delay_commit: bool = False) -> Effects:
+        """``delay_commit``: send no append only for a new commit index; the caller flushes again soon."""
         if self.leading is not None:
-            self.leading.send_appends()
+            self.leading.send_appends(delay_commit=delay_commit)
         effects = Effects(
             tuple(self._early),
             self.log.hand_over(self.settings.max_handed),

@@ -383,7 +383,7 @@ def _attachment(network_id: str, address: str, store: Store, cache: Json) -> Jso
         return None
     key = f"network/{network_id}"
     if key not in cache:
-        cache[key] = _render_task_network(found)
+        cache[key] = msgspec.Raw(msgspec.json.encode(_render_task_network(found)))
     return {"Network": cache[key], "Addresses": [address, *_ipv6_address(found, address)] if address else []}
 
 

@@ -163,8 +163,8 @@ def main():
         return
     engine = FakeEngineClient(FakeEngine(sys.argv.pop(1), random.Random(0)))
     with (
-        mock.patch.object(daemon, "EngineClient", lambda _: engine),
-        mock.patch.object(daemon, "make_host_network", lambda *_: UnappliedNetwork()),
+        mock.patch.object(daemon, "EngineClient", return_value=engine),
+        mock.patch.object(daemon, "make_host_network", return_value=UnappliedNetwork()),
     ):
         daemon.main()
 

@@ -145,7 +145,7 @@ def measure(host: SwarmHost, services: int, seconds: float) -> str:
             "",
             f"""\
 Measured by `./run bench dashboard` on {os.cpu_count()} shared cores, on which the viewers run, too: one manager, {services:,} services of {REPLICAS} pending tasks. Viewers follow the Nodes page. Each change
-updates a node label, so the scheduler re-evaluates every pending task.""",
+updates a node label that no pending task depends on.""",
             "",
             "| page | p50, ms | p99, ms | KB |",
             "|---|---|---|---|",

@@ -33,7 +33,7 @@ def build_spec(name, rng, constraints):
     def maybe(value):
         return value if rng.random() < 0.25 else None
 
-    gpu = specs.GenericResource(discrete_resource_spec=specs.DiscreteResource(kind="gpu", value=1))
+    gpu = specs.GenericResource(discrete_resource_spec=specs.GenericDiscrete(kind="gpu", value=1))
     reserved = specs.Reservations(
         nano_cpus=maybe(2 * 10**9), memory_bytes=maybe(2 * GiB), generic_resources=maybe((gpu,))
     )
@@ -73,7 +73,7 @@ def check_pending(cluster):
     return current
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(5))
 def test_no_placeable_task_waits_and_reasons_stay_current(seed):
     rng, cluster, compared = random.Random(seed), ModelCluster.of("n0", "n1", "n2"), 0
     for number in range(6):

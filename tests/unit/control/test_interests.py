@@ -14,6 +14,7 @@ from swarm_agent.control.orchestrator import service as services
 from swarm_agent.control.scheduler.placement import PlacementController
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.objects.base import Record
+from swarm_agent.objects.encryption import ENCRYPTED
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.records import (
     AttachedNetwork,
@@ -33,6 +34,7 @@ from swarm_agent.objects.records import (
     UpdateStatus,
 )
 from swarm_agent.objects.specs import (
+    ClusterSpec,
     ConfigSpec,
     ContainerSpec,
     Empty,
@@ -222,15 +224,22 @@ ROWS: dict[str, tuple[Callable[[World], object] | None, Callable[[World], object
         lambda w: w.cluster.add_node("n4"),
         {"node:n4", "pending:", "slot:agents:n4", "even:evened later"},
     ),
+    "all networks are encrypted": (
+        None,
+        lambda w: w.cluster.write(
+            msgspec.structs.replace(w.cluster.store.cluster, spec=ClusterSpec(labels={ENCRYPTED: "true"}))
+        ),
+        lambda w: {"pending:"},
+    ),
     "a node is down": (
         None,
         lambda w: w.set_node("n1", status=NodeStatus(state=NodeState.DOWN)),
-        lambda w: {"node:n1", "pending:", "slot:agents:n1"} | on(w, "n1"),
+        lambda w: {"node:n1", "slot:agents:n1"} | on(w, "n1"),
     ),
     "a node is drained": (
         None,
         lambda w: w.cluster.set_node("n1", availability="drain"),
-        lambda w: {"node:n1", "pending:", "slot:agents:n1", "drain:n1"} | on(w, "n1"),
+        lambda w: {"node:n1", "slot:agents:n1", "drain:n1"} | on(w, "n1"),
     ),
     "a node has another address for overlays": (
         None,

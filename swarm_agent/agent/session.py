@@ -66,6 +66,7 @@ LATE_S = 0.25  # a timer this late means that this process was not running
 LEAVE_TIMEOUT_S = 2.0
 PAUSE_S = 10.0  # time for a restart of the daemon on a busy host
 PAUSE_TIMEOUT_S = 1.0
+SAME_LEADER_S = 3.5  # in a large swarm, a shorter outage does not cost a reconnect window
 BACK_OFF_S = (0.05, 1.0)  # first and longest pause between attempts
 SAID = 10_000  # characters of errors already logged that are remembered
 
@@ -193,7 +194,8 @@ class SessionAgent:
         pause = BACK_OFF_S[0]
         hint = tried = ""
         vain = said = ""  # the last redirect that led to no session; the errors logged since the last session
-        failures = 0  # since the last session
+        clock = asyncio.get_running_loop().time
+        retry_until: float | None = None  # while the last leader is retried
         while True:
             addr = tried = hint or self._choose(tried)
             vain = hint or vain
@@ -227,19 +229,20 @@ class SessionAgent:
                 finally:
                     self.connected.clear()
                     self.leader = ""
-                failures = 0 if opened else failures + 1
                 if opened:
+                    retry_until = clock() + SAME_LEADER_S
                     pause, vain, said = BACK_OFF_S[0], "", ""
             if self._paused:
                 break
             # In a large swarm, retry the same leader soon. If it is gone, all nodes have lost it, and their
             # handshakes with the next one would time out together.
             window = self._reconnect_window
-            if window and not failures:
+            if window and retry_until is not None and clock() < retry_until and not hint:
                 hint = tried
                 await asyncio.sleep(self._rng.uniform(0, window / 10))
-            elif window and (failures == 1 or not hint or hint == vain):
-                await asyncio.sleep(self._rng.uniform(0, window if failures == 1 else window / 5))
+            elif window and (retry_until is not None or not hint or hint == vain):
+                await asyncio.sleep(self._rng.uniform(0, window / 5 if retry_until is None else window))
+                retry_until = None
             elif hint and hint != vain:
                 await asyncio.sleep(self._rng.uniform(0, BACK_OFF_S[0]))
             else:

@@ -29,9 +29,12 @@ CHANGES = (
 )
 
 
-def build_spec(name, rng, constraints):
+def build_spec(number, rng, constraints):
+    """Mostly one requirement for each service, because a second would hide a missed wake-up."""
+    kinds = iter(range(6))
+
     def maybe(value):
-        return value if rng.random() < 0.25 else None
+        return value if next(kinds) == number % 6 or rng.random() < 0.1 else None
 
     gpu = specs.GenericResource(discrete_resource_spec=specs.GenericDiscrete(kind="gpu", value=1))
     reserved = specs.Reservations(
@@ -40,7 +43,7 @@ def build_spec(name, rng, constraints):
     port = specs.PortConfig(target_port=80, published_port=80, publish_mode="host")
     mount = specs.Mount(type="volume", source="data", target="/data")
     return specs.ServiceSpec(
-        name=name,
+        name=f"s{number}",
         labels={"swarm-agent.volume-affinity": "require"},
         mode=specs.ServiceMode(replicated=specs.Replicated(replicas=4)),
         endpoint_spec=maybe(specs.EndpointSpec(ports=(port,))),
@@ -77,7 +80,7 @@ def check_pending(cluster):
 def test_no_placeable_task_waits_and_reasons_stay_current(seed):
     rng, cluster, compared = random.Random(seed), ModelCluster.of("n0", "n1", "n2"), 0
     for number in range(6):
-        cluster.create(build_spec(f"s{number}", rng, tuple(rng.sample(CONSTRAINTS, rng.randrange(2)))))
+        cluster.create(build_spec(number, rng, tuple(rng.sample(CONSTRAINTS, rng.randrange(2)))))
     cluster.settle()
     before = check_pending(cluster)
     for _ in range(60):
@@ -97,7 +100,7 @@ def test_no_placeable_task_waits_and_reasons_stay_current(seed):
 def test_unrelated_label_wakes_no_task():
     rng, cluster = random.Random(0), ModelCluster.of("n0")
     for number in range(20):
-        cluster.create(build_spec(f"s{number}", rng, CONSTRAINTS[:1]))
+        cluster.create(build_spec(number, rng, CONSTRAINTS[:1]))
     cluster.settle()
     change_node(cluster, "n0", "spec", "labels", {"zone": "b"})
     assert cluster.controllers.run(cluster.now) == ()

@@ -10,7 +10,7 @@ import pytest
 
 from swarm_agent.agent import session
 from swarm_agent.agent.session import SessionAgent
-from swarm_agent.dispatcher import assignments, dispatcher
+from swarm_agent.dispatcher import assignments, node_session
 from swarm_agent.dispatcher.fencing import Fence
 from swarm_agent.dispatcher.liveness import Liveness
 from swarm_agent.manager.leadership import Leadership
@@ -139,7 +139,7 @@ def test_a_leader_that_knows_no_answers_keeps_its_sessions(monkeypatch: pytest.M
     def welcome(session_id: str, heartbeat_period: int, **offers: bool) -> Welcome:
         return Welcome(session_id, heartbeat_period)
 
-    monkeypatch.setattr(dispatcher, "Welcome", welcome)
+    monkeypatch.setattr(node_session, "Welcome", welcome)
     count = counted(monkeypatch)
     test_sessions_of_an_idle_cluster_last(monkeypatch)
     assert count[0] == 0

@@ -6,7 +6,7 @@ import pytest
 
 from swarm_agent.agent.cgroups import UsageCounters
 from swarm_agent.agent.usage_sampler import UsageReading
-from swarm_agent.dispatcher import dispatcher
+from swarm_agent.dispatcher import node_session
 from swarm_agent.rpc.messages import Welcome
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_host import ApiError
@@ -48,7 +48,7 @@ def test_usage_reaches_every_manager_without_log_entries():
 
 
 def test_older_leader_gets_no_reports(monkeypatch):
-    monkeypatch.setattr(dispatcher, "Welcome", lambda id_, period, **_: Welcome(id_, period))
+    monkeypatch.setattr(node_session, "Welcome", lambda id_, period, **_: Welcome(id_, period))
 
     async def scenario(cluster):
         await start(cluster, 1)

@@ -109,7 +109,7 @@ def test_growth_reopens_sessions_gradually():
     run(main())
 
 
-@pytest.mark.parametrize(("rpc_addr", "earliest", "latest"), [("", 15, 28), ("own", 0, 0.1)])
+@pytest.mark.parametrize(("rpc_addr", "earliest", "latest"), [("", 20, 32), ("own", 0, 0.1)])
 def test_only_workers_stagger_their_reconnects(rpc_addr, earliest, latest):
     async def measure(seed):
         clock, attempts = asyncio.get_running_loop().time, {}

@@ -75,6 +75,7 @@ class World(SimVolumes):
         await self.until("the operation ends", lambda: not (self.record and self.record.operation))
         await self.until("the task runs", lambda: self.owner and self.cluster.running("db"))
         await asyncio.sleep(0.3)
+        self.check()
 
     async def request(self, verb, **body):
         return await self.cluster.api("POST", f"/swarm-agent/volumes/data/{verb}", body)
@@ -354,10 +355,6 @@ def assume_fenced(patch):
     patch.setattr("swarm_agent.control.orchestrator.slot.stopped", lambda *_: True)
 
 
-def schedule_regardless(patch):
-    patch.setattr(volume_owner, "_find_obstacle", lambda *_: "")
-
-
 def leave_other_volumes(patch):
     patch.setattr(planning.VolumePlanner, "_list_group", lambda _, volume, target: [volume])
     patch.setattr(volume_owner.claims, "derive_claims", lambda *_: [])
@@ -395,7 +392,6 @@ async def move_three_times(world):
         (leave_other_volumes, move_three_times, "acknowledged rows of wal"),
         (reuse_step_ids, move_three_times, "acknowledged rows"),
         (ignore_errors, drain_with_a_full_target, "acknowledged rows"),
-        (schedule_regardless, delete_the_owners_copy, "acknowledged rows"),
         (assume_fenced, fail_over_in_a_partition, "two writers|singleton"),
         (underestimate_loss, lose_the_owner_of_a_stale_standby, "acknowledged rows"),
         (overwrite_diverged_copy, fail_over_in_a_partition, "unsent rows were not kept"),

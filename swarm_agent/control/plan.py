@@ -14,8 +14,10 @@ from swarm_agent.control.allocator import allocate_network, allocate_service
 from swarm_agent.control.memory import Memory
 from swarm_agent.control.orchestrator.service import reconcile_service
 from swarm_agent.control.scheduler.scheduler import place
+from swarm_agent.control.scheduler.volume_owner import find_uncreated
 from swarm_agent.control.tasks import live
 from swarm_agent.control.transaction import Transaction
+from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.records import Network, Reason, Revision, Service, Task, TaskStatus
 from swarm_agent.objects.specs import UpdateConfig
@@ -65,11 +67,18 @@ def _forecast(p: Transaction, service: Service, revision: Revision) -> tuple[Pla
     after: dict[int | str, Task] = {}
     for task in p.view.tasks.by("service", service.id):
         if _fills_slot(task):
-            after[task.slot_key] = task
+            after[task.slot_key] = task if task.node_id else _place_with_new_volume(p, service, task)
     slot_keys = sorted({*before, *after}, key=str)
     if all(isinstance(x, int) for x in slot_keys):
         slot_keys.sort(key=int)
     return tuple(_step(x, before.get(x), after.get(x)) for x in slot_keys)
+
+
+def _place_with_new_volume(p: Transaction, service: Service, task: Task) -> Task:
+    """A task that waits only for its replicated volume to be created will run where that happens."""
+    name = find_uncreated(p.view, p.usage, service, task)
+    nodes = VolumePlanner(p.view, p.usage, p.now, "").list_candidates(name, "btrfs") if name else []
+    return msgspec.structs.replace(task, node_id=nodes[0].id, reasons=()) if nodes else task
 
 
 def _fills_slot(task: Task) -> bool:

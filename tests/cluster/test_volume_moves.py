@@ -13,7 +13,7 @@ import pytest
 
 from devtools.hosts.images import tutorial
 from swarm_agent.control.volumes.operations import STEPS
-from tests.cluster.network.lab import ROOT
+from tests.cluster.network.lab import ROOT, side_by_side
 from tests.cluster.network.lab import until as poll
 from tests.cluster.swarm_lab import SHELL, swarm_lab
 
@@ -26,10 +26,11 @@ LABELS = {
 }
 # Prints each row once it is committed. The connection's number keeps a lost row from being written again.
 CLIENT = r"""
+timeouts="connect_timeout=2 keepalives_idle=1 keepalives_interval=1 tcp_user_timeout=3000"
 while /busybox sleep 0.5; do
     connection=$((connection + 1))
-    echo "insert into writes values ($connection) returning *\watch 0.05" | psql -Atq 2>/dev/null \
-        "host=db user=postgres password=db connect_timeout=2 keepalives_idle=1 tcp_user_timeout=5000"
+    echo "insert into writes values ($connection) returning *\watch 0.05" |
+        psql -Atq "host=db user=postgres password=db $timeouts"
 done
 """
 
@@ -45,8 +46,9 @@ class Shop:
         self.ids = {number: lab.node_id(number) for number in lab.hosts}
         image = next(image for image in tutorial.build() if image.name == "postgres:15")
         (folder / "postgres.tar.gz").write_bytes(image.layers[0].blob)
-        for number in (1, *WORKERS):
-            lab[number].docker("import", str(folder / "postgres.tar.gz"), "postgres:15")
+        side_by_side(
+            lambda n: lab[n].docker("import", str(folder / "postgres.tar.gz"), "postgres:15"), {1, *WORKERS}
+        )
         config = json.loads(image.config)["config"]
         db = {
             "image": "postgres:15",
@@ -56,7 +58,11 @@ class Shop:
             "stop_signal": config["StopSignal"],
             "volumes": ["data:/var/lib/postgresql/data"],
             "ports": ["5432:5432"],
-            "deploy": {"labels": labels, "placement": {"constraints": ["node.role==worker"]}},
+            "deploy": {
+                "labels": labels,
+                "restart_policy": {"delay": "1s"},
+                "placement": {"constraints": ["node.role==worker"]},
+            },
         }
         file = folder / "stack.yml"
         file.write_text(json.dumps({"version": "3.8", "services": {"db": db}, "volumes": {"data": {}}}))

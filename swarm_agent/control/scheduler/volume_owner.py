@@ -23,17 +23,30 @@ class OwnerPlacement(NamedTuple):
     wait: str = ""
 
 
-def find_owner(view: View, usage: ClusterUsage, service: Service, task: Task) -> OwnerPlacement:
-    # A write of this pass may be rejected while the task's assignment is accepted.
-    store = view.base if isinstance(view, PendingView) else view
+def _get_committed(view: View) -> View:
+    """A write of this pass may be rejected while the task's assignment is accepted."""
+    return view.base if isinstance(view, PendingView) else view
+
+
+def find_uncreated(view: View, usage: ClusterUsage, service: Service, task: Task) -> str:
+    """The name of the task's replicated volume if no node has been chosen for it; otherwise ""."""
     policy = options_of(service).volume
-    if policy is not None and policy.standbys:
-        for name, mount in claims.get_mounts(view, task).items():
-            known = (
-                store.volumes.get(name) or name in usage.volumes or any(view.volume_claims.by("volume", name))
-            )
-            if not known and not mount.read_only and not classify_mount(mount).shared:
-                return OwnerPlacement(wait=f'volume "{name}" needs a suitable node with a btrfs pool')
+    for name, mount in claims.get_mounts(view, task).items() if policy and policy.standbys else ():
+        exists = name in usage.volumes or any(view.volume_claims.by("volume", name))
+        if not (
+            exists
+            or _get_committed(view).volumes.get(name)
+            or mount.read_only
+            or classify_mount(mount).shared
+        ):
+            return name
+    return ""
+
+
+def find_owner(view: View, usage: ClusterUsage, service: Service, task: Task) -> OwnerPlacement:
+    if name := find_uncreated(view, usage, service, task):
+        return OwnerPlacement(wait=f'volume "{name}" needs a suitable node with a btrfs pool')
+    store = _get_committed(view)
     if not len(store.volumes):
         return OwnerPlacement()
     mounted = filter(None, map(store.volumes.get, claims.get_mounts(view, task)))

@@ -5,6 +5,7 @@ Pure. Whatever can be known in advance is refused here, before a task is stopped
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable
 
 from msgspec.structs import replace
@@ -97,12 +98,19 @@ class VolumePlanner:
         volume = self._view.volumes.get(name)
         standbys = {s.node_id for s in volume.standbys} if volume else set()
         users = managed.list_users(self._view, name)
+        # volumes that are deployed together have no tasks yet
+        owned = Counter(v.operation.target if v.operation else v.owner for v in self._view.volumes.all())
         equipped = (
             n for n in self._usage.rows.values() if tool in n.description.volume_tools and takes_tasks(n)
         )
         return sorted(
             (node for node in equipped if not self._find_misfit(users, node)),
-            key=lambda n: (n.id not in standbys, sum(self._usage.nodes[n.id].by_service.values()), n.id),
+            key=lambda n: (
+                n.id not in standbys,
+                owned[n.id],
+                sum(self._usage.nodes[n.id].by_service.values()),
+                n.id,
+            ),
         )
 
     def plan_move(self, volume: ManagedVolume, target: Node) -> list[ManagedVolume]:

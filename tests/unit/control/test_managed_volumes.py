@@ -6,6 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.control.diagnostics import managed_volumes, what_if
+from swarm_agent.control.plan import forecast
+from swarm_agent.control.revisions import revision_of
 from swarm_agent.control.volumes import admission, operations
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.objects import features
@@ -240,3 +242,24 @@ def test_what_if_moves_volumes_off_a_drained_node(swarm):
     swarm.start(MOVES)
     outcome = swarm.suppose(drain="n1")
     assert (outcome.harm, outcome.volumes, outcome.placed[0].after) == (False, (), "n2")
+
+
+def test_plan_places_a_new_replicated_volume(swarm):
+    swarm.report("n1", volume_tools=())
+    template = {"ContainerSpec": {"Image": "db", "Mounts": [mount()]}}
+    spec = normalise({"Name": "db", "Labels": REPLICATED, "TaskTemplate": template}, ServiceSpec)
+    revision = revision_of("db", spec, ())
+    rows = [(Service(id="db", spec=spec, revision_id=revision.id), revision)]
+    (step,) = forecast(swarm.store, swarm.controllers.memory, swarm.now, swarm.id, rows)["db"]
+    assert (step.action, step.after) == ("create", "n2")
+
+
+def test_new_volumes_are_spread(swarm):
+    swarm.start(REPLICATED, replicas=3, mounts=[mount("data-{{.Task.Slot}}")])
+    assert sorted(swarm.hosts()) == ["n1", "n2", "n3"]
+
+
+def test_standby_of_a_restored_swarm_is_not_promoted(swarm):
+    swarm.start(AUTOMATIC)
+    swarm.write(operations.reset_restored(swarm.volume))
+    assert swarm.suppose(lose=("n1",)).stranded

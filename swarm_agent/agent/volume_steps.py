@@ -18,6 +18,7 @@ log = logging.getLogger(__name__)
 
 PROGRESS_INTERVAL_S = 0.5
 DESCRIBE_RETRY_S = 1.0
+_CHANGE_VOLUMES = ("activate", "adopt", "reattach", "prune")
 
 
 class StepExecutor(Protocol):
@@ -82,7 +83,7 @@ class StepRunner:
             expected = isinstance(err, SwarmError | OSError)
             log.warning("volume %s: %s failed: %s", step.volume, step.action, err, exc_info=not expected)
             result = VolumeReport(id=step.id, error=str(err)[:TEXT] or type(err).__name__)
-        while step.action in ("activate", "adopt", "prune") and not await self._describe():
+        while step.action in _CHANGE_VOLUMES and not await self._describe():
             await asyncio.sleep(DESCRIBE_RETRY_S)
         if step.id in self._assigned:
             self._results[step.id] = replace(result, id=step.id, done=not result.error)

@@ -21,6 +21,8 @@ either side, so it must be idempotent. Success is reported only once the result 
 ``adopt``
     Turn the Docker volume into a subvolume of the pool; create an empty one if there is none. After an error
     the previous volume is unchanged.
+``reattach``
+    Recreate the Docker volume of a subvolume; fail if there is no subvolume.
 ``prune``
     Delete the Docker volumes ``names``, staged data, and all snapshots except ``retain``.
 ``backup``, ``forget``, ``fetch``

@@ -48,6 +48,9 @@ class VolumeExecutor:
                     return await self._run_backup_step(step, progress)
             case "seal":
                 await storage.check_stopped(step.volume)
+            case "reattach":
+                await storage.prepare_start(step.volume)
+                await storage.locate_in_pool(step.volume)
             case "serve":
                 await self._server.serve(step)
             case "pull":

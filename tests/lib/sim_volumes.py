@@ -55,6 +55,8 @@ class SimStorage:
             case "activate":
                 self._activate(step)
                 await asyncio.sleep(STEP_S)  # it can be interrupted after it took effect
+            case "reattach":
+                raise SwarmError("the subvolume is gone")
             case "adopt":
                 self.host.engine._make_volume(name)
             case "prune":

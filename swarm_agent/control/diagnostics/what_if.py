@@ -228,7 +228,7 @@ def _complete_volume_operations(model: ClusterModel) -> None:
             node = store.nodes.get(operations.get_executor(volume, operation))
             if node is None or not managed.is_ready(node):
                 continue
-            if operation.steps[0] in ("activate", "adopt"):
+            if operation.steps[0] in ("activate", "adopt", "reattach"):
                 names = tuple(sorted({*node.description.volumes, volume.id}))
                 model.write(replace(node, description=replace(node.description, volumes=names)))
             model.write(operations.update(volume, replace(operation, done=True)))

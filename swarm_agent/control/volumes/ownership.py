@@ -181,7 +181,7 @@ def _update_claims(
     stored = {claim.id: claim for claim in view.volume_claims.by("volume", old.id)}
     current = claims.make_copy(view, new.owner)
     exists = has_copy(view.nodes.get(new.owner), new.id)
-    replaced = new.epoch != old.epoch or (operation.kind == "adopt" and exists)
+    replaced = new.epoch != old.epoch or (operation.kind == "adopt" and exists and not old.replicated)
     for claim in stored.values():
         if claim.current.node_id not in (old.owner, new.owner):
             continue
@@ -220,7 +220,10 @@ def _follow_claim(tx: Transaction, volume: ManagedVolume) -> ManagedVolume:
     volume = operations.change_owner(
         view, operations.mark_diverged(volume), claim.current.node_id, "diverged", tx.now
     )
-    return replace(volume, replicated=False)  # it is adopted again if the labels ask for it
+    # it is adopted again, at once, if the labels ask for it
+    return replace(
+        volume, replicated=False, results={k: r for k, r in volume.results.items() if k != "adopt"}
+    )
 
 
 def _drop_missing_copies(tx: Transaction, volume: ManagedVolume) -> ManagedVolume:
@@ -229,11 +232,12 @@ def _drop_missing_copies(tx: Transaction, volume: ManagedVolume) -> ManagedVolum
     for copy in volume.copies:
         node = nodes.get(copy.node_id)
         gone = copy.name and managed.is_ready(node) and not has_copy(node, copy.name)
+        if gone and volume.replicated:  # its subvolume remains, for a forced prune to delete
+            if copy.reason == "moved":
+                volume = operations.keep_copy(volume, copy.node_id, copy.name, "diverged", tx.now)
         # an abandoned step may still create it
-        if node is None or (gone and (copy.reason == "moved" or tx.now > copy.at + MINUTE)):
+        elif node is None or (gone and (copy.reason == "moved" or tx.now > copy.at + MINUTE)):
             volume = replace(volume, copies=tuple(c for c in volume.copies if c != copy))
-            if node is not None and volume.replicated:
-                volume = operations.keep_copy(volume, node.id, "", "partial", tx.now)
     return replace(volume, standbys=tuple(s for s in volume.standbys if nodes.get(s.node_id)))
 
 

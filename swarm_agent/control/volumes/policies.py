@@ -62,7 +62,7 @@ class VolumePolicyPass:
         owner = view.nodes.get(self._volume.owner)
         if not managed.is_ready(owner) and not lost_node(owner):
             return  # it is reconnecting
-        for part in (self._fail_over, self._evacuate, self._adopt, self._back_up):
+        for part in (self._reattach, self._fail_over, self._evacuate, self._adopt, self._back_up):
             if self._volume.operation is None:
                 part()
         if self._volume.replicated and not managed.is_lost(view, self._volume):
@@ -95,6 +95,19 @@ class VolumePolicyPass:
             return
         for member in changed:
             tx.put(replace(member, backup_due=tx.now) if kind == "backup" else member)
+
+    def _reattach(self) -> None:
+        """``docker volume rm`` and ``prune`` leave the subvolume, so look for it once before giving it up."""
+        tx, volume = self._tx, self._volume
+        last = volume.results.get("adopt")
+        owner = tx.view.nodes.get(volume.owner)
+        if not volume.replicated or not volume.lost_at or owner is None or lost_node(owner):
+            return
+        if "btrfs" in owner.description.volume_tools and (last is None or last.started_at < volume.lost_at):
+            operation = VolumeOperation(
+                id=self._id, kind="adopt", target=owner.id, steps=("stop", "reattach"), automatic=True
+            )
+            tx.put(operations.begin(volume, operation, tx.now))
 
     def _fail_over(self) -> None:
         view, volume, policy = self._tx.view, self._volume, self._policy

@@ -199,6 +199,8 @@ def test_operator_can_choose_another_copy_of_a_deleted_volume(swarm, labels, nod
     swarm.move("n2")
     swarm.deploy(labels=labels, replicas=0)
     swarm.report("n2", volumes=())
+    if operation := swarm.volume.operation:
+        swarm.write(operations.update(swarm.volume, replace(operation, error="the subvolume is gone")))
     swarm.start(labels)
     assert swarm.hosts() == []
     with pytest.raises(UserError, match="missing on node n2"):
@@ -263,3 +265,13 @@ def test_standby_of_a_restored_swarm_is_not_promoted(swarm):
     swarm.start(AUTOMATIC)
     swarm.write(operations.reset_restored(swarm.volume))
     assert swarm.suppose(lose=("n1",)).stranded
+
+
+def test_subvolume_is_found_again_after_docker_volume_prune(swarm):
+    swarm.start(REPLICATED)
+    swarm.undeploy()
+    swarm.report("n1", volumes=())
+    swarm.deploy(labels=REPLICATED)
+    assert swarm.hosts() == []
+    swarm.complete()
+    assert (swarm.hosts(), swarm.warnings()) == (["n1"], "")

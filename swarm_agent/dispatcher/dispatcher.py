@@ -398,8 +398,7 @@ class Dispatcher:
         for task in (change.old, change.new):
             session = self.sessions.get(task.node_id) if task is not None else None
             if session is not None and task is not None:
-                session.outbox.changed(task.id)
-                session.touch()
+                self._pacer.notify_task(session, task.id, draining=assignments.draining(change.row))
         row: Task = change.row
         self._recheck_held(self._store.tasks.by("slot", slot_index_key(row.service_id, row.slot_key)))
 
@@ -407,8 +406,7 @@ class Dispatcher:
         """Whether a task keeps running (``assignments.held``) depends on its slot and its node."""
         for task in tasks:
             if assignments.draining(task) and (session := self.sessions.get(task.node_id)) is not None:
-                session.outbox.changed(task.id)
-                session.touch()
+                self._pacer.notify_task(session, task.id, draining=True)
 
     # --- liveness --------------------------------------------------------------------------------------------------
     def _beat(self, session: NodeSession, period_s: float) -> None:

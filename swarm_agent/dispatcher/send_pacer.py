@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sized
+from collections.abc import Callable, Sized
 
 from swarm_agent.dispatcher.node_session import NodeSession
 
@@ -17,7 +17,7 @@ class SendPacer:
 
     def __init__(self, sessions: Sized) -> None:
         self._sessions = sessions
-        self._queue: dict[NodeSession, None] = {}
+        self._queue: dict[Callable[[], None], int] = {}  # with its cost in tokens
         self._tokens = BURST
         self._ticking = False
 
@@ -29,22 +29,36 @@ class SendPacer:
             await asyncio.sleep(COALESCE_S)
             return
         session.flush.clear()
-        self._queue[session] = None
-        if not self._ticking:
-            self._ticking = True
-            asyncio.get_running_loop().call_later(COALESCE_S, self._tick)
+        self._enqueue(session.flush.set, 1)
         try:
             await session.flush.wait()
         finally:
-            self._queue.pop(session, None)
+            self._queue.pop(session.flush.set, None)
+
+    def notify_task(self, session: NodeSession, task_id: str, *, draining: bool) -> None:
+        """A draining task's node comes last: the others send it connections until they have the change."""
+
+        def notify() -> None:
+            session.outbox.changed(task_id)
+            session.touch()
+
+        if draining and len(self._sessions) > BURST:  # the others enter the queue meanwhile
+            asyncio.get_running_loop().call_later(COALESCE_S, self._enqueue, notify, 0)
+        else:
+            notify()
+
+    def _enqueue(self, release: Callable[[], None], cost: int) -> None:
+        self._queue[release] = cost
+        if not self._ticking:
+            self._ticking = True
+            asyncio.get_running_loop().call_later(COALESCE_S, self._tick)
 
     def _tick(self) -> None:
         self._tokens = min(BURST, self._tokens + PER_TICK)
         while self._queue and self._tokens:
-            self._tokens -= 1
-            session = next(iter(self._queue))
-            del self._queue[session]
-            session.flush.set()
+            release = next(iter(self._queue))
+            self._tokens -= self._queue.pop(release)
+            release()
         self._ticking = self._tokens < BURST
         if self._ticking:
             asyncio.get_running_loop().call_later(COALESCE_S, self._tick)

@@ -78,6 +78,18 @@ def test_broadcast_is_paced_but_a_heartbeat_response_is_not():
     run(main())
 
 
+def test_draining_task_is_stopped_after_the_broadcast():
+    async def main():
+        own, *others = sessions = [NodeSession(None, f"n{number}", "", HELLO) for number in range(300)]
+        pacer = SendPacer(sessions)
+        pacer.notify_task(own, "task", draining=True)
+        waits = [asyncio.create_task(pacer.wait(session)) for session in others]
+        await asyncio.wait_for(own.wake.wait(), 5)
+        assert all(wait.done() for wait in waits)
+
+    run(main())
+
+
 def test_new_leader_waits_for_staggered_workers():
     async def main():
         cluster = build_cluster(101)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sized
 from swarm_agent.dispatcher.node_session import NodeSession
 
 COALESCE_S = 0.02  # changes within this time are sent together
-BURST = 100  # sessions
+BURST = 40  # sessions
 PER_TICK = 3  # sessions beyond the burst
 
 

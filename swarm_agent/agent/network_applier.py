@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import itertools
 import logging
 from collections.abc import Callable
 
 from swarm_agent import slowness
 from swarm_agent.network.host.probe import Echoes, Prober, avoiding
 from swarm_agent.network.model.contract import NetworkView, NodeNetwork
+from swarm_agent.network.model.planner import only_adds
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.examination import Trouble
 
 log = logging.getLogger(__name__)
 
 RECHECK_EVERY_S = 60.0
+FULL_RECHECK_EVERY = 15  # rechecks; it reloads every rule
+BURST, INTERVAL_S = 10, 0.2  # after so many changes in a row, additions are applied at this interval
 RETRY_S = 0.5
 REMEMBERED_NAMES = 1024
 LATE_S = 15.0  # for a change, which may wait for the engine, too
@@ -31,26 +36,34 @@ class NetworkApplier:
         self._gone: frozenset[str] = frozenset()  # peers that do not answer
         self._wanted: NetworkView | None = None
         self.done: NetworkView | None = None  # the last one that was applied
+        self._version = self._done_version = 0  # count the wanted views
         self._news = asyncio.Event()
+        self._urgent = asyncio.Event()  # the wanted view must not wait for further changes
+        self._paid_until = 0.0  # when the changes so far would have been applied, one for each interval
         self._applied = asyncio.Event()
         self._began: float | None = None  # when the change in progress began, in the event loop's time
 
     def take(self, view: NetworkView) -> None:
-        self.told = view
+        old, self.told = self.told, view
+        if old is None or not self._get_delay() or not only_adds(old, view):
+            self._urgent.set()
         self.overlay_names.update((overlay.network_id, overlay.name) for overlay in view.overlays)
         while len(self.overlay_names) > REMEMBERED_NAMES:
             del self.overlay_names[next(iter(self.overlay_names))]
-        self.prober.peers(view)
+        if old is None or (old.peers, old.underlay, old.number) != (view.peers, view.underlay, view.number):
+            self.prober.peers(view)
         self._want()
 
     def _avoid(self, gone: frozenset[str]) -> None:
         self._gone = gone
+        self._urgent.set()
         self._want()
 
     def _want(self) -> None:
         """Apply the received view without the peers that do not answer."""
         if self.told is not None:
             self._wanted = avoiding(self.told, self._gone)
+            self._version += 1
             self._news.set()
 
     def engine_changed(self) -> None:
@@ -60,8 +73,9 @@ class NetworkApplier:
 
     async def ready(self) -> None:
         """Wait until the latest view has been applied as far as possible: tasks need the networks that arrived before them."""
-        wanted = self._wanted
-        while self.done is not wanted and self._wanted is wanted:
+        version = self._version
+        while self._done_version < version:
+            self._urgent.set()
             self._applied.clear()
             await self._applied.wait()
 
@@ -69,8 +83,9 @@ class NetworkApplier:
         """Apply each new view. After a failure, retry for as long as it is the latest; tasks that do not need the failed part continue."""
         while True:
             await self._news.wait()
+            await self._coalesce()
             self._news.clear()
-            view = self._wanted
+            view, version = self._wanted, self._version
             if view is None:
                 continue
             self._began = asyncio.get_running_loop().time()
@@ -83,8 +98,20 @@ class NetworkApplier:
                 log.exception("internal error while setting up this node's network, trying again")
                 self._retry()
             self._began = None
-            self.done = view
+            self.done, self._done_version = view, version
             self._applied.set()
+
+    def _get_delay(self) -> float:
+        return max(0.0, self._paid_until - BURST * INTERVAL_S - asyncio.get_running_loop().time())
+
+    async def _coalesce(self) -> None:
+        if delay := self._get_delay():
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(delay):
+                    await self._urgent.wait()
+        self._urgent.clear()
+        now = asyncio.get_running_loop().time()
+        self._paid_until = min(max(self._paid_until, now), now + BURST * INTERVAL_S) + INTERVAL_S
 
     def late(self) -> tuple[Trouble, ...]:
         """Whether a change takes so long that it probably hangs."""
@@ -104,7 +131,7 @@ class NetworkApplier:
 
     async def keep(self) -> None:
         """Check everything periodically, because other programs change firewalls and links too."""
-        while True:
+        for number in itertools.count(1):
             await asyncio.sleep(RECHECK_EVERY_S)
-            await self._network.recheck()
+            await self._network.recheck(full=number % FULL_RECHECK_EVERY == 0)
             self._news.set()

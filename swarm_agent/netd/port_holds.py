@@ -17,8 +17,10 @@ import logging
 import os
 import resource
 import socket
+from typing import Any
 
 from swarm_agent.network.state_files import HoldsEntry, StateFiles
+from swarm_agent.network.state_log import StateLogReader, read_stamp
 
 log = logging.getLogger(__name__)
 
@@ -37,7 +39,8 @@ class Holds:
         self._journal = journal
         self._held: dict[Key, socket.socket] = {}
         self._inodes: dict[Key, int] = {}
-        self._wanted: set[Key] = set()
+        self._missing: set[Key] = set()  # wanted, but not held
+        self._log = StateLogReader(journal.ports_path, "")
         self._stamp: tuple[int, ...] = ()
         self._complained = False
         with contextlib.suppress(ValueError, OSError):
@@ -46,21 +49,22 @@ class Holds:
 
     def keep(self) -> None:
         """Hold the ports in the state files, release all others, and write down the inodes of our sockets."""
-        if (stamp := self._journal.stat_ports()) != self._stamp:
-            self._stamp = stamp
-            # The kernel may have no sockets for SCTP.
-            self._wanted = {key for key in self._journal.get_ports().hold if key[0] in _KINDS}
-        wanted = self._wanted
-        for key in self._held.keys() - wanted:
-            self._let_go(key)
-        made = self._make(sorted(wanted - self._held.keys()), len(wanted))
+        if (stamp := read_stamp(self._journal.ports_path)) != self._stamp:
+            ports = self._journal.get_ports()
+            self._stamp, self._log = stamp, StateLogReader(self._journal.ports_path, ports.log)
+            self._apply((ports.hold, self._missing.union(self._held).difference(ports.hold)))
+        self._log.replay(self._apply)
+        made = self._make(sorted(self._missing), len(self._held) + len(self._missing))
         if made:  # before binding, so that the daemon never takes one for another program's socket
             self._held |= made
-            self._inodes |= {key: os.fstat(held.fileno()).st_ino for key, held in made.items()}
+            self._inodes |= {
+                key: os.fstat(held.fileno()).st_ino for key, held in made.items() if key[0] == "udp"
+            }
             self._write()
         for key, held in made.items():
             try:
                 held.bind(("", key[1]))
+                self._missing.remove(key)
             except OSError:  # another program has the port: retried with the next call
                 self._let_go(key)
         self._write()
@@ -68,6 +72,15 @@ class Holds:
     def close(self) -> None:
         for key in list(self._held):
             self._let_go(key)
+
+    def _apply(self, change: Any) -> None:
+        added, removed = ({(protocol, number) for protocol, number in keys} for keys in change)
+        # The kernel may have no sockets for SCTP.
+        self._missing.update(key for key in added if key[0] in _KINDS and key not in self._held)
+        self._missing -= removed
+        for key in removed:
+            if key in self._held:
+                self._let_go(key)
 
     def _make(self, keys: list[Key], wanted: int) -> dict[Key, socket.socket]:
         """Create the sockets to bind. Some are left out if there are too many open files, or while ``swarm0`` is missing."""
@@ -88,10 +101,13 @@ class Holds:
 
     def _let_go(self, key: Key) -> None:
         self._held.pop(key).close()
-        del self._inodes[key]
+        self._inodes.pop(key, None)
 
     def _write(self) -> None:
-        self._journal.put_holds(HoldsEntry(tuple(sorted(self._inodes.values()))))
+        entry = HoldsEntry(tuple(sorted(self._inodes.values())), reads_logs=True)
+        written = self._journal.get_holds()
+        if written != entry or not written.reads_logs:
+            self._journal.put_holds(entry)
 
     def _complain(self, wanted: int) -> None:
         if not self._complained:

@@ -18,6 +18,7 @@ import os
 import random
 import signal
 import socket
+import struct
 import sys
 import time
 from collections.abc import Callable
@@ -48,6 +49,8 @@ GRACE = 60.0  # minimum age of an endpoint, in seconds, before its link can coun
 LARGEST_BODY = 1 << 20
 _CONTENT_TYPE = "application/vnd.docker.plugins.v1.1+json"
 _IN_MOVED_TO, _IN_DELETE, _IN_NONBLOCK, _IN_CLOEXEC = 0x80, 0x200, 0o4000, 0o2000000
+_IN_CLOSE_WRITE = 0x8
+_EVENTS = _IN_MOVED_TO | _IN_DELETE | _IN_CLOSE_WRITE
 
 
 class PluginServer:
@@ -100,24 +103,36 @@ class PluginServer:
 
 
 class Watcher:
-    """Calls ``changed`` when a state file was written or removed (inotify)."""
+    """Calls ``changed`` when a state file was written or removed, and ``appended`` with a log's key (inotify)."""
 
-    def __init__(self, folders: list[Path], changed: Callable[[], None]) -> None:
+    def __init__(
+        self, folders: list[Path], changed: Callable[[], None], appended: Callable[[str], None]
+    ) -> None:
         libc = ctypes.CDLL(None, use_errno=True)
         self._fd: int = libc.inotify_init1(_IN_NONBLOCK | _IN_CLOEXEC)
         if self._fd < 0:
             raise OSError(ctypes.get_errno(), "inotify")
         for folder in folders:
-            if libc.inotify_add_watch(self._fd, os.fsencode(folder), _IN_MOVED_TO | _IN_DELETE) < 0:
+            if libc.inotify_add_watch(self._fd, os.fsencode(folder), _EVENTS) < 0:
                 raise OSError(ctypes.get_errno(), f"watch {folder}")
         self._changed = changed
+        self._appended = appended
         asyncio.get_running_loop().add_reader(self._fd, self._read)
 
     def _read(self) -> None:
-        with contextlib.suppress(BlockingIOError):
-            while os.read(self._fd, 1 << 16):
-                pass
-        self._changed()
+        try:
+            events = os.read(self._fd, 1 << 16)
+        except BlockingIOError:
+            return
+        at = 0
+        while at < len(events):
+            mask, length = struct.unpack_from("=4xI4xI", events, at)
+            at += 16 + length
+            name = os.fsdecode(events[at - length : at].rstrip(b"\0"))
+            if mask != _IN_CLOSE_WRITE:
+                self._changed()
+            elif name.endswith(".log"):
+                self._appended(name.removesuffix(".log"))
 
     def close(self) -> None:
         asyncio.get_running_loop().remove_reader(self._fd)
@@ -154,7 +169,9 @@ class Netd:
         server = PluginServer(Plugin(self._journal), worker, self._container_dns)
         folder = self._journal.folder
         watcher = Watcher(
-            [folder, *(folder / name for name in FOLDERS if name in {"records", "tasks"})], self._changed.set
+            [folder, *(folder / name for name in FOLDERS if name in {"records", "tasks"})],
+            self._changed.set,
+            self._replay,
         )
         await self._refresh()
         await server.open(self._socket)
@@ -184,6 +201,11 @@ class Netd:
             self._holds.close()
             watcher.close()
             worker.shutdown()
+
+    def _replay(self, key: str) -> None:
+        if key == self._journal.ports_path.stem:
+            self._holds.keep()
+        self._zone.replay(key)
 
     async def _refresh(self) -> None:
         self._zone.reload()

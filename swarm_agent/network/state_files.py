@@ -15,6 +15,8 @@ Owns the format and the atomic writing of everything in the state directory (def
 ``hosts/<id>``         daemon    a task's hosts file; mounted likewise
 ====================== ========= ==================================================================
 
+``records/<id>`` and ``ports`` may have a log of later changes, see ``state_log``.
+
 Invariants: files are replaced atomically (temporary file, rename); their names are ids of ours or the engine's, of letters, digits, ``-`` and ``_``
 only; an unreadable file counts as missing and never causes a crash. Unknown keys are ignored, so that an older netd can read a newer daemon's files.
 Standard library only, because both processes use it.
@@ -26,10 +28,12 @@ import json
 import logging
 import os
 import re
+import time
 from dataclasses import asdict, dataclass, field, fields
 from pathlib import Path
 from typing import Any, ClassVar, Final, Self, TypeVar
 
+from swarm_agent.network.state_log import Stamp, StateLogReader, read_stamp
 from swarm_agent.objects.ipv6 import Subnets6
 from swarm_agent.selinux import label_for_containers
 
@@ -43,6 +47,7 @@ NOT_RESERVED: Final = "is not reserved for this container"
 FOLDERS: Final = ("networks", "records", "tasks", "engine", "endpoints")
 RESOLV: Final = "resolv"
 HOSTS: Final = "hosts"
+_SETTLED_NS: Final = 100_000_000
 _SAFE: Final = re.compile(r"[A-Za-z0-9_-]{1,128}\Z")
 
 
@@ -83,6 +88,17 @@ class NamesEntry(_Record):
     names: dict[str, tuple[str, ...]] = field(default_factory=dict)
     pointers: dict[str, str] = field(default_factory=dict)
     subnets6: Subnets6 = ()  # if set, each address has a counterpart there
+    log: str = field(default="", compare=False)  # the token of its log
+
+    def apply(self, change: Any) -> None:
+        """Apply a line of the log."""
+        names, removed_names, pointers, removed_pointers = _frozen(change)
+        self.names.update(names)
+        self.pointers.update(pointers)
+        for name in removed_names:
+            self.names.pop(name, None)
+        for address in removed_pointers:
+            self.pointers.pop(address, None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,13 +158,15 @@ class PortsEntry(_Record):
 
     hold: tuple[tuple[str, int], ...] = ()
     yielded: tuple[tuple[str, int], ...] = ()
+    log: str = field(default="", compare=False)  # the token of its log, which has later changes of ``hold``
 
 
 @dataclass(frozen=True, slots=True)
 class HoldsEntry(_Record):
-    """Inodes of the sockets that hold published ports."""
+    """Inodes of the sockets that hold published UDP ports. TCP sockets never listen, so nobody lists them."""
 
     inodes: tuple[int, ...] = ()
+    reads_logs: bool = field(default=False, compare=False)  # netd of an earlier release resets it
 
 
 _T = TypeVar("_T", bound=_Record)
@@ -163,10 +181,14 @@ def _frozen(value: Any) -> Any:
 
 
 class StateFiles:
-    """Reads and writes the state directory. Keeps nothing in memory, so both processes can use it."""
+    """Reads and writes the state directory. Both processes can use it at once."""
 
     def __init__(self, folder: Path = DEFAULT_FOLDER) -> None:
         self.folder = folder
+        self.ports_path = folder / "ports.json"
+        self._holds_path = folder / "holds.json"
+        self._resolver_path = folder / "resolver.json"
+        self._cache: dict[Path, tuple[Stamp, Any]] = {}
 
     def prepare(self) -> None:
         self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -183,14 +205,26 @@ class StateFiles:
         return self._write(self.path(record.folder, key), record)
 
     def get(self, kind: type[_T], key: str) -> _T | None:
-        return self._read(kind, self.path(kind.folder, key))
+        return self.follow(kind, key)[0]
+
+    def follow(self, kind: type[_T], key: str) -> tuple[_T | None, StateLogReader | None]:
+        """Return the record, and a reader of its later changes if it has a log."""
+        path = self.path(kind.folder, key)
+        record = self._read(kind, path)
+        reader = None
+        if isinstance(record, NamesEntry):
+            reader = StateLogReader(path, record.log)
+            reader.replay(record.apply)
+        return record, reader
 
     def drop(self, kind: type[_Record], key: str) -> None:
         self.path(kind.folder, key).unlink(missing_ok=True)
+        if kind is NamesEntry:
+            self.path(kind.folder, key).with_suffix(".log").unlink(missing_ok=True)
 
     def keys(self, kind: type[_Record]) -> list[str]:
         try:
-            files = [path.name for path in (self.folder / kind.folder).iterdir()]
+            files = [entry.name for entry in os.scandir(f"{self.folder}/{kind.folder}")]
         except FileNotFoundError:
             return []
         return sorted(name[:-5] for name in files if name.endswith(".json") and not name.startswith("."))
@@ -203,30 +237,30 @@ class StateFiles:
             return 0.0
 
     def put_resolver(self, record: ResolverEntry) -> bool:
-        return self._write(self.folder / "resolver.json", record)
+        return self._write(self._resolver_path, record)
 
     def get_resolver(self) -> ResolverEntry:
-        return self._read(ResolverEntry, self.folder / "resolver.json") or ResolverEntry()
+        return self._read_cached(ResolverEntry, self._resolver_path)
 
     def put_ports(self, record: PortsEntry) -> bool:
-        return self._write(self.folder / "ports.json", record)
+        return self._write(self.ports_path, record)
 
     def get_ports(self) -> PortsEntry:
-        return self._read(PortsEntry, self.folder / "ports.json") or PortsEntry()
-
-    def stat_ports(self) -> tuple[int, ...]:
-        """A value that changes whenever the ports are written."""
-        try:
-            status = (self.folder / "ports.json").stat()
-        except OSError:
-            return ()
-        return status.st_mtime_ns, status.st_ino, status.st_size
+        return self._read(PortsEntry, self.ports_path) or PortsEntry()
 
     def put_holds(self, record: HoldsEntry) -> bool:
-        return self._write(self.folder / "holds.json", record)
+        return self._write(self._holds_path, record)
 
     def get_holds(self) -> HoldsEntry:
-        return self._read(HoldsEntry, self.folder / "holds.json") or HoldsEntry()
+        return self._read_cached(HoldsEntry, self._holds_path)
+
+    def _read_cached(self, kind: type[_T], path: Path) -> _T:
+        stamp, known = read_stamp(path), self._cache.get(path)
+        record: _T = known[1] if known and known[0] == stamp else self._read(kind, path) or kind()
+        # Two writes within one tick of the kernel's clock can have the same stamp.
+        if time.time_ns() - stamp[1] > _SETTLED_NS:
+            self._cache[path] = stamp, record
+        return record
 
     def put_mounted(self, kind: str, task_id: str, text: str) -> Path:
         """Write a task's ``RESOLV`` or ``HOSTS`` file, readable by all its users, and return its path."""
@@ -264,6 +298,8 @@ class StateFiles:
         temporary = path.with_name(f".{path.name}.{os.getpid()}")
         temporary.write_bytes(text)
         temporary.rename(path)
+        if isinstance(record, NamesEntry | PortsEntry):
+            path.with_suffix(".log").unlink(missing_ok=True)
         return True
 
     def _read(self, kind: type[_T], path: Path) -> _T | None:

@@ -148,7 +148,7 @@ class FakeNodeNetwork:
         self.started = False
         self.plan = Plan()  # what is on the host is looked at again after a start
 
-    async def recheck(self) -> None:
+    async def recheck(self, *, full: bool = True) -> None:
         self._called("recheck", None)
         self.plan = Plan()
 

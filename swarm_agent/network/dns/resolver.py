@@ -18,6 +18,7 @@ from typing import TypeVar
 from swarm_agent.network.dns import dnswire
 from swarm_agent.network.dns.dnswire import Question
 from swarm_agent.network.state_files import NamesEntry, StateFiles, TaskEntry
+from swarm_agent.network.state_log import StateLogReader
 from swarm_agent.objects.ipv6 import Subnets6, ipv4_on, ipv6_on
 
 log = logging.getLogger(__name__)
@@ -44,6 +45,7 @@ class Zone:
         self._journal = journal
         self._rng = rng
         self._names: dict[str, NamesEntry] = {}
+        self._logs: dict[str, StateLogReader] = {}
         self._tasks: dict[str, TaskEntry] = {}
         self._askers: dict[str, tuple[str, ...]] = {}
         self._servers: dict[str, tuple[str, ...]] = {}
@@ -52,11 +54,19 @@ class Zone:
 
     def reload(self) -> None:
         """Read the files that have changed. Lists both directories each time."""
-        self._refresh(NamesEntry, self._names)
+        if self._refresh(NamesEntry, self._names):
+            self._logs = {network: self._logs[network] for network in self._names}
+        for network in self._logs:
+            self.replay(network)
         if self._refresh(TaskEntry, self._tasks):
             self._askers = {task.address: task.networks for task in self._tasks.values()}
             self._servers = {task.address: task.servers for task in self._tasks.values() if task.servers}
             self._internal = frozenset(task.address for task in self._tasks.values() if task.internal)
+
+    def replay(self, network: str) -> None:
+        """Read what was appended to a network's log."""
+        if network in self._logs:
+            self._logs[network].replay(self._names[network].apply)
 
     def _refresh(self, kind: type[_T], into: dict[str, _T]) -> bool:
         seen = self._seen[kind]
@@ -77,7 +87,9 @@ class Zone:
             if seen.get(key) == signature:
                 continue
             changed = True
-            record = self._journal.get(kind, key)
+            record, reader = self._journal.follow(kind, key)
+            if reader is not None:
+                self._logs[key] = reader
             if record is None:
                 into.pop(key, None)
             else:

@@ -44,9 +44,9 @@ def resolver(node: NodePlan) -> ResolverEntry:
     return ResolverEntry(((NODE_NETNS, node.gateway),))
 
 
-def restore(files: StateFiles, current: Plan) -> list[Difference]:
+def restore(files: StateFiles, current: Plan, intact: Container[str] = ()) -> list[Difference]:
     """Write what is missing or wrong, and say what it was. The entry of a task is only restored if it is missing: its container was attached with what
-    is there."""
+    is there. ``intact``: ids of networks whose names need no check."""
     found = []
     networks = {network_id: of_overlay(overlay) for network_id, overlay in current.overlays.items()}
     if current.node is not None:
@@ -57,8 +57,11 @@ def restore(files: StateFiles, current: Plan) -> list[Difference]:
         if files.put(network_id, network):
             found.append(Difference(NAMES, f"settings of network {network_id}", "were missing or wrong"))
     for network_id, names in current.names.items():
+        if network_id in intact:
+            continue
         before, wanted = files.get(NamesEntry, network_id), of_names(network_id, names)
-        if files.put(network_id, wanted):
+        if before != wanted:
+            files.put(network_id, wanted)
             found += _names(names.name, before, wanted)
     for task_id, task in current.tasks.items():
         if files.get(TaskEntry, task_id) is None:

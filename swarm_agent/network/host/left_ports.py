@@ -5,17 +5,19 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable
 
 from swarm_agent.network.host.handover_status import HandoverStatus
 from swarm_agent.network.kernel.sockets import HostSockets, Seen, Yielded
 from swarm_agent.network.model.contract import PortKey, PublishedPort
 from swarm_agent.network.model.plan import Left, Plan
-from swarm_agent.network.state_files import PortsEntry, StateFiles
+from swarm_agent.network.state_files import StateFiles
 from swarm_agent.objects.handover import is_engine
 from swarm_agent.objects.records import PortHandover
 
 log = logging.getLogger(__name__)
+
+_REUSE_S = 0.1
 
 
 class LeftPorts:
@@ -25,15 +27,16 @@ class LeftPorts:
         self._journal = journal
         self._sockets = sockets
         self._yielded = Yielded()
-        self.published: frozenset[PortKey] = frozenset()
+        self.published: Collection[PortKey] = ()
         self.left = Left()
+        self._recent: tuple[float, Seen] | None = None
         self._shared: dict[PortKey, str] = {}  # service ids of the ports that are being handed over
         self._blocked: frozenset[PortKey] = frozenset()  # those left to a program other than the engine
         self._handover = HandoverStatus()
 
-    def publish(self, ports: Sequence[PublishedPort]) -> None:
-        self.published = frozenset((p.protocol, p.published) for p in ports)
-        self._shared = {(p.protocol, p.published): p.service_id for p in ports if p.handover}
+    def publish(self, keys: Collection[PortKey], handover: Iterable[PublishedPort]) -> None:
+        self.published = keys
+        self._shared = {(p.protocol, p.published): p.service_id for p in handover}
 
     def read_handover(self, applied: Plan) -> dict[str, PortHandover]:
         return self._handover.read(self._shared, applied)
@@ -43,20 +46,25 @@ class LeftPorts:
         yielded = self._journal.get_ports().yielded
         self._yielded.remember(((protocol, number) for protocol, number in yielded), time.monotonic())
 
-    def write(self, taken: Iterable[PortKey]) -> None:
-        """``taken``: the published ports that the swarm serves here, which netd holds."""
-        hold = sorted(key for key in taken if key not in self._shared)
-        self._journal.put_ports(PortsEntry(tuple(hold), tuple(sorted(self._yielded.ports))))
+    def look_again(self) -> Left:
+        """Like ``look``, but reuses the sockets if ``seen`` has just listed them."""
+        recent = self._recent
+        return self.look(recent[1] if recent and time.monotonic() - recent[0] < _REUSE_S else None)
 
     def seen(self, *, shared: bool = True) -> Seen:
         """``shared``: include the ports that the engine holds during their handover."""
         seen = self._sockets.seen(lambda: set(self._journal.get_holds().inodes))
-        ignored = () if shared else self._shared
+        self._recent = time.monotonic(), seen
+        return seen if shared else self._omit_shared(seen)
+
+    def _omit_shared(self, seen: Seen) -> Seen:
+        ignored = self._shared
         holders = {key: who for key, who in seen.holders.items() if not (key in ignored and is_engine(who))}
         return Seen(holders, seen.inward)
 
-    def look(self) -> Left:
-        seen = self.seen(shared=False) if self.published else Seen({}, frozenset())
+    def look(self, seen: Seen | None = None) -> Left:
+        seen = self._omit_shared(seen or self.seen()) if self.published else Seen({}, frozenset())
+        self._recent = None
         before = self._yielded.ports
         self._yielded.forget(self._shared.keys() - self._blocked)
         found = self._yielded.look(self.published, seen.holders, time.monotonic())
@@ -65,7 +73,10 @@ class LeftPorts:
             log.warning(
                 f"published port {number}/{protocol} is not published on this host: {seen.holders.get((protocol, number))} holds it"
             )
-        for protocol, number in sorted((before - found).difference(self._shared) & self.published):
+        for protocol, number in sorted(self._select((before - found).difference(self._shared))):
             log.info(f"published port {number}/{protocol} is free again: publishing it on this host")
-        self.left = Left(found, seen.inward & self.published)
+        self.left = Left(found, self._select(seen.inward))
         return self.left
+
+    def _select(self, keys: Iterable[PortKey]) -> frozenset[PortKey]:
+        return frozenset(key for key in keys if key in self.published)

@@ -29,7 +29,9 @@ from swarm_agent.network.host.engine_networks import (
     EngineNetworks,
     container_network,
 )
+from swarm_agent.network.host.host_links import HostLinks
 from swarm_agent.network.host.left_ports import LeftPorts
+from swarm_agent.network.host.logged_files import LoggedFiles
 from swarm_agent.network.host.repair import FAILURES, NetworkRepair
 from swarm_agent.network.host.repair_loop import NetworkTrouble, RepairLoop, Told
 from swarm_agent.network.kernel import (
@@ -40,7 +42,6 @@ from swarm_agent.network.kernel import (
     namespaces,
     rules,
     sysctl_conntrack,
-    uplinks,
     veth,
 )
 from swarm_agent.network.kernel import guards as guarding
@@ -89,12 +90,11 @@ from swarm_agent.network.model.plan import (
     attached_task,
     in_order,
     missing_for,
-    plan,
 )
+from swarm_agent.network.model.planner import PlanInputs, Planner
 from swarm_agent.network.state_files import (
     HOSTS,
     RESOLV,
-    NamesEntry,
     NetworkEntry,
     PortsEntry,
     ResolverEntry,
@@ -135,9 +135,10 @@ class HostNetwork:
         wireguard_port: int = WIREGUARD_PORT,
     ) -> None:
         self._control_ports = control_ports
-        self._forward_ipv6 = forward_ipv6
-        self._uplinks: frozenset[str] = frozenset()  # those of them that lead to other hosts
+        self._links = HostLinks(forward_ipv6=forward_ipv6)
+        self._planner = Planner()
         self._journal = journal or StateFiles()
+        self._logged = LoggedFiles(self._journal)
         self._engine = EngineNetworks(engine, self._journal)
         self._engine_api = engine
         self._loaders = loaders
@@ -172,24 +173,9 @@ class HostNetwork:
     async def apply(self, view: NetworkView) -> None:
         async with self._lock:
             bridges = await self._engine.known_bridges()
-            try:
-                self._ports.publish(view.ports)
-                wanted = await self._run(
-                    lambda: plan(
-                        view,
-                        self._inner(bridges, view.data_addr),
-                        self._control_ports,
-                        self._ports.look(),
-                        self._internal,
-                        self._beside,
-                        self._kernel,
-                        self._host_ipv6(),
-                    )
-                )
-            except ValueError as error:
-                raise NetworkError(f"the network view for this node is invalid: {error}") from error
             before = {*self._current.overlays, *self._current.local_networks}
-            self._failures = failures = await self._run(lambda: self._apply(self._with_beside(wanted)))
+            wanted, failures = await self._run(lambda: self._apply(self._plan(view, bridges)))
+            self._failures = failures
             await self._engine.tidy(wanted, before)
         if failures:
             raise NetworkError("parts of this node's network could not be set up: " + "; ".join(failures))
@@ -310,10 +296,10 @@ class HostNetwork:
 
     # --- beyond the contract
 
-    async def recheck(self) -> None:
+    async def recheck(self, *, full: bool = True) -> None:
         """Make the next ``apply`` check the whole host, for example after a restart of the firewall or the engine."""
         async with self._lock:
-            self._doubted = True  # `_current` is kept, because `attach` needs it in the meantime
+            self._doubted |= full  # `_current` is kept, because `attach` needs it in the meantime
             self._looked = False
             self._engine.doubt()
 
@@ -328,18 +314,6 @@ class HostNetwork:
             self._attached.clear()
             self._failures = []
 
-    # --- the engine's own networks
-
-    def _inner(self, bridges: tuple[str, ...], data_addr: str) -> tuple[str, ...]:
-        """The bridges that have only containers behind them. Runs in the worker thread."""
-        found = uplinks.look(bridges, data_addr, self._s.host().route)
-        for bridge in sorted(found - self._uplinks):
-            log.warning(
-                f"bridge {bridge} of the engine also connects this host to others: containers on it can reach the swarm's control ports"
-            )
-        self._uplinks = found
-        return tuple(bridge for bridge in bridges if bridge not in found)
-
     # --- in the worker thread
 
     async def _run(self, work: Callable[[], _T]) -> _T:
@@ -347,12 +321,23 @@ class HostNetwork:
             raise NetworkError("the network of this node is not started")
         return await asyncio.get_running_loop().run_in_executor(self._worker, work)
 
+    def _plan(self, view: NetworkView, bridges: tuple[str, ...]) -> Plan:
+        self._planner.take(view)
+        self._ports.publish(self._planner.published, self._planner.handover_ports)
+        inner = self._links.list_inner(self._s.host(), bridges, view.data_addr)
+        left, kept = self._ports.look(), (dict(self._internal), dict(self._beside))
+        inputs = PlanInputs(inner, self._control_ports, left, *kept, self._kernel, self._host_ipv6())
+        try:
+            return self._planner.plan(inputs)
+        except ValueError as error:
+            raise NetworkError(f"the network view for this node is invalid: {error}") from error
+
     def _serves_otherwise(self) -> bool:
         """Whether published ports are to be left to other programs than before, or to be served at other kinds of addresses."""
         node, before = self._current.node, self._ports.left
         if node is not None and node.ipv6 is not None and node.ipv6 != self._host_ipv6():
             return True
-        return bool(self._ports.published) and self._ports.look() != before
+        return bool(self._ports.published) and self._ports.look_again() != before
 
     def _start(self) -> None:
         self._journal.prepare()
@@ -370,11 +355,11 @@ class HostNetwork:
     def _host_ipv6(self) -> HostIPv6:
         if not self._kernel.ipv6:
             return HostIPv6()
-        return host_ipv6.look(
-            self._s.host().route, self._engine.bridges - self._uplinks, allowed=self._forward_ipv6
-        )
+        return self._links.read_ipv6(self._s.host(), self._engine.bridges)
 
     def _close(self) -> None:
+        with contextlib.suppress(OSError):  # an earlier release may start next
+            self._logged.compact(force=True)
         if self._spaces is not None:
             self._spaces.close_all()
         self._spaces = None
@@ -387,17 +372,20 @@ class HostNetwork:
             raise NetworkError("the network of this node is not started")
         return self._spaces
 
-    def _apply(self, wanted: Plan) -> list[str]:
+    def _apply(self, wanted: Plan) -> tuple[Plan, list[str]]:
         failures: list[str] = []
         believed = wanted
         if self._doubted:
             self._repair.restore_files(self._current)
+        elif not self._looked and self._current.node is not None:
+            self._repair.recheck(self._s, self._current, self._logged.list_intact())
         before = Plan() if self._doubted else self._current
         self._doubted = False
         if before.node is None:  # all rules of the host are rewritten: only later changes by others matter
             self._s.host().watch.read()
             self._s.host().watch.rules = False
-        self._ports.write(wanted.ports)  # before the rules, so that no program can bind a port in between
+        # before the rules, so that no program can bind a port in between
+        self._logged.write_ports(wanted.ports, self._ports.left.not_taken)
         if not self._looked:
             failures += self._remove_strays(wanted)
             self._looked = not failures
@@ -415,9 +403,10 @@ class HostNetwork:
                     self._looked = False
         conntrack.adopt(self._current, believed)
         self._current = believed
-        return failures
+        return wanted, failures
 
     def _look(self, *, thorough: bool) -> NetworkTrouble:
+        self._logged.compact()
         return self._repair.look(self._s, self._current, self._repair_loop.troubles, thorough=thorough)
 
     def _missing(self, endpoints: Mapping[str, str]) -> tuple[str, ...]:
@@ -468,7 +457,7 @@ class HostNetwork:
             case SetPorts(put, remove_ports, cuts):
                 ipv6 = self._current.node is not None and self._current.node.ipv6 is not None
                 update = rules.update_ports(self._current.ports, put, remove_ports, ipv6=ipv6)
-                self._s.host().nft.run(update)
+                self._s.host().nft.update(update)
                 # Without an address of the host's own, only the host itself has such connections: not worth a look at all that are tracked.
                 outside = self._node.ipv6 is not None and self._node.ipv6.outside
                 conntrack.cut(None, cuts, NODE_SUBNETS6 if outside else ())
@@ -487,10 +476,8 @@ class HostNetwork:
                 )
             case SetVips():
                 self._set_vips(change)
-            case SetNames(network_id, None):
-                self._journal.drop(NamesEntry, network_id)
-            case SetNames(network_id, names) if names is not None:
-                self._journal.put(network_id, entries.of_names(network_id, names))
+            case SetNames(network_id, names):
+                self._logged.write_names(network_id, names)
             case SetTasks(tasks, gone_tasks):
                 for task in tasks:
                     self._write_task(task)
@@ -541,11 +528,11 @@ class HostNetwork:
         links.set_vip_addresses(
             self._s, netns, [vip for vip in change.put if vip not in before], (), subnets6
         )
-        self._s.get(netns).nft.run(
+        self._s.get(netns).nft.update(
             rules.update_vips(before, change.put, change.remove, change.by_source, subnets6)
         )
         links.set_vip_addresses(self._s, netns, (), change.remove, subnets6)
-        conntrack.cut(netns, change.cut, subnets6)
+        conntrack.cut_overlay(self._s.get(netns), change.cut, subnets6)
 
     def _subnets6(self, network_id: str) -> Subnets6:
         return self._current.overlays[network_id].subnets6
@@ -559,14 +546,8 @@ class HostNetwork:
         """Treat a container as one with other networks from now on, without waiting for the next view."""
         if address not in self._node.beside:
             self._s.get(NODE_NETNS).nft.run(rules.update_kept(self._node, "beside", (address,), ()))
-            self._current = self._with_beside(self._current)
-
-    def _with_beside(self, wanted: Plan) -> Plan:
-        """The plan with containers that were attached since it was made: a rule that is set again looks as if another program had changed it."""
-        if wanted.node is None:
-            return wanted
-        node = msgspec.structs.replace(wanted.node, beside=in_order(set(self._beside.values())))
-        return msgspec.structs.replace(wanted, node=node)
+            node = msgspec.structs.replace(self._node, beside=in_order({*self._node.beside, address}))
+            self._current = msgspec.structs.replace(self._current, node=node)
 
     def _write_task(self, task: LocalTask) -> None:
         self._journal.put(task.task_id, entries.of_task(task))
@@ -590,6 +571,7 @@ class HostNetwork:
         host_firewalls.close_forwarding(self._s.host().nft)
         self._repair.closed = ()
         self._journal.put_resolver(ResolverEntry())
+        self._logged = LoggedFiles(self._journal)
         self._journal.put_ports(PortsEntry())
         entries.forget(self._journal, Plan())
 

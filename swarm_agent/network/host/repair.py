@@ -15,7 +15,15 @@ from functools import partial
 
 from swarm_agent.network.host import entries
 from swarm_agent.network.host.repair_loop import TICK_S, NetworkTrouble
-from swarm_agent.network.kernel import container_links, host_firewalls, links, rules, sysctl_conntrack, veth
+from swarm_agent.network.kernel import (
+    container_links,
+    host_firewalls,
+    host_ipv6,
+    links,
+    rules,
+    sysctl_conntrack,
+    veth,
+)
 from swarm_agent.network.kernel import guards as guarding
 from swarm_agent.network.kernel.differences import RULES, Difference, abridged, of_settings
 from swarm_agent.network.kernel.encryption import Encryption
@@ -70,6 +78,10 @@ class NetworkRepair:
         self._with_ipv6: frozenset[str] = frozenset()
         self._firewalls_due = 0.0  # when others' firewalls may be looked at again (time.monotonic)
         self._without_ipv6: frozenset[str] = frozenset()  # those that could not get one yet
+        # the last check of containers' links that left nothing to do, by namespace: when, and the links
+        self._checked: dict[str, tuple[object, frozenset[str]]] = {}
+        self._polled_at = -math.inf  # when the kernel settings were last read
+        self._poll = True  # whether the current check reads them
         self._repairs = Repairs()
         self._rebuilt: dict[
             str, float
@@ -82,6 +94,10 @@ class NetworkRepair:
         """Check and repair what other programs may have changed. ``troubled``: ids of networks that the last look could not repair; ``thorough``: compare
         everything with the plan, also what the kernel has reported no change of."""
         spaces.read_news()
+        self._poll = thorough or time.monotonic() - self._polled_at >= TICK_S
+        if self._poll:
+            self._polled_at = time.monotonic()
+        checked, self._checked = {} if thorough else self._checked, {}
         troubles: dict[str, str] = {}
         gone = self._joined()
         parts: dict[str, tuple[str, Callable[..., None]]] = {}
@@ -100,17 +116,24 @@ class NetworkRepair:
         for network_id, (netns, look) in parts.items():
             try:
                 look(sure=thorough or network_id in troubled, rewrite=thorough)
-                gone -= self._look_at_ports(spaces, network_id, netns)
-                if network_id == NODE_NETWORK_ID:
+                watch = spaces.get(netns).watch
+                watch.read()
+                version, ports = checked.get(netns, (None, frozenset()))
+                if version != (watch, watch.version):
+                    ports = self._look_at_ports(spaces, network_id, netns)
+                if self._fit.get(netns, (0, None))[1] == ports and not self._loose.get(netns):
+                    self._checked[netns] = (watch, watch.version), ports
+                gone -= ports
+                if network_id == NODE_NETWORK_ID and ports != self._with_ipv6:
                     self.finish(spaces, current)
             except FAILURES as error:
                 troubles[network_id] = f"network {network_id} of this node cannot be repaired: {error}"
         news, self._gone = frozenset(gone) - self._gone, frozenset(gone)
         return NetworkTrouble(troubles, news)
 
-    def restore_files(self, current: Plan) -> None:
+    def restore_files(self, current: Plan, intact: Container[str] = ()) -> None:
         """Restore what netd has to know."""
-        self._tell(entries.restore(self._journal, current))
+        self._tell(entries.restore(self._journal, current, intact))
 
     def _tell(self, found: Iterable[Difference]) -> None:
         now = time.monotonic()
@@ -128,8 +151,10 @@ class NetworkRepair:
 
     def _look_at_overlay(self, spaces: Spaces, overlay: OverlayPlan, *, sure: bool, rewrite: bool) -> None:
         space = spaces.get(overlay.netns)
+        if not (sure or self._poll or _touched(space)):
+            return
         with self._noting(space, spaces.host()) as found:
-            changed = links.keep_overlay_sysctls(overlay.netns, ipv6=bool(overlay.subnets6))
+            changed = links.keep_overlay_sysctls(space, ipv6=bool(overlay.subnets6))
             found.extend(of_settings(changed or (), space.place))
             if sure or changed != [] or _touched(space):
                 _is_looked_at(space)
@@ -139,8 +164,10 @@ class NetworkRepair:
         self, spaces: Spaces, node: NodePlan, current: Plan, *, sure: bool, rewrite: bool
     ) -> None:
         space, host = spaces.get(NODE_NETNS), spaces.host()
+        if not (sure or self._poll or host.watch.firewall or _touched(space) or _touched(host)):
+            return
         with self._noting(space, host) as found:
-            changed = links.keep_node_sysctls(ipv6=node.ipv6 is not None)
+            changed = links.keep_node_sysctls(space, ipv6=node.ipv6 is not None)
             found.extend(of_settings(changed or (), space.place))
             of_host = self._keep_host(node, found)
             asked = host.watch.firewall or host_firewalls.unwatched()
@@ -199,6 +226,14 @@ class NetworkRepair:
             if way.opened and way.place in had
         ]
 
+    def recheck(self, spaces: Spaces, current: Plan, intact: Container[str]) -> None:
+        """Check what changes without a notification and is too costly to poll."""
+        self.restore_files(current, intact)
+        self._checked.clear()
+        spaces.host().watch.firewall = True
+        if current.node is not None and current.node.ipv6 is not None and current.node.ipv6.outside:
+            host_ipv6.keep_addresses()
+
     def _joined(self) -> set[str]:
         """Names of the links that containers should have: one for each endpoint that the engine created through netd and has not deleted."""
         return {veth.port_name(key) for key in self._journal.keys(EndpointEntry)}
@@ -207,6 +242,7 @@ class NetworkRepair:
         """Put containers' links back on their bridge; returns the names of the existing ones."""
         entry = self._journal.get(NetworkEntry, network_id)
         if entry is None:
+            self._fit.pop(netns, None)
             return frozenset()
         mtu, known = self._fit.get(netns, (0, frozenset()))
         if mtu != entry.mtu or time.monotonic() - self._rebuilt.get(netns, -math.inf) < _SETTLED_S:

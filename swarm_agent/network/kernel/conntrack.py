@@ -7,11 +7,13 @@ import errno
 import logging
 import socket
 import struct
+import time
 from collections.abc import Iterator, Sequence
 from functools import cache
 from pathlib import Path
 
 from swarm_agent.network.kernel import namespaces
+from swarm_agent.network.kernel.namespace_handles import NamespaceHandles
 from swarm_agent.network.kernel.netlink import Netlink
 from swarm_agent.network.kernel.netlink_format import Message, attribute, attributes, nested
 from swarm_agent.network.kernel.watch import NETLINK_NETFILTER
@@ -40,6 +42,9 @@ _TUPLES = {
     socket.AF_INET: struct.Struct("!12x4s4x4s8xB7xH6xH"),
     socket.AF_INET6: struct.Struct("!12x16s4x16s8xB7xH6xH"),
 }
+_SNMP, _SNMP6 = Path("/proc/thread-self/net/snmp"), Path("/proc/thread-self/net/snmp6")
+_MISSED = {b"NoPorts", b"ForwDatagrams", b"Udp6NoPorts", b"Ip6OutForwDatagrams"}
+_UDP_FLOW_S = 300  # longer than a neighbour entry and an idle flow last together
 _CLOSE_WAIT = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
 _KERNEL_CLOSE_WAIT_S, CLOSE_WAIT_S = 60, 3600
 
@@ -68,7 +73,7 @@ def _extend_half_closed_timeout(netns: str | None) -> None:
 
 
 def cut(netns: str | None, cuts: Sequence[Cut], subnets6: Subnets6) -> None:
-    if cuts:
+    if cuts and not _is_empty(netns):
         _delete(netns, match_cuts(cuts), subnets6)
 
 
@@ -99,6 +104,34 @@ def _delete(netns: str | None, matches: FlowFilter, subnets6: Subnets6) -> None:
                 kernel.do(*(_build_deletion(entry) for flow, entry in found if matches(flow)))
     except OSError as error:
         log.warning(f"cannot delete connections to stopped tasks (needs nf_conntrack_netlink): {error}")
+
+
+def cut_overlay(space: NamespaceHandles, cuts: Sequence[Cut], subnets6: Subnets6) -> None:
+    """Like ``cut``. A first backend needs no pass unless datagrams may have missed their virtual IP."""
+    now = time.monotonic()
+    if any(one.backend for one in cuts):
+        space.backend_left_at = now  # its address may become a virtual IP while flows to it remain
+    if cuts and (now - space.backend_left_at < _UDP_FLOW_S or _has_missed_datagrams(space.name, subnets6)):
+        cut(space.name, cuts, subnets6)
+
+
+def _has_missed_datagrams(netns: str | None, subnets6: Subnets6) -> bool:
+    """An overlay's namespace refuses or routes the datagrams for a virtual IP that no rule translates."""
+    try:
+        with _enter(netns):
+            rows = [line.split() for line in _SNMP.read_bytes().splitlines()]
+            words = _SNMP6.read_bytes().split() if subnets6 else []
+    except OSError:
+        return True
+    tables = [*zip(rows[::2], rows[1::2], strict=False), (words[::2], words[1::2])]
+    return any(name in _MISSED and n != b"0" for table in tables for name, n in zip(*table, strict=False))
+
+
+def _is_empty(netns: str | None) -> bool:
+    """Listing even no flows takes milliseconds, because the kernel walks one table for all namespaces."""
+    with contextlib.suppress(OSError), _enter(netns):
+        return namespaces.read_sysctl("net/netfilter/nf_conntrack_count") == "0"
+    return False
 
 
 def _enter(netns: str | None) -> contextlib.AbstractContextManager[None]:

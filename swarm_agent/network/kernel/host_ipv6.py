@@ -11,6 +11,7 @@ import struct
 from collections.abc import Container
 from pathlib import Path
 
+from swarm_agent.network.kernel.namespaces import read_sysctl
 from swarm_agent.network.kernel.netlink import Netlink
 from swarm_agent.network.kernel.netlink_format import RT_SCOPE_UNIVERSE, RTM_GETADDR
 from swarm_agent.network.model.contract import HOST_LINK
@@ -26,15 +27,23 @@ def exists() -> bool:
     return _CONF.exists()
 
 
-def look(route: Netlink, inner: Container[str], *, allowed: bool) -> HostIPv6:
-    """``inner``: bridges that only lead to containers; ``allowed``: whether this host may forward packets for the swarm."""
+def read_links(route: Netlink, inner: Container[str]) -> tuple[bool, list[str]]:
+    """Return whether the host has an address, and the links that may forward for others.
+
+    ``inner``: bridges that only lead to containers.
+    """
     links = route.links().values()
     outward = {link.index for link in links if link.name != HOST_LINK and link.name not in inner}
+    return _has_address(route, outward), [link.name for link in links if link.kind != "veth"]
+
+
+def look(links: list[str], *, address: bool, allowed: bool) -> HostIPv6:
+    """Takes the result of ``read_links``. ``allowed``: whether this host may forward packets for the swarm."""
     return HostIPv6.of(
-        address=_has_address(route, outward),
+        address=address,
         # kernels from 6.17 can forward for single links
         router=_read("all/forwarding") not in {"", "0", _FOR_THE_SWARM}
-        or any(_read(f"{link.name}/force_forwarding") == "1" for link in links if link.kind != "veth"),
+        or any(_read(f"{link}/force_forwarding") == "1" for link in links),
         allowed=allowed,
         loopback=_read("lo/disable_ipv6") == "0",
     )
@@ -61,7 +70,7 @@ def keep_addresses() -> None:
 
 def _read(name: str) -> str:
     try:
-        return (_CONF / name).read_text().strip()
+        return read_sysctl(f"net/ipv6/conf/{name}")
     except FileNotFoundError:
         return ""
 

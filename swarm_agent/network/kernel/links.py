@@ -84,6 +84,7 @@ def make_overlay(spaces: Spaces, overlay: OverlayPlan, *, rewrite: bool = True) 
     _make_bridge(route, mac_of(overlay.subnets[0].gateway), overlay.mtu)
     tunnel = _Tunnel(overlay.vni, overlay.data_addr, overlay.vxlan_port, overlay.mtu)
     _make_tunnel(_way_out(spaces, encrypted=overlay.encrypted), space, TUNNEL, tunnel)
+    space.watch.tunnel = route.index(TUNNEL)
     route.ensure_link(TUNNEL, master=route.index("br0"), mtu=overlay.mtu)
     keep_sysctls(overlay.netns, _of_devices("br0"))
     subnets6 = overlay.subnets6
@@ -127,7 +128,8 @@ def set_remotes(
     spaces: Spaces, netns: str, add: dict[str, str], remove: dict[str, str], subnets6: Subnets6 = ()
 ) -> None:
     """``subnets6``: of the network, as in ``OverlayPlan``."""
-    route = spaces.get(netns).route
+    space = spaces.get(netns)
+    route = space.route
     messages: list[Message] = []
     for address, end in remove.items():
         if address not in add:  # an add replaces the old entry; removing that first would lose packets
@@ -141,16 +143,19 @@ def set_remotes(
         messages += [
             route.neighbour_message(TUNNEL, own, mac_of(address), add=True) for own in _own(address, subnets6)
         ]
-    route.do(*messages)
+    space.watch.send(route.do, messages)
 
 
 def set_vip_addresses(
     spaces: Spaces, netns: str, add: Iterable[str], remove: Iterable[str], subnets6: Subnets6 = ()
 ) -> None:
-    route = spaces.get(netns).route
+    if not (add or remove):
+        return
+    space = spaces.get(netns)
+    route = space.route
     messages = [route.address_message("br0", own, add=False) for own in _vip_addresses(remove, subnets6)]
     messages += [route.address_message("br0", own, add=True) for own in _vip_addresses(add, subnets6)]
-    route.do(*messages)
+    space.watch.send(route.do, messages)
 
 
 # --- the node network
@@ -169,6 +174,7 @@ def make_node(spaces: Spaces, node: NodePlan, *, rewrite: bool = True) -> None:
     end = node.host_address if node.encrypted else node.data_addr
     tunnel = _Tunnel(NODE_VNI, end, node.underlay.vxlan_port, node.mtu, mac)
     _make_tunnel(_way_out(spaces, encrypted=node.encrypted), space, rules.SWING, tunnel)
+    space.watch.tunnel = route.index(rules.SWING)
     route.ensure_link(rules.SWING, mtu=node.mtu, mac=mac)
     keep_sysctls(NODE_NETNS, _of_devices("br0", rules.SWING, rules.NODE_LINK))
 
@@ -320,19 +326,29 @@ def keep_sysctls(netns: str, settings: dict[str, str]) -> list[str]:
         return namespaces.set_sysctls(settings)
 
 
-def keep_overlay_sysctls(netns: str, *, ipv6: bool) -> list[str] | None:
+def _poll_sysctls(space: NamespaceHandles, settings: dict[str, str]) -> list[str]:
+    if space.sysctls.matches(settings):
+        return []
+    assert space.name is not None
+    with namespaces.entered(space.name):
+        changed = namespaces.set_sysctls(settings)
+        space.sysctls.open(settings)
+    return changed
+
+
+def keep_overlay_sysctls(space: NamespaceHandles, *, ipv6: bool) -> list[str] | None:
     """Restore the kernel settings of an overlay. Returns those that had changed; None if a link they belong to is missing."""
     try:
-        return keep_sysctls(netns, {**_overlay_sysctls(ipv6=ipv6), **_of_devices("br0")})
+        return _poll_sysctls(space, {**_overlay_sysctls(ipv6=ipv6), **_of_devices("br0")})
     except FileNotFoundError:
         return None
 
 
-def keep_node_sysctls(*, ipv6: bool) -> list[str] | None:
+def keep_node_sysctls(space: NamespaceHandles, *, ipv6: bool) -> list[str] | None:
     """Like ``keep_overlay_sysctls``, for the node network."""
     try:
         devices = _of_devices("br0", rules.SWING, rules.NODE_LINK)
-        return keep_sysctls(NODE_NETNS, {**_node_sysctls(ipv6=ipv6), **devices})
+        return _poll_sysctls(space, {**_node_sysctls(ipv6=ipv6), **devices})
     except FileNotFoundError:
         return None
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import math
 import os
 import select
 from collections.abc import Callable, Iterator
@@ -18,6 +19,7 @@ from swarm_agent.network.kernel.guards import TABLE as GUARD_TABLE
 from swarm_agent.network.kernel.netlink import Netlink
 from swarm_agent.network.kernel.netlink_format import Message
 from swarm_agent.network.kernel.nft import Loaders, NftError
+from swarm_agent.network.kernel.sysctl_watch import SysctlWatch
 from swarm_agent.network.kernel.watch import Watch, WatchedLoader
 from swarm_agent.network.model.contract import HOST_LINK
 
@@ -34,6 +36,7 @@ class NamespaceHandles:
         self.identity = namespaces.identity(name) if name is not None else 0
         self.held = -1  # file descriptor of the namespace itself
         self.looked_at = 0.0  # time of the last check (time.monotonic)
+        self.backend_left_at = -math.inf  # likewise
         if name is None:
             self.route, self.watch = Netlink(), Watch(frozenset({HOST_LINK}))
         else:
@@ -41,6 +44,7 @@ class NamespaceHandles:
                 self.route, self.watch = Netlink(), Watch(None)
                 self.held = namespaces.hold()
         self.nft = WatchedLoader(loaders.open(name), self.watch)
+        self.sysctls = SysctlWatch()
         self.renamed = False  # whether it was missing from /run/netns since this was reset
         self.noted: list[Difference] | None = None  # what was wrong with rules; None: not noted
 
@@ -61,6 +65,7 @@ class NamespaceHandles:
         self.route.close()
         self.nft.close()
         self.watch.close()
+        self.sysctls.close()
         if self.held >= 0:
             os.close(self.held)
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import errno
+import functools
 import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -35,6 +36,7 @@ def _mount(source: str, target: str, flags: int) -> None:
     )
 
 
+@functools.lru_cache(maxsize=1024)
 def path_of(name: str) -> Path:
     return FOLDER / name
 
@@ -152,12 +154,20 @@ def _prepare_folder() -> None:
         _mount("", str(FOLDER), MS_SHARED | MS_REC)
 
 
+def read_sysctl(key: str) -> str:
+    """Read a short kernel setting. These are polled, and a file object would cost five times as much."""
+    fd = os.open(f"/proc/sys/{key}", os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        return os.read(fd, 256).decode().strip()
+    finally:
+        os.close(fd)
+
+
 def set_sysctl(key: str, value: str) -> bool:
     """Set one kernel setting in this thread's namespace; returns whether it differed. ``key`` uses slashes."""
-    path = Path("/proc/sys") / key
-    if path.read_text().strip() == value:
+    if read_sysctl(key) == value:
         return False
-    path.write_text(value)
+    Path("/proc/sys", key).write_text(value)
     return True
 
 

@@ -199,7 +199,7 @@ class Netlink:
                     return got, data
 
     def _receive(self) -> list[tuple[int, int, bytes]]:
-        data = self._socket.recv(1 << 18)
+        data = self._socket.recv(1 << 16)  # the kernel sends 32 KiB at most
         found: list[tuple[int, int, bytes]] = []
         at = 0
         while at + 16 <= len(data):

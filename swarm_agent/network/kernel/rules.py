@@ -8,14 +8,23 @@ ever meets an incomplete rule. The hooks' priority of -105 puts them before Dock
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from swarm_agent.network.kernel.netlink_format import mac_of
+from swarm_agent.network.kernel.nft_batch import (
+    SEED,
+    ChangeElements,
+    DeleteChain,
+    DnatRule,
+    PutChain,
+    RuleUpdate,
+    render_element,
+)
 from swarm_agent.network.model import hashing
 from swarm_agent.network.model.contract import HOST_LINK, PortKey
 from swarm_agent.network.model.plan import NodePlan, OverlayPlan, PortPlan
-from swarm_agent.network.model.port_groups import PortGroup, group_ports
+from swarm_agent.network.model.port_groups import PortGroup, group_ports, select_alike
 from swarm_agent.objects.ipv6 import NODE_SUBNET, NODE_SUBNETS6, Subnets6, ipv6_on, part_of
 from swarm_agent.objects.underlay import Underlay
 
@@ -26,7 +35,7 @@ _ZONES = """map zones {{ typeof ether saddr : ct zone; {elements}}}
   chain zones {{ type filter hook prerouting priority -300; policy accept;
     iifname "swing" ct original zone set ether saddr map @zones
   }}"""
-_SEED = "0x5347"  # the same on all hosts: a client gets the same task through each of them
+_SEED = hex(SEED)
 
 
 class _Family(NamedTuple):
@@ -85,6 +94,12 @@ def _spread(family: _Family, backends: tuple[str, ...], port: int = 0, *, by_sou
     return f"{number} map {{ {', '.join(f'{i} : {family.of(b)}{suffix}' for i, b in enumerate(targets))} }}"
 
 
+def _build_dnat(family: _Family, backends: tuple[str, ...], *, by_source: bool) -> DnatRule:
+    """The counterpart of ``_spread``."""
+    targets = hashing.table(backends) if by_source and len(backends) > 1 else backends
+    return DnatRule(tuple(map(family.of, targets)), by_source)
+
+
 def tests() -> dict[str, str]:
     """Rules that need parts of the kernel that not every host has, by the field of ``plan.Kernel``. Loading one changes nothing."""
     rules = {
@@ -112,7 +127,7 @@ def _vip_chain(vip: str) -> str:
 
 
 def _vip_rule(family: _Family, backends: tuple[str, ...], *, by_source: bool) -> str:
-    return f"meta l4proto {{ tcp, udp, sctp }} dnat to {_spread(family, backends, by_source=by_source)}"
+    return f"dnat to {_spread(family, backends, by_source=by_source)}"
 
 
 def overlay_table(overlay: OverlayPlan) -> str:
@@ -132,7 +147,8 @@ def _overlay_table(family: _Family, overlay: OverlayPlan) -> str:
   map vips {{ type {kind} : verdict; {_elements(f"{of(vip)} : goto {_vip_chain(vip)}" for vip in live)}}}
   set self {{ type {kind} . {kind}; {_elements(_pair(family, a) for a in overlay.locals)}}}
 {chains}
-  chain prerouting {{ type nat hook prerouting priority -105; policy accept; {ip} daddr vmap @vips; }}
+  chain prerouting {{ type nat hook prerouting priority -105; policy accept;
+    meta l4proto {{ tcp, udp, sctp }} {ip} daddr vmap @vips; }}
   chain postrouting {{ type nat hook postrouting priority 95; policy accept;
     ct status dnat {ip} saddr . {ip} daddr @self snat to {gateway} comment "a task that picked itself"; }}
 }}
@@ -149,24 +165,22 @@ def update_vips(
     remove: tuple[str, ...],
     by_source: tuple[str, ...] = (),
     subnets6: Subnets6 = (),
-) -> str:
+) -> list[RuleUpdate]:
     """``old``: the backends of each virtual IP in the table as it is loaded now; ``by_source``, ``subnets6``: as in ``OverlayPlan``."""
-    lines: list[str] = []
+    updates: list[RuleUpdate] = []
     for family in _families(subnets6):
-        ip, of = family.name, family.of
-        for vip in remove:
-            if old.get(vip):
-                lines += _unmap(ip, "vips", of(vip), _vip_chain(vip))
-        for vip, backends in put.items():
-            chain = _vip_chain(vip)
-            rule = _vip_rule(family, backends, by_source=vip in by_source) if backends else ""
-            if backends and old.get(vip):
-                lines += [f"flush chain {ip} swarm {chain}", f"add rule {ip} swarm {chain} {rule}"]
-            elif backends:
-                lines += _map(ip, "vips", of(vip), chain, rule)
+        ip = family.name
+        for vip, backends in {**dict.fromkeys(remove, ()), **put}.items():
+            chain, hashed = _vip_chain(vip), vip in by_source
+            element = [(family.of(vip), chain)]
+            if backends:
+                rule = _vip_rule(family, backends, by_source=hashed)
+                updates.append(PutChain(ip, chain, rule, _build_dnat(family, backends, by_source=hashed)))
+                if not old.get(vip):
+                    updates.append(ChangeElements(ip, "vips", "add", element))
             elif old.get(vip):
-                lines += _unmap(ip, "vips", of(vip), chain)
-    return "\n".join(lines)
+                updates += [ChangeElements(ip, "vips", "delete", element), DeleteChain(ip, chain)]
+    return updates
 
 
 def update_self(add: tuple[str, ...], remove: tuple[str, ...], subnets6: Subnets6 = ()) -> str:
@@ -181,23 +195,6 @@ def _members(family: _Family, name: str, add: Iterable[str], remove: Iterable[st
     listed = {"delete": ", ".join(remove), "add": ", ".join(add)}
     return [
         f"{act} element {family.name} swarm {name} {{ {items} }}" for act, items in listed.items() if items
-    ]
-
-
-def _map(ip: str, table_map: str, key: str, chain: str, rule: str) -> list[str]:
-    return [
-        f"add chain {ip} swarm {chain}",
-        f"flush chain {ip} swarm {chain}",
-        f"add rule {ip} swarm {chain} {rule}",
-        f"add element {ip} swarm {table_map} {{ {key} : goto {chain} }}",
-    ]
-
-
-def _unmap(ip: str, table_map: str, key: str, chain: str) -> list[str]:
-    return [
-        f"delete element {ip} swarm {table_map} {{ {key} : goto {chain} }}",
-        f"flush chain {ip} swarm {chain}",
-        f"delete chain {ip} swarm {chain}",
     ]
 
 
@@ -341,17 +338,13 @@ def _port_rule(family: _Family, group: PortGroup) -> str:
 
 def _list_port_elements(
     ports: Mapping[PortKey, PortPlan], groups: Mapping[str, PortGroup]
-) -> dict[str, list[str]]:
+) -> dict[str, list[tuple[PortKey, str]]]:
     """The elements of the host's sets and maps of ports, by name."""
     return {
-        "ports": [f"{g.protocol} . {n} : goto {chain}" for chain, g in groups.items() for n in g.targets],
-        "closed": [_port_key(key) for key, port in ports.items() if not (port.backends or port.handover)],
-        "spared": [_port_key(key) for key, port in ports.items() if port.spared],
+        "ports": [((g.protocol, n), chain) for chain, g in groups.items() for n in g.targets],
+        "closed": [(key, "") for key, port in ports.items() if not (port.backends or port.handover)],
+        "spared": [(key, "") for key, port in ports.items() if port.spared],
     }
-
-
-def _port_key(key: PortKey) -> str:
-    return f"{key[0]} . {key[1]}"
 
 
 def _served(family: _Family, ports: Mapping[PortKey, PortPlan]) -> dict[PortKey, PortPlan]:
@@ -370,7 +363,8 @@ def host_table(node: NodePlan, ports: dict[PortKey, PortPlan]) -> str:
 
 def _host_table(family: _Family, node: NodePlan, ports: dict[PortKey, PortPlan]) -> str:
     groups = group_ports(ports)
-    elements = _list_port_elements(ports, groups)
+    listed = _list_port_elements(ports, groups)
+    elements = {name: [render_element(*element) for element in listed[name]] for name in listed}
     chains = "\n".join(f"  chain {name} {{ {_port_rule(family, group)}; }}" for name, group in groups.items())
     ip, own = family.name, family.of(node.host_address)
     if family.subnets6:
@@ -439,30 +433,39 @@ def update_ports(
     remove: tuple[PortKey, ...],
     *,
     ipv6: bool = False,
-) -> str:
+) -> list[RuleUpdate]:
     """``old``: the ports in the tables as they are loaded now. ``ipv6``: there is a table for that."""
     removed = set(remove)
-    new = {key: port for key, port in old.items() if key not in removed} | put
-    lines: list[str] = []
-    for family in (_IPV4, _NODE_IPV6) if ipv6 else (_IPV4,):
-        lines += _update_ports(family, _served(family, old), _served(family, new))
-    return "\n".join(lines)
+    before = {key: old[key] for key in (*put, *remove) if key in old}
+    before |= select_alike(old, (*before.values(), *put.values()))
+    after = {key: port for key, port in before.items() if key not in removed} | put
+    return [
+        update
+        for family in ((_IPV4, _NODE_IPV6) if ipv6 else (_IPV4,))
+        for update in _update_ports(family, _served(family, before), _served(family, after))
+    ]
 
 
-def _update_ports(family: _Family, old: dict[PortKey, PortPlan], new: dict[PortKey, PortPlan]) -> list[str]:
-    table = f"{family.name} swarm"
+def _update_ports(
+    family: _Family, old: dict[PortKey, PortPlan], new: dict[PortKey, PortPlan]
+) -> Iterator[RuleUpdate]:
     had, has = group_ports(old), group_ports(new)
-    lines = [f"add chain {table} {chain}" for chain in has if chain not in had]
     for chain, group in has.items():
         if had.get(chain) != group:
-            lines += [f"flush chain {table} {chain}", f"add rule {table} {chain} {_port_rule(family, group)}"]
+            dnat = None
+            if len(group.targets) == 1 and not group.addresses:
+                (target,) = group.targets.values()
+                dnat = _build_dnat(family, group.backends, by_source=group.by_source)
+                dnat = dnat._replace(protocol=group.protocol, port=target)
+            yield PutChain(family.name, chain, _port_rule(family, group), dnat)
     before = _list_port_elements(old, had)
     for name, elements in _list_port_elements(new, has).items():
         was, now = set(before[name]), set(elements)
-        lines += _members(family, name, sorted(now - was), sorted(was - now))
+        for verb, changed in (("delete", was - now), ("add", now - was)):
+            if changed:
+                yield ChangeElements(family.name, name, verb, sorted(changed))
     for chain in sorted(had.keys() - has.keys()):
-        lines += [f"flush chain {table} {chain}", f"delete chain {table} {chain}"]
-    return lines
+        yield DeleteChain(family.name, chain)
 
 
 def update_peers(before: Iterable[str], after: Iterable[str]) -> str:

@@ -210,8 +210,8 @@ class Yielded:
         self, published: Collection[PortKey], holders: Mapping[PortKey, str], now: float
     ) -> frozenset[PortKey]:
         """Update and return the ports of ``published`` that the swarm does not take. ``now``: monotonic seconds."""
-        for key in published:
-            if key in holders:
+        for key in holders:
+            if key in published:
                 self._seen[key] = now
         for key, seen in list(self._seen.items()):
             if key not in published or now - seen >= self._patience_s:

@@ -1,21 +1,27 @@
 """Detects changes that other programs make to our namespaces, through the notifications of rtnetlink and nf_tables.
 
 Owns one socket of each kind per namespace, and decides which messages matter; ``repair`` does the repairs. The sockets are read in the worker thread,
-before and after our own changes, which shows which notifications about rules are our own. Notifications about links and routes are not distinguished:
+before and after our own changes, which shows which notifications about rules are our own. So are those about virtual IPs and remote tasks.
+Others are not distinguished:
 they cause a check, and a check that finds nothing wrong changes nothing and so causes no further notification.
 """
 
 from __future__ import annotations
 
 import errno
+import logging
+import select
 import socket
 import struct
+from collections.abc import Callable, Container, Sequence
 from typing import Final
 
-from swarm_agent.network.kernel import netlink_format
+from swarm_agent.network.kernel import netlink_format, nft_batch
 from swarm_agent.network.kernel.guards import TABLE as GUARD_TABLE
-from swarm_agent.network.kernel.netlink_format import attributes
+from swarm_agent.network.kernel.netlink_format import Message, attributes
 from swarm_agent.network.kernel.nft import Loader
+
+log = logging.getLogger(__name__)
 
 SOL_NETLINK, NETLINK_ADD_MEMBERSHIP = 270, 1
 NETLINK_NETFILTER: Final = 12
@@ -47,6 +53,10 @@ class Watch:
         self.entries = False
         self.rules = True  # unknown until they are written
         self.firewall = False
+        self.version = 0  # counts notifications about links, addresses and routes, except our own
+        self.tunnel = 0  # index of the link whose entries are ours
+        self._addresses: set[tuple[int, bytes]] = set()  # those that `send` added
+        self.batches = _open(NETLINK_NETFILTER)
         self._route = _open(netlink_format.NETLINK_ROUTE)
         for group in (RTNLGRP_LINK, *_OF_ADDRESSES_AND_ROUTES):
             self._route.setsockopt(SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, group)
@@ -56,21 +66,44 @@ class Watch:
         self._nft = _open(NETLINK_NETFILTER)
         self._nft.setsockopt(SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, NFNLGRP_NFTABLES)
         self._asked = _open(NETLINK_NETFILTER, blocking=True)
+        self._pending = select.poll()
+        for sock in (self._route, self._entries, self._nft):
+            self._pending.register(sock, select.POLLIN)
 
     def close(self) -> None:
-        for sock in (self._route, self._entries, self._nft, self._asked):
+        for sock in (self._route, self._entries, self._nft, self._asked, self.batches):
             sock.close()
 
     def fds(self) -> tuple[int, int]:
         """File descriptors that are readable when an immediate check is due."""
         return self._route.fileno(), self._nft.fileno()
 
-    def read(self) -> None:
-        """Process the notifications received so far."""
+    def send(self, do: Callable[..., None], messages: Sequence[Message]) -> None:
+        """Change addresses or entries through ``do``, without causing a check of the whole namespace."""
+        if not messages:
+            return
+        self.read()
+        do(*messages)
+        own = {_identify(message.kind, message.body): message.kind for message in messages}
+        self._addresses.difference_update(own)
+        self._addresses.update(key for key, kind in own.items() if kind == netlink_format.RTM_NEWADDR)
+        self.read(own)
+
+    def read(self, own: Container[tuple[int, bytes]] = ()) -> None:
+        """Process the notifications received so far, except those about ``own``."""
+        if not self._pending.poll(0):
+            return
         for kind, body in _messages(self._route):
-            self.stirred = self.stirred or kind == 0 or self._matters(kind, body)
+            # New IPv6 addresses are reported after a delay.
+            expected = self._addresses if kind == netlink_format.RTM_NEWADDR else own
+            if kind in _OF_ADDRESSES and _identify(kind, body) in expected:
+                continue
+            matters = kind == 0 or self._matters(kind, body)
+            self.stirred = self.stirred or matters
+            self.version += matters or self._mine is not None or kind in _OF_LINKS
         for kind, body in _messages(self._entries):
-            self.entries = self.entries or kind == 0 or _permanent(body)
+            if kind == 0 or (_is_tunnel_entry(body, self.tunnel) and _identify(kind, body) not in own):
+                self.entries = True
         for kind, body in _messages(self._nft):
             if kind == 0:
                 self.rules = True
@@ -101,7 +134,9 @@ class Watch:
     def _matters(self, kind: int, body: bytes) -> bool:
         if kind in {netlink_format.RTM_NEWLINK, netlink_format.RTM_DELLINK}:
             name = attributes(body[16:]).get(netlink_format.IFLA_IFNAME, b"")
-            return self._mine is None or name.rstrip(b"\0").decode(errors="replace") in self._mine
+            if self._mine is None:
+                return not name.startswith(b"vp")  # containers' links have a check of their own
+            return name.rstrip(b"\0").decode(errors="replace") in self._mine
         if kind in {netlink_format.RTM_NEWADDR, netlink_format.RTM_DELADDR}:
             if (body[0], body[3]) == (socket.AF_INET6, netlink_format.RT_SCOPE_LINK):
                 return False  # the kernel gives one to each link
@@ -118,11 +153,25 @@ class Watch:
 
 
 _IFA_LABEL: Final = 3
+_OF_ADDRESSES: Final = (netlink_format.RTM_NEWADDR, netlink_format.RTM_DELADDR)
+_OF_LINKS: Final = (netlink_format.RTM_NEWLINK, netlink_format.RTM_DELLINK)
 
 
-def _permanent(body: bytes) -> bool:
-    """Whether an entry is permanent, as ours are. All others come and go with the traffic."""
-    return bool(struct.unpack_from("=H", body, 8)[0] & netlink_format.NUD_PERMANENT)
+def _identify(kind: int, body: bytes) -> tuple[int, bytes]:
+    """The link and address that a request or notification is about."""
+    (link,) = struct.unpack_from("=I", body, 4)
+    if kind in _OF_ADDRESSES:
+        return link, body[1:2] + attributes(body[8:]).get(netlink_format.IFA_ADDRESS, b"")
+    key = netlink_format.NDA_LLADDR if body[0] == netlink_format.AF_BRIDGE else netlink_format.NDA_DST
+    return link, attributes(body[12:]).get(key, b"")
+
+
+def _is_tunnel_entry(body: bytes, tunnel: int) -> bool:
+    """A deleted neighbour is no longer permanent. Other forwarding entries come and go with the traffic."""
+    family, link, state = struct.unpack_from("=B3xiH", body)
+    return bool(
+        link == tunnel and (family != netlink_format.AF_BRIDGE or state & netlink_format.NUD_PERMANENT)
+    )
 
 
 class WatchedLoader:
@@ -133,12 +182,25 @@ class WatchedLoader:
         self._watch = watch
 
     def run(self, text: str) -> None:
-        if not text:
-            return
+        if text:
+            self._transact(lambda: self._loader.run(text))
+
+    def update(self, updates: Sequence[nft_batch.RuleUpdate]) -> None:
+        """Apply the updates in one transaction."""
+        if updates and (batch := nft_batch.encode(updates)):
+            try:
+                self._transact(lambda: nft_batch.commit(self._watch.batches, batch))
+            except OSError as error:  # nftables explains the error, or knows better
+                log.warning(f"cannot update rules through netlink, loading their text: {error}")
+            else:
+                return
+        self.run(nft_batch.render(updates))
+
+    def _transact(self, load: Callable[[], None]) -> None:
         self._watch.read()
         before = self._watch.generation()
         try:
-            self._loader.run(text)
+            load()
         except Exception:
             self._watch.rules = True  # the rules differ from what we assumed
             raise
@@ -176,7 +238,7 @@ def _messages(sock: socket.socket) -> list[tuple[int, bytes]]:
     found: list[tuple[int, bytes]] = []
     while True:
         try:
-            data = sock.recv(1 << 18)
+            data = sock.recv(1 << 16)
         except BlockingIOError:
             return found
         except OSError as error:

@@ -10,6 +10,7 @@ import msgspec
 from msgspec import Struct
 
 from swarm_agent.network.model.contract import PortKey
+from swarm_agent.network.model.deltas import diff_dicts
 from swarm_agent.network.model.plan import (
     EncryptionPlan,
     Guards,
@@ -157,13 +158,13 @@ def changes(old: Plan, new: Plan) -> list[Change]:
         if before is None or before.shape != overlay.shape:
             found.append(MakeOverlay(overlay))
             late.extend(_overlay_cuts(before, overlay) if before is not None else ())
-        elif before != overlay:
+        elif before is not overlay:
             early, after = _overlay_changes(before, overlay)
             found.extend(early)
             late.extend(after)
     for network_id in sorted(new.names.keys() | old.names.keys()):
         names = new.names.get(network_id)
-        if names != old.names.get(network_id):
+        if _names_differ(old.names.get(network_id), names):
             found.append(SetNames(network_id, names))
     put = tuple(task for task_id, task in new.tasks.items() if old.tasks.get(task_id) != task)
     gone = tuple(task_id for task_id in old.tasks if task_id not in new.tasks)
@@ -173,6 +174,12 @@ def changes(old: Plan, new: Plan) -> list[Change]:
     if old.encryption is not None and new.encryption is None:
         late.append(DropEncryption())
     return found + late
+
+
+def _names_differ(old: Names | None, new: Names | None) -> bool:
+    if old is None or new is None or (old.name, old.subnets6) != (new.name, new.subnets6):
+        return old is not new
+    return any((*diff_dicts(old.names, new.names), *diff_dicts(old.pointers, new.pointers)))
 
 
 def _node_changes(old: Plan, new: Plan) -> list[Change]:
@@ -192,8 +199,7 @@ def _node_changes(old: Plan, new: Plan) -> list[Change]:
             found.append(SetKept(name, in_order(now - was), in_order(was - now)))
     if old.node.attached != new.node.attached:
         found.append(SetAttached(new.node.attached))
-    put = {key: port for key, port in new.ports.items() if old.ports.get(key) != port}
-    gone = tuple(key for key in old.ports if key not in new.ports)
+    put, gone = diff_dicts(old.ports, new.ports)
     if put or gone:
         found.append(SetPorts(put, gone, _port_cuts(old.ports, new.ports, (*put, *gone))))
     return found
@@ -241,53 +247,39 @@ def _port_cuts(
 def _overlay_changes(old: OverlayPlan, new: OverlayPlan) -> tuple[list[Change], list[Change]]:
     early: list[Change] = []
     late: list[Change] = []
-    add = {address: end for address, end in new.remotes.items() if old.remotes.get(address) != end}
-    remove = {address: end for address, end in old.remotes.items() if new.remotes.get(address) != end}
+    add, removed = diff_dicts(old.remotes, new.remotes)
     if add:
-        early.append(SetRemotes(new.network_id, add, {a: end for a, end in remove.items() if a in add}))
-    only_removed = {address: end for address, end in remove.items() if address not in add}
+        early.append(SetRemotes(new.network_id, add, {a: old.remotes[a] for a in add if a in old.remotes}))
+    only_removed = {address: old.remotes[address] for address in removed}
     if only_removed:
         late.append(SetRemotes(new.network_id, {}, only_removed))
     had, has = set(old.locals), set(new.locals)
     if had != has:
         early.append(SetLocals(new.network_id, in_order(has - had), in_order(had - has)))
     turned = set(old.by_source) ^ set(new.by_source)
-    put = {
-        vip: backends for vip, backends in new.vips.items() if old.vips.get(vip) != backends or vip in turned
-    }
-    gone = tuple(vip for vip in old.vips if vip not in new.vips)
-    if put or gone:
-        early.append(SetVips(new.network_id, put, gone, _vip_cuts(old, new, (*put, *gone)), new.by_source))
-    orphans = _orphans(old, new)
-    if orphans:
-        late.append(SetVips(new.network_id, {}, (), orphans, new.by_source))
+    put, gone = diff_dicts(old.vips, new.vips)
+    put |= {vip: new.vips[vip] for vip in in_order(turned) if vip in new.vips}
+    cut = (*_vip_cuts(old, new, (*put, *gone)), *_orphans(old, new))  # together: each pass reads all flows
+    if put or gone or cut:
+        early.append(SetVips(new.network_id, put, gone, cut, new.by_source))
     return early, late
 
 
 def _orphans(old: OverlayPlan, new: OverlayPlan) -> tuple[Cut, ...]:
     """A stopping task is no longer a backend but keeps its connections; they are cut when it disappears."""
-    return tuple(
-        Cut("tcp", vip=vip, backend=address)
-        for address in in_order(_present(old) - _present(new))
-        for vip in old.vips
-        if vip in new.vips and address not in old.vips[vip]
-    )
-
-
-def _present(overlay: OverlayPlan) -> set[str]:
-    return {*overlay.locals, *overlay.remotes}
+    left = {*diff_dicts(old.remotes, new.remotes)[1], *old.locals}.difference(new.locals)
+    return tuple(Cut("tcp", backend=a) for a in in_order(left) if old.vips and a not in new.remotes)
 
 
 def _vip_cuts(old: OverlayPlan, new: OverlayPlan, vips: tuple[str, ...]) -> tuple[Cut, ...]:
     cuts: list[Cut] = []
-    present = _present(new)
     for vip in vips:
         before, after = set(old.vips.get(vip, ())), set(new.vips.get(vip, ()))
         if after and not before:
             cuts.append(Cut("udp", vip=vip))  # flows that found no backend would never get one
         for backend in in_order(before - after):
             cuts.append(Cut("udp", vip=vip, backend=backend))
-            if backend not in present or vip not in new.vips:  # a stopping task keeps its connections
+            if vip not in new.vips:  # otherwise a task keeps its connections until it disappears
                 cuts.append(Cut("tcp", vip=vip, backend=backend))
     return tuple(cuts)
 

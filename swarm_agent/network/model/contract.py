@@ -211,8 +211,11 @@ class NodeNetwork(Protocol):
         """The host's own IPv4 networks. Can be called before ``start``."""
         ...
 
-    async def recheck(self) -> None:
-        """Make the next ``apply`` check the whole host instead of trusting what was applied before."""
+    async def recheck(self, *, full: bool = True) -> None:
+        """Make the next ``apply`` check the whole host instead of trusting what was applied before.
+
+        Without ``full``, it checks only what can change without a notification from the kernel.
+        """
         ...
 
     async def leave(self) -> None:

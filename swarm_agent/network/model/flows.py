@@ -27,12 +27,12 @@ FlowFilter = Callable[[TrackedFlow], bool]
 
 def match_cuts(cuts: Sequence[Cut]) -> FlowFilter:
     """Match the flows that any of the cuts names."""
-    keys = {(cut.protocol, cut.vip or cut.port, cut.backend) for cut in cuts}
+    keys = {(cut.protocol, cut.vip or cut.port or "", cut.backend) for cut in cuts}
     # A virtual IP serves SCTP as it does TCP.
-    keys |= {("sctp", cut.vip, cut.backend) for cut in cuts if cut.vip and cut.protocol == "tcp"}
+    keys |= {("sctp", cut.vip, cut.backend) for cut in cuts if not cut.port and cut.protocol == "tcp"}
     return lambda flow: any(
         (flow.protocol, frontend, backend) in keys
-        for frontend in (flow.destination, flow.port)
+        for frontend in (flow.destination, flow.port, "")
         for backend in (flow.backend, "")
     )
 

@@ -235,46 +235,12 @@ def plan(
     whatever the view still says of them: a network may be removed while its last containers stop. ``beside``: likewise of containers that have other
     networks, too.
     """
-    if not kernel.hashing:
-        view = _in_turn(view)
-    able = kernel.ipv6 and _mtu(view, encrypted=view.encrypted) >= SMALLEST_IPV6_MTU
-    own = view.underlay.subnet(view.number)
+    view.underlay.subnet(view.number)
     peers = {peer.number: peer.data_addr for peer in view.peers if peer.number != view.number}
     for number in peers:
         view.underlay.subnet(number)
-    tunnel_ends = {peer.node_id: peer.data_addr for peer in view.peers}
-    encrypted_ends = {peer.node_id: view.underlay.host_address(peer.number) for peer in view.peers}
-
-    endpoints: dict[str, list[Endpoint]] = {overlay.network_id: [] for overlay in view.overlays}
-    endpoints |= {local.network_id: [] for local in view.local_networks}
-    for endpoint in view.endpoints:
-        if endpoint.network_id in endpoints:
-            endpoints[endpoint.network_id].append(endpoint)
-    vips: dict[str, list[VirtualIP]] = {overlay.network_id: [] for overlay in view.overlays}
-    for vip in view.vips:
-        if vip.network_id in vips:
-            vips[vip.network_id].append(vip)
-
-    overlays = {}
-    names = {}
-    for overlay in view.overlays:
-        here, virtual = endpoints[overlay.network_id], vips[overlay.network_id]
-        overlays[overlay.network_id] = _overlay_plan(
-            view,
-            overlay,
-            here,
-            virtual,
-            encrypted_ends if overlay.encrypted else tunnel_ends,
-            ipv6=kernel.ipv6,
-        )
-        names[overlay.network_id] = _names(overlay.name, ipv6_subnets(overlay.subnets), here, virtual)
-    for local in view.local_networks:
-        reached = [
-            endpoint
-            for endpoint in endpoints[local.network_id]
-            if local.driver != BRIDGE or endpoint.node_id == view.node_id
-        ]
-        names[local.network_id] = _names(local.name, (), reached, [])
+    overlays, names = plan_networks(view, kernel)
+    encrypted = {overlay.network_id for overlay in view.overlays if overlay.encrypted}
     netns = [o.netns for o in overlays.values()]
     if len(set(netns)) != len(netns) or NODE_NETNS in netns:
         raise ValueError(
@@ -300,18 +266,72 @@ def plan(
             beside=in_order(set((beside or {}).values())),
             zones=kernel.zones,
             underlay=view.underlay,
-            ipv6=ipv6 if able else None,
+            ipv6=ipv6 if _has_ipv6(view, kernel) else None,
             encrypted=view.encrypted,
             attached=_group_by_subnet(view),
         ),
-        encryption=_encryption(view),
+        encryption=plan_encryption(view, {e.node_id for e in view.endpoints if e.network_id in encrypted}),
         overlays=overlays,
-        ports=_taken(_ports(view, own, ipv6=able), left or Left()),
+        ports=plan_ports(view, left or Left(), kernel),
         names=names,
         tasks=tasks,
         guards=_guards(view, bridges, ports),
         local_networks=local_networks,
     )
+
+
+def plan_networks(view: NetworkView, kernel: Kernel) -> tuple[dict[str, OverlayPlan], dict[str, Names]]:
+    """The ``overlays`` and ``names`` of a plan."""
+    if not kernel.hashing:
+        view = _in_turn(view)
+    nodes = {endpoint.node_id for endpoint in view.endpoints}
+    peers = [peer for peer in view.peers if peer.node_id in nodes]
+    tunnel_ends = {peer.node_id: peer.data_addr for peer in peers}
+    encrypted_ends = {peer.node_id: view.underlay.host_address(peer.number) for peer in peers}
+
+    endpoints: dict[str, list[Endpoint]] = {overlay.network_id: [] for overlay in view.overlays}
+    endpoints |= {local.network_id: [] for local in view.local_networks}
+    # Sorted, so that the same entry wins if two have one address.
+    for endpoint in sorted(view.endpoints, key=lambda e: e.task_id):
+        if endpoint.network_id in endpoints:
+            endpoints[endpoint.network_id].append(endpoint)
+    vips: dict[str, list[VirtualIP]] = {overlay.network_id: [] for overlay in view.overlays}
+    for vip in sorted(view.vips, key=lambda v: v.service_id):
+        if vip.network_id in vips:
+            vips[vip.network_id].append(vip)
+
+    overlays = {}
+    names = {}
+    for overlay in view.overlays:
+        here, virtual = endpoints[overlay.network_id], vips[overlay.network_id]
+        overlays[overlay.network_id] = _overlay_plan(
+            view,
+            overlay,
+            here,
+            virtual,
+            encrypted_ends if overlay.encrypted else tunnel_ends,
+            ipv6=kernel.ipv6,
+        )
+        names[overlay.network_id] = _names(overlay.name, ipv6_subnets(overlay.subnets), here, virtual)
+    for local in view.local_networks:
+        reached = [
+            endpoint
+            for endpoint in endpoints[local.network_id]
+            if local.driver != BRIDGE or endpoint.node_id == view.node_id
+        ]
+        names[local.network_id] = _names(local.name, (), reached, [])
+    return overlays, names
+
+
+def plan_ports(view: NetworkView, left: Left, kernel: Kernel) -> dict[PortKey, PortPlan]:
+    """The ``ports`` of a plan."""
+    if not kernel.hashing:
+        view = _in_turn(view)
+    return _taken(_ports(view, view.underlay.subnet(view.number), ipv6=_has_ipv6(view, kernel)), left)
+
+
+def _has_ipv6(view: NetworkView, kernel: Kernel) -> bool:
+    return kernel.ipv6 and _mtu(view, encrypted=view.encrypted) >= SMALLEST_IPV6_MTU
 
 
 def _group_by_subnet(view: NetworkView) -> dict[str, tuple[str, ...]]:
@@ -328,11 +348,11 @@ def _mtu(view: NetworkView, *, encrypted: bool) -> int:
     return view.mtu - (WIREGUARD_OVERHEAD if encrypted else 0)
 
 
-def _encryption(view: NetworkView) -> EncryptionPlan | None:
+def plan_encryption(view: NetworkView, sharing: set[str]) -> EncryptionPlan | None:
+    """``sharing``: ids of the nodes with endpoints on encrypted overlays."""
     networks = {overlay.network_id for overlay in view.overlays if overlay.encrypted}
     if not (view.encrypted or networks) or not view.tunnel_key:
         return None
-    sharing = {endpoint.node_id for endpoint in view.endpoints if endpoint.network_id in networks}
     return EncryptionPlan(
         key=view.tunnel_key,
         address=view.underlay.host_address(view.number),
@@ -554,7 +574,7 @@ def _names(network: str, subnets6: Subnets6, endpoints: list[Endpoint], vips: li
 
 
 def in_order(addresses: list[str] | set[str]) -> tuple[str, ...]:
-    return tuple(sorted(set(addresses), key=lambda address: tuple(int(part) for part in address.split("."))))
+    return tuple(sorted(set(addresses), key=lambda address: tuple(map(int, address.split(".")))))
 
 
 def rotate(backends: tuple[str, ...], by: int) -> tuple[str, ...]:

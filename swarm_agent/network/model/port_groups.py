@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from itertools import compress
+from operator import attrgetter
 from typing import NamedTuple
 
 from swarm_agent.network.model.contract import PortKey
@@ -19,6 +21,15 @@ class PortGroup(NamedTuple):
     by_source: bool
     addresses: tuple[str, ...]
     targets: dict[int, int]  # by published port
+
+
+def select_alike(ports: Mapping[PortKey, PortPlan], others: Iterable[PortPlan]) -> dict[PortKey, PortPlan]:
+    """Return the ports that may share a group with any of ``others``."""
+    wanted = {port.backends for port in others if port.backends}
+    if not wanted:
+        return {}
+    matches = map(wanted.__contains__, map(attrgetter("backends"), ports.values()))
+    return {key: ports[key] for key in compress(ports, matches)}
 
 
 def group_ports(ports: Mapping[PortKey, PortPlan]) -> dict[str, PortGroup]:

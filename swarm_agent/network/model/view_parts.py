@@ -13,8 +13,11 @@ Pure. Defines the format for both ends; ``dispatcher.network_view`` decides the 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
 from hashlib import blake2b
+from itertools import chain
 from typing import Any, NamedTuple
 
 import msgspec
@@ -175,45 +178,85 @@ class SentPart:
         return ViewPart(self.name, self.digest, upserts, tuple(k for k in keys if k not in self.entries))
 
 
+class _Sorted:
+    """Values in the order of their keys. Unchanged ones stay the same objects, for ``deltas.diff_items``."""
+
+    def __init__(self) -> None:
+        self._keys: list[str] = []
+        self._values: list[Any] = []
+        self._frozen: tuple[Any, ...] | None = ()
+
+    def put(self, key: str, values: Sequence[Any]) -> list[Any]:
+        """Replace the values of a key, and return the previous ones."""
+        span = slice(bisect_left(self._keys, key), bisect_right(self._keys, key))
+        previous = self._values[span]
+        self._keys[span], self._values[span], self._frozen = [key] * len(values), values, None
+        return previous
+
+    def freeze(self) -> tuple[Any, ...]:
+        if self._frozen is None:
+            self._frozen = tuple(self._values)
+        return self._frozen
+
+
 class _ReceivedPart:
     """A node's copy of a part, with its entries decoded for the view."""
 
     def __init__(self) -> None:
         self.marks: dict[str, int] = {}
         self.digest = 0
-        self._values: dict[str, dict[str, Any]] = {word: {} for word in ENTRIES}  # by word, by key
-        self._sorted: dict[str, tuple[Any, ...]] = {}
+        self.ingress = _Sorted()  # the ports published on every host, with their backends
+        self._values: defaultdict[str, _Sorted] = defaultdict(_Sorted)  # by word
+        # by a service's number: its "published" and "backend" entries by key
+        self._services: dict[str, dict[str, Any]] = {}
 
     def take(self, part: ViewPart) -> bool:
         """Apply a change; returns whether the part now matches the sender's digest."""
-        for key in part.removed:
-            self._forget(key)
-        for key, data in part.upserts.items():
-            self._forget(key)
-            self.marks[key] = mark = _mark(key, data)
-            self.digest = (self.digest + mark) & _DIGEST_MASK
+        numbers: set[str] = set()
+        for key, data in sorted({**dict.fromkeys(part.removed), **part.upserts}.items()):
+            self.digest = (self.digest - self.marks.pop(key, 0)) & _DIGEST_MASK
+            if data is not None:
+                self.marks[key] = mark = _mark(key, data)
+                self.digest = (self.digest + mark) & _DIGEST_MASK
             word = key.partition("/")[0]
-            decoder = _DECODERS.get(word)
-            if decoder is not None:
-                self._values[word][key] = decoder.decode(data)
+            if word in _DECODERS:
+                values = [_DECODERS[word].decode(data)] if data is not None else []
+                previous = self._values[word].put(key, values)
+                if word in ("published", "backend"):
+                    numbers.update(self._index(key, previous, values))
+        for number in numbers:
+            self._join_backends(number)
         return self.digest == part.digest
 
-    def _forget(self, key: str) -> None:
-        word = key.partition("/")[0]
-        self.digest = (self.digest - self.marks.pop(key, 0)) & _DIGEST_MASK
-        self._values.get(word, {}).pop(key, None)
-        self._sorted.pop(word, None)
+    def _index(self, key: str, previous: list[Any], values: list[Any]) -> list[str]:
+        """File an entry under its service; returns the numbers of the services that it concerns."""
+        numbers = [
+            str(v.number) if isinstance(v, Published) else key.split("/")[1] for v in previous + values
+        ]
+        if previous and isinstance(self._services[numbers[0]].pop(key), Published):
+            self.ingress.put(key, ())
+        if values:
+            self._services.setdefault(numbers[-1], {})[key] = values[0]
+        return numbers
 
-    def by_key(self, word: str) -> Iterable[tuple[str, Any]]:
-        """The keys and entries of this kind."""
-        return self._values[word].items()
+    def _join_backends(self, number: str) -> None:
+        entries = self._services[number]
+        backends, draining = (
+            tuple(sorted(key.rpartition("/")[2] for key, value in entries.items() if value is drains))
+            for drains in (False, True)
+        )
+        for key, value in entries.items():
+            if isinstance(value, Published):
+                ports = [
+                    msgspec.structs.replace(p, backends=backends, draining=draining) for p in value.ports
+                ]
+                self.ingress.put(key, ports)
+        if not entries:
+            del self._services[number]
 
     def values(self, word: str) -> tuple[Any, ...]:
         """The entries of this kind in the order of their keys."""
-        found = self._sorted.get(word)
-        if found is None:
-            found = self._sorted[word] = tuple(value for _, value in sorted(self._values[word].items()))
-        return found
+        return self._values[word].freeze()
 
 
 class ReceivedView:
@@ -266,9 +309,9 @@ class ReceivedView:
             data_addr=own.data_addr,
             peers=tuple(sorted(peers, key=lambda peer: peer.number)),
             overlays=tuple(overlay for part in networks for overlay in part.values("overlay")),
-            endpoints=tuple(endpoint for part in networks for endpoint in part.values("endpoint")),
-            vips=tuple(vip for part in networks for vip in part.values("vip")),
-            ports=_with_backends(ingress) + tuple(port for ports in mine.values("ports") for port in ports),
+            endpoints=_concatenate(networks, "endpoint"),
+            vips=_concatenate(networks, "vip"),
+            ports=ingress.ingress.freeze() + tuple(chain.from_iterable(mine.values("ports"))),
             local=mine.values("local"),
             members=swarm.values("member"),
             control_ports=tuple(sorted(swarm.values("control"))),
@@ -280,19 +323,7 @@ class ReceivedView:
         )
 
 
-def _with_backends(ingress: _ReceivedPart) -> tuple[PublishedPort, ...]:
-    """The ports published on every host, with the tasks of their services as backends."""
-    taking: dict[str, list[str]] = {}
-    leaving: dict[str, list[str]] = {}
-    for key, draining in ingress.by_key("backend"):
-        _, number, address = key.split("/")
-        (leaving if draining else taking).setdefault(number, []).append(address)
-    return tuple(
-        msgspec.structs.replace(
-            port,
-            backends=tuple(sorted(taking.get(str(published.number), ()))),
-            draining=tuple(sorted(leaving.get(str(published.number), ()))),
-        )
-        for published in ingress.values("published")
-        for port in published.ports
-    )
+def _concatenate(parts: list[_ReceivedPart], word: str) -> tuple[Any, ...]:
+    if len(parts) == 1:
+        return parts[0].values(word)
+    return tuple(chain.from_iterable(part.values(word) for part in parts))

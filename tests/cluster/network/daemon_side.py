@@ -17,7 +17,7 @@ from typing import Any
 import msgspec
 
 from swarm_agent.network.host.reconciler import HostNetwork
-from swarm_agent.network.kernel import namespaces, nft
+from swarm_agent.network.kernel import namespaces, nft, nft_batch
 from swarm_agent.network.kernel.netlink import Netlink
 from swarm_agent.network.kernel.nft import Loaders
 from swarm_agent.network.model.contract import AttachRequest, NetworkView
@@ -72,6 +72,7 @@ def die_before(act: int) -> None:
         return counting
 
     Netlink.send = counted(Netlink.send)  # type: ignore[method-assign]  # in this process alone
+    nft_batch.commit = counted(nft_batch.commit)
     namespaces.make = counted(namespaces.make)
     namespaces.set_sysctl = counted(namespaces.set_sysctl)
     nft._Library.run = counted(nft._Library.run)  # type: ignore[method-assign]  # as above
@@ -112,6 +113,8 @@ async def main(engine: str, state: str, library: str, cut: str) -> None:
             elif call == "count_messages":  # since the last such call
                 result = len(sent)
                 sent.clear()
+            elif call == "recheck":
+                await network.recheck(full=argument is not False)
             elif call == "trouble":
                 result = network.trouble()
             elif call == "missing":

@@ -9,7 +9,6 @@ import pytest
 
 from swarm_agent.network.kernel import namespaces
 from swarm_agent.network.model.contract import VirtualIP
-from swarm_agent.network.state_files import StateFiles
 from tests.cluster.network.lab import CLIENT, lab, probe, run, until
 
 pytestmark = pytest.mark.engine
@@ -131,7 +130,8 @@ def test_more_ports_than_file_descriptors(cluster, request):
     resource.prlimit(host.netd.pid, resource.RLIMIT_NOFILE, (256, 256))
     cluster.ports += [("web", "tcp", port, 7000, "ingress") for port in RANGE[:1000]]
     cluster.apply()
-    until(lambda: len(StateFiles(host.state).get_holds().inodes) == 128, "half of the descriptors in use")
+    until(lambda: "limit on open files" in (host.folder / "netd.log").read_text(), "netd to reach its limit")
+    assert 128 < len(list(Path(f"/proc/{host.netd.pid}/fd").iterdir())) < 192, "ports take half of them"
     late = cluster.task("late", 1, "client", 15, app="10.0.9.15")
     cluster.apply()
     cluster.start(late)

@@ -156,7 +156,7 @@ def test_a_firewall_that_cannot_be_opened_is_told(cluster: Cluster) -> None:
     finally:
         owner.kill()
         owner.communicate()
-    host.call("recheck")  # as the agent does every minute: the kernel does not tell of this end of a table
+    host.call("recheck", False)  # as every minute: the kernel does not report this end of a table
     cluster.apply(1)
     assert "inet owned out" not in str(host.call("examine"))
 

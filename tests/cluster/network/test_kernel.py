@@ -386,12 +386,8 @@ def test_rules_text_is_what_the_kernel_takes(host: Host) -> None:
                 [*host.space.enter, "nft", "-f", "-"], input=text, text=True, capture_output=True, check=False
             )
             assert done.returncode == 0, f"{done.stderr}\n{text}"
-    assert (
-        rules.update_ports(full.ports, {}, ())
-        == rules.update_vips({}, {}, ())
-        == rules.update_self((), ())
-        == ""
-    )
+    assert rules.update_ports(full.ports, {}, ()) == rules.update_vips({}, {}, ()) == []
+    assert rules.update_self((), ()) == ""
     assert changes(full, full) == []
 
 

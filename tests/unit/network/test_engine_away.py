@@ -29,9 +29,9 @@ def test_an_engine_that_is_away_holds_up_neither_a_view_nor_leaving(
     monkeypatch.setattr("swarm_agent.network.kernel.sysctl_conntrack.prepare_kernel", lambda: None)
     done: list[str] = []
 
-    def applied(_: HostNetwork, wanted: object) -> list[str]:
+    def applied(_: HostNetwork, wanted: object) -> tuple[object, list[str]]:
         done.append("applied")
-        return []
+        return wanted, []
 
     monkeypatch.setattr(HostNetwork, "_leave", lambda _: done.append("left"))
     monkeypatch.setattr(HostNetwork, "_apply", applied)
@@ -51,7 +51,7 @@ def test_a_network_that_could_not_be_set_up_is_found_by_the_doctor(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("swarm_agent.network.kernel.sysctl_conntrack.prepare_kernel", lambda: None)
-    monkeypatch.setattr(HostNetwork, "_apply", lambda _, wanted: ["no VXLAN in this kernel"])
+    monkeypatch.setattr(HostNetwork, "_apply", lambda _, wanted: (wanted, ["no VXLAN in this kernel"]))
     monkeypatch.setattr("swarm_agent.network.host.reconciler.CHECK_S", 0.01)
 
     async def main() -> None:

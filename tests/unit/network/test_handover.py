@@ -6,6 +6,7 @@ import pytest
 
 from swarm_agent.network.host.handover_status import HandoverStatus
 from swarm_agent.network.host.left_ports import LeftPorts
+from swarm_agent.network.host.logged_files import LoggedFiles
 from swarm_agent.network.kernel import rules
 from swarm_agent.network.kernel.sockets import Seen
 from swarm_agent.network.model.contract import NetworkView, PublishedPort
@@ -60,20 +61,20 @@ def test_only_listed_nodes_have_rules_and_no_connection_is_cut(node, serves):
 
 def test_port_of_the_engine_is_taken_at_once_and_not_bound(host):
     host.holders[KEY] = "dockerd (pid 7)"
-    host.ports.publish(publish())
+    host.ports.publish({KEY}, ())
     assert host.ports.look().not_taken == {KEY}
-    host.ports.publish(publish("all"))
+    host.ports.publish({KEY}, publish("all"))
     assert not host.ports.look().not_taken
-    host.ports.write([KEY])
+    LoggedFiles(host.files).write_ports(make_plan("all").ports, frozenset())
     assert not host.files.get_ports().hold
     host.holders.clear()
-    host.ports.publish(publish())
+    host.ports.publish({KEY}, ())
     assert not host.ports.look().not_taken
 
 
 def test_other_program_keeps_its_port_across_its_restart(host):
     host.holders[KEY] = "nginx (pid 7)"
-    host.ports.publish(publish("all"))
+    host.ports.publish({KEY}, publish("all"))
     assert host.ports.look().not_taken == {KEY}
     host.holders.clear()
     assert host.ports.look().not_taken == {KEY}

@@ -374,7 +374,7 @@ def test_a_stopping_task_keeps_tcp_and_loses_udp() -> None:
 def test_a_vanished_task_loses_all_connections() -> None:
     stopping = plan(view(endpoints=(endpoint(1), endpoint(2, ready=False), endpoint(3))))
     gone = plan(view(endpoints=(endpoint(1), endpoint(3))))
-    cut = Cut("tcp", vip="10.0.9.200", backend="10.0.9.12")
+    cut = Cut("tcp", backend="10.0.9.12")
     assert [c.cut for c in changes(stopping, gone) if isinstance(c, SetVips)] == [(cut,)]
     (at_once,) = [c for c in changes(plan(view()), gone) if isinstance(c, SetVips)]
     assert set(at_once.cut) == {cut, Cut("udp", vip="10.0.9.200", backend="10.0.9.12")}

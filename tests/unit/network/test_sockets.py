@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from swarm_agent.netd.port_holds import Holds
+from swarm_agent.network.kernel.nft_batch import render
 from swarm_agent.network.kernel.rules import host_table, update_ports
 from swarm_agent.network.kernel.sockets import (
     NOBODY_SEEN,
@@ -79,8 +80,10 @@ def test_a_port_with_a_program_at_loopback_is_taken_for_everybody_else(tmp_path:
         after.node, after.ports
     )
     put = {("tcp", 25): after.ports["tcp", 25]}
-    assert "add element ip swarm spared { tcp . 25 }" in update_ports(before.ports, put, ())
-    assert "delete element ip swarm spared { tcp . 25 }" in update_ports(after.ports, {}, (("tcp", 25),))
+    assert "add element ip swarm spared { tcp . 25 }" in render(update_ports(before.ports, put, ()))
+    assert "delete element ip swarm spared { tcp . 25 }" in render(
+        update_ports(after.ports, {}, (("tcp", 25),))
+    )
 
 
 def test_a_host_without_ipv6_has_fewer_tables(tmp_path: Path) -> None:
@@ -183,25 +186,22 @@ def test_a_held_port_is_in_use_for_others_and_refuses_connections(tmp_path: Path
         stack.callback(holds.close)
         journal.put_ports(PortsEntry(hold=(("tcp", port),)))
         holds.keep()
-        inodes = journal.get_holds().inodes
-        assert len(inodes) == 1
         for family in (socket.AF_INET, socket.AF_INET6)[: 1 + socket.has_dualstack_ipv6()]:
             with closing(socket.socket(family)) as other:
                 other.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 assert _refused(other.bind, ("", port))
         assert _refused(socket.create_connection, ("127.0.0.1", port), 5)
-        assert ("tcp", port) not in HostSockets().seen(lambda: set(inodes)).holders
+        assert ("tcp", port) not in HostSockets().seen(set).holders
         journal.put_ports(PortsEntry())
         holds.keep()
-        assert journal.get_holds().inodes == ()
         with closing(socket.socket()) as other:
             other.bind(("", port))
             other.listen()
             journal.put_ports(PortsEntry(hold=(("tcp", port),)))
             holds.keep()
-            assert journal.get_holds().inodes == (), "somebody has it: the next look tries again"
-        holds.keep()
-        assert len(journal.get_holds().inodes) == len(inodes)
+        holds.keep()  # the other program has released it
+        with closing(socket.socket()) as other:
+            assert _refused(other.bind, ("", port))
 
 
 def _refused(call: Callable[..., object], *arguments: object) -> bool:

@@ -147,7 +147,8 @@ port, on a shared overlay. CPU and memory include `dockerd` on both sides, but n
 |---|---|---|---|
 {rows}
 
-One node's network code and `swarm-agent-net`, with kernel time. The services run on 29 other nodes.
+One node's network code and `swarm-agent-net`, with kernel time. The services run on 29 other nodes. No
+connections are tracked; otherwise a removal also reads the connection table, at either size.
 
 | CPU time, ms | 1,000 services | 100 services | ratio |
 |---|---|---|---|

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from swarm_agent.network.host.reconciler import HostNetwork
 from swarm_agent.network.state_files import StateFiles
-from tests.cluster.network.lab import ROOT, Host
+from tests.cluster.network.lab import ROOT, Host, run
 from tests.lib.service_feed import ServiceFeed
 
 SIZES = (1000, 100)
@@ -54,7 +54,12 @@ async def measure_inside(state, netd, services):
     network = HostNetwork(EmptyEngine(), StateFiles(state))
     await network.start()
     await network.apply(feed.receive())
-    await asyncio.sleep(2.5)  # the repair loop checks the new links
+    # Exclude what happens once: the first patches, the search for sockets' owners, the check of new links.
+    remove(CHANGES)
+    await network.apply(feed.receive())
+    await asyncio.sleep(3)
+    # The bridge's own IGMP report may be tracked, which would add a constant cost to some runs.
+    run("ip", "netns", "exec", "ov-app", "conntrack", "--flush")
     before = read_cpu_ms()
     await asyncio.sleep(IDLE_S)
     result = {"idle": (read_cpu_ms() - before) / IDLE_S}

@@ -40,6 +40,7 @@ class GroupMover:
         self._overlapping = [id_ for id_ in ids if self._entries[id_].method == OVERLAP]
         self._exclusive = [id_ for id_ in ids if self._entries[id_].method == STOP_FIRST]
         self._claimed: set[str] = set()  # services whose hosts are known from their volumes
+        self._restartable: set[str] = set()
         self._seen: dict[str, float] = {}  # when each task was first seen running
 
     def activate(self) -> None:
@@ -64,7 +65,7 @@ class GroupMover:
             for id_ in exclusive:
                 self._start(id_)
             self._wait_healthy(exclusive, 0)
-            self._restart(self._list_failing())
+            self._restartable.update(overlapping)
             self._wait_healthy(overlapping, 0)
             # All hosts at once: the old tasks have lost their peers.
             self._set_handover(overlapping, "all" if self._forward else "none")
@@ -231,13 +232,20 @@ class GroupMover:
         return ""
 
     def _wait_healthy(self, ids: Sequence[str], stable: float) -> None:
+        def find_obstacle() -> str:
+            obstacle = self._find_unhealthy(ids, stable)
+            if obstacle and (failing := self._list_failing()):
+                self._restartable.difference_update(failing)
+                self._restart(failing)
+            return obstacle
+
         if ids and stable:
             self._session.log(f"  checking the health of {self._name(*ids)}")
-        self._wait(partial(self._find_unhealthy, ids, stable), self._session.waiter.timeout + stable)
+        self._wait(find_obstacle, self._session.waiter.timeout + stable)
 
     def _list_failing(self) -> list[str]:
-        """The overlapping services that lack tasks after some have exited."""
-        tasks = self._list_tasks(self._target, *self._overlapping)
+        """The services that lack tasks after some have exited, and have not been restarted yet."""
+        tasks = self._list_tasks(self._target, *self._restartable)
         exited = {task["ServiceID"] for task in tasks if _has_exited(task)}
         return [id_ for id_ in sorted(exited) if self._find_unhealthy([id_], 0)]
 

@@ -54,7 +54,8 @@ def build_job(image: str, node: str, secrets: Sequence[Json], seconds: float) ->
         "RestartPolicy": {"Condition": "none"},
         "Placement": {"Constraints": [f"node.id=={node}"]},
     }
-    return {"Name": READER, "TaskTemplate": template, "Mode": {"ReplicatedJob": {}}}
+    # Not in a job mode: Docker 20.10 leaves the tasks of a removed job running.
+    return {"Name": READER, "TaskTemplate": template, "Mode": {"Replicated": {"Replicas": 1}}}
 
 
 def _read_lines(stream: BinaryIO) -> Iterator[bytes]:

@@ -24,6 +24,8 @@ def lab(request, tmp_path_factory):
         host.start_agent(more="guest = true\njoin_port = 2387\nraft_port = 7956\n")
         host.swarm("swarm", "init", "--advertise-addr", host.address, "--data-path-port=4799")
         yield lab
+        # Containers would otherwise wait for the network plugin while the engine stops.
+        host.swarm("swarm", "leave", "--force")
 
 
 def migrate(host, words):
@@ -83,7 +85,7 @@ def test_group_that_fails_here_is_switched_back(lab):
 def test_app_that_exits_without_its_database_is_started_again(lab):
     host = lab[1]
     host.docker("network", "create", "-d", "overlay", "net")
-    common = "--network=net --endpoint-mode=dnsrr"
+    common = "--network=net --endpoint-mode=dnsrr --dns=127.0.0.1"
     create(host, "db", f"{common} {WEB} /task serve db 7000")
     wait_started(host)
     command = "busybox ping -c1 db. && sleep 999"

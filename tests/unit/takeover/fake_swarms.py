@@ -102,7 +102,7 @@ class FakeSwarm(SwarmApi):
         if specs.is_writer(spec):
             assert all((t["ServiceID"], t["Slot"]) != (id_, slot) for t in world.list_alive()), "two writers"
             assert world.data.setdefault((id_, slot), node[-1]) == node[-1], "started without its data"
-        state = "complete" if specs.is_job(spec) and id_ != READER else "running"
+        state = "complete" if specs.is_job(spec) else "running"
         status = {
             "State": "starting" if id_ in self.broken else state,
             "ContainerStatus": {"ContainerID": "c"},

@@ -74,9 +74,10 @@
         swarm_engine_guest: true
         swarm_agent_socket: own
 
+# In check mode, finish leaves the hosts in Docker Swarm, so site.yml would reject them.
 - name: Install beside Docker Swarm, or end guest mode
-  ansible.builtin.import_playbook: site.yml
+  ansible.builtin.import_playbook: >-
+    {{ 'site.yml' if cluster_step | default('') in (['install'] if ansible_check_mode else ['install', 'finish'])
+       else 'internal/skip.yml' }}
   vars:
     cluster_playbook: migrate
-  # In check mode the hosts have not left, so site.yml would reject them.
-  when: cluster_step | default('') == 'install' or (cluster_step | default('') == 'finish' and not ansible_check_mode)

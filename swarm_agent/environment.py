@@ -25,7 +25,9 @@ from swarm_agent.agent.volume_support import list_tools
 from swarm_agent.ca import ca
 from swarm_agent.ca.join_server import Https, JoinTransport
 from swarm_agent.netd.lease_watchdog import boottime
+from swarm_agent.network.host.peer_monitor import TrafficReports
 from swarm_agent.network.host.probe import Echoes, EchoSocket
+from swarm_agent.network.kernel.unanswered import watch_unanswered
 from swarm_agent.rpc.grpc import Grpc, Rpc
 from swarm_agent.state_writer import StateWriter
 
@@ -66,6 +68,9 @@ class Environment:
 
     echoes: Callable[[], Echoes] = EchoSocket
     """Probes whether other hosts answer."""
+
+    unanswered: TrafficReports = watch_unanswered
+    """Yields the addresses of hosts that leave traffic unanswered."""
 
     room: Callable[[Path], Room] = Room
     """Checks whether this host can write its state; takes the state directory."""

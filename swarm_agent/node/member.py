@@ -213,6 +213,7 @@ class LocalMember:
         self._spawn(self.views.run(), "network")
         self._spawn(self.views.keep(), "network check")
         self._spawn(self.views.prober.run(), "peer probe")
+        self._spawn(self.views.prober.monitor.run(self._environment.unanswered), "peer monitor")
         self._spawn(self._keep_described(), "describe")
         self._spawn(self._watch_trouble(), "trouble")
         self._spawn(self._watch_volumes(), "volume events")

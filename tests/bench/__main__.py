@@ -5,6 +5,7 @@
 network (``dispatcher``), ``./run bench network`` packets beside the kernel's own ways (``network``), ``./run bench api`` calls in a swarm with many
 services, beside Docker's (``api``), ``./run bench dashboard`` what open pages cost (``dashboard``), ``./run bench playbook`` the way from bare hosts to a served request (``playbook``).
 ``./run bench usage`` measures what resource usage reports cost (``usage``).
+``./run bench silent`` measures for how long a silent host costs connections (``silent``).
 ``./run bench scale`` compares thirty hosts (``scale``).
 """
 
@@ -35,6 +36,7 @@ from tests.bench import (
     raft,
     scale,
     scheduler,
+    silent,
     usage,
 )
 from tests.bench.report import render
@@ -249,6 +251,7 @@ def main() -> None:
         "playbook": playbook.main,
         "scale": scale.main,
         "usage": usage.main,
+        "silent": silent.main,
     }.get("".join(sys.argv[1:2]))
     if alone is not None:
         alone(sys.argv[2:])

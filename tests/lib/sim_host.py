@@ -239,6 +239,11 @@ class SimHost:
             disk.crash()
 
 
+async def report_no_traffic():
+    for address in ():
+        yield address
+
+
 class SimEchoes:
     """Every kernel answers: hosts of a simulation have no packets of their own."""
 
@@ -325,6 +330,7 @@ class Process:
             disk=host.open_disk,
             files=host.files,
             echoes=SimEchoes,
+            unanswered=report_no_traffic,
             volume_tools=lambda *_: host.volumes.tools if host.volumes else (),
             volume_executor=lambda: host.volumes,
             usage=lambda _: SimUsage(host),

@@ -6,6 +6,7 @@ take: an ICMP echo request to the peer's gateway, through the node network's tun
 node, unless that would leave a service without backends.
 
 Owns the echo requests (``EchoSocket``) and the decision (``Suspects``, ``avoiding``; pure). The leader decides which peers are silent.
+``peer_monitor`` adds those that this node finds by itself.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from typing import Protocol
 
 import msgspec
 
+from swarm_agent.network.host.peer_monitor import PeerMonitor
 from swarm_agent.network.model.contract import NetworkView, PublishedPort
 
 log = logging.getLogger(__name__)
@@ -170,9 +172,14 @@ class Prober:
         self._silent: tuple[str, ...] = ()
         self._any = asyncio.Event()
         self._gone: frozenset[str] = frozenset()
+        self.monitor = PeerMonitor(open_echoes, self._publish)
+
+    def _publish(self) -> None:
+        self._changed(self._gone | self.monitor.unreachable)
 
     def peers(self, view: NetworkView) -> None:
         """Take all peers from the latest view."""
+        self.monitor.set_peers(view)
         self._peers = {
             view.underlay.gateway(p.number): p.node_id for p in view.peers if p.node_id != view.node_id
         }
@@ -214,7 +221,7 @@ class Prober:
                 for node_id in sorted(self._gone - gone):
                     log.info("sending new connections to a peer again", extra={"node": node_id})
                 self._gone = gone
-                self._changed(gone)
+                self._publish()
             if not self._suspects:
                 self._any.clear()
             await asyncio.sleep(EVERY_S)

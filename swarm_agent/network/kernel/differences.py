@@ -113,6 +113,8 @@ def _objects(text: str) -> dict[str, Counter[str]]:
     found: dict[str, Counter[str]] = {}
     for name, body in re.findall(r"^\t(\w+ \S+) \{\n(.*?)^\t\}", text, re.MULTILINE | re.DOTALL):
         content, _, elements = body.partition("elements = {")
+        if "flags dynamic" in content:  # filled by traffic; newer nft counts the elements in a comment
+            content, elements = re.sub(r"#.*", "", content), ""
         lines = [_sorted(line.strip()) for line in content.splitlines() if line.strip()]
         lines += [" ".join(element.split()) for element in elements.rpartition("}")[0].split(",") if element]
         found[name] = Counter(lines)

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from swarm_agent.network.kernel import unanswered
 from swarm_agent.network.model.plan import Guards
 
 TABLE = "swarm_guard"
@@ -37,10 +38,15 @@ def table(guards: Guards) -> str:
     inner = _set("inner", "ifname", (f'"{link}"' for link in guards.inner))
     members = _set("members", "ipv4_addr", guards.members)
     control = _set("control", "inet_service", map(str, guards.ports))
+    monitoring = incoming = outgoing = ""
+    if guards.nflog:
+        monitoring = unanswered.CHAINS
+        incoming, outgoing = unanswered.build_jumps(guards.vxlan_port, guards.wireguard_ports)
     return f"""{NO_TABLE}table inet {TABLE} {{
   {inner}
   {members}
   {control}
+  {monitoring}
   chain refuse {{ meta l4proto tcp reject with tcp reset; drop; }}
   chain tunnelled {{
     iifname @inner drop
@@ -55,6 +61,7 @@ def table(guards: Guards) -> str:
     meta l4proto {_IP_IN_IP} drop
   }}
   chain input {{ type filter hook input priority -20; policy accept;
+    {incoming}
     udp dport {guards.vxlan_port} goto tunnelled
     iifname @inner tcp dport @control goto refuse
     iifname @inner meta l4proto {_IP_IN_IP} drop
@@ -67,6 +74,7 @@ def table(guards: Guards) -> str:
   chain output {{ type filter hook output priority -20; policy accept;
     udp dport {guards.vxlan_port} ct status dnat accept comment "to a container, by a port that is published"
     udp dport {guards.vxlan_port} meta skuid 0-4294967295 drop comment "the kernel's own tunnels have no user"
+    {outgoing}
   }}
 }}
 """

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
+from swarm_agent.network.kernel import unanswered
 from swarm_agent.network.kernel.netlink_format import mac_of
 from swarm_agent.network.kernel.nft_batch import (
     SEED,
@@ -107,6 +108,7 @@ def tests() -> dict[str, str]:
             "ip",
             f"chain test {{ type nat hook prerouting priority -105; ip daddr 192.0.2.1 dnat to jhash ip saddr mod 2 seed {_SEED} map {{ 0 : 192.0.2.2, 1 : 192.0.2.3 }}; }}",
         ),
+        "nflog": ("inet", unanswered.CHAINS),
         "zones": ("ip", _ZONES.format(elements="")),
         "ipv6": (
             "ip6",

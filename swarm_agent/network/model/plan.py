@@ -43,6 +43,7 @@ class Kernel(Struct, frozen=True):
     hashing: bool = True
     zones: bool = True
     ipv6: bool = True
+    nflog: bool = True  # report unanswered traffic
 
 
 class HostIPv6(Struct, frozen=True):
@@ -181,6 +182,8 @@ class Guards(Struct, frozen=True):
     members: tuple[str, ...]
     ports: tuple[int, ...]
     vxlan_port: int = VXLAN_PORT
+    wireguard_ports: tuple[int, ...] = ()  # of the peers
+    nflog: bool = True  # as in ``Kernel``
 
 
 class Names(Struct, frozen=True):
@@ -275,7 +278,7 @@ def plan(
         ports=plan_ports(view, left or Left(), kernel),
         names=names,
         tasks=tasks,
-        guards=_guards(view, bridges, ports),
+        guards=_guards(view, bridges, ports, kernel),
         local_networks=local_networks,
     )
 
@@ -428,13 +431,15 @@ def _leads_out(network_id: str, current: Plan) -> bool:
     return network_id == BRIDGE or not current.local_networks[network_id].internal
 
 
-def _guards(view: NetworkView, bridges: Iterable[str], ports: Iterable[int]) -> Guards:
+def _guards(view: NetworkView, bridges: Iterable[str], ports: Iterable[int], kernel: Kernel) -> Guards:
     addresses = {view.data_addr, *(peer.data_addr for peer in view.peers), *view.members}
     return Guards(
         inner=tuple(sorted({HOST_LINK, *bridges})),
         members=in_order({address for address in addresses if _is_ipv4(address)}),
         ports=tuple(sorted({*ports, *view.control_ports})),
         vxlan_port=view.underlay.vxlan_port,
+        wireguard_ports=tuple(sorted({p.tunnel_port for p in view.peers if 0 < p.tunnel_port < 1 << 16})),
+        nflog=kernel.nflog,
     )
 
 

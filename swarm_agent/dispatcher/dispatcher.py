@@ -25,7 +25,7 @@ from swarm_agent.dispatcher.session_timing import compute_timing
 from swarm_agent.dispatcher.status_writer import StatusWriter
 from swarm_agent.dispatcher.usage_history import UsageHistory
 from swarm_agent.dispatcher.volume_steps import VolumeDispatcher
-from swarm_agent.objects import defaults, features
+from swarm_agent.objects import defaults, features, limits
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.errors import NotFound, SwarmError
 from swarm_agent.objects.ports import PortKey
@@ -420,8 +420,10 @@ class Dispatcher:
             return
         if node.role == "manager":
             slowness.record_peer("follower", session.slowness)
-        if bool(node.status.pause) != (session.slowness > 1):
-            grace = session.period_s * NEW_LEADER_GRACE * slowness.MAX if session.slowness > 1 else 0
+        factor = session.slowness if session.slowness in slowness.STALL_S else 0
+        grace = claims.pause(session.period_s * NEW_LEADER_GRACE * factor)
+        if node.status.pause != int(grace * defaults.SECOND):
+            await self._keep_pace(node.id, limits.DESCRIPTION_UNITS)
             await self._change_node(node.id, functools.partial(with_pause, self._store, grace))
 
     def _period_changed(self, limit: int | None = None) -> None:

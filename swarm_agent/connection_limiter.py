@@ -287,7 +287,7 @@ class Gate:
         try:
             await self._serve(visitor.sock, visitor)
         except (OSError, TimeoutError, EOFError) as err:
-            log.debug("%s: %s: %s", self._name, visitor.source, err)
+            log.debug("%s: %s: %r", self._name, visitor.source, err)
         except Exception:  # log it: nobody awaits this task's result
             log.exception("%s: a connection from %s failed", self._name, visitor.source)
         finally:

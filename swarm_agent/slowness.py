@@ -110,6 +110,7 @@ async def timeout(seconds: float) -> AsyncIterator[None]:
     loop = asyncio.get_running_loop()
     began, factor = loop.time(), 1
     limit = asyncio.timeout(None)
+    timer: asyncio.TimerHandle
 
     def expire() -> None:
         nonlocal factor, timer

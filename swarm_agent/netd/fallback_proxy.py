@@ -294,7 +294,7 @@ class StandIn:
         except h11.ProtocolError:  # its text may quote a header with credentials
             log.debug("a client sent an invalid request")
         except (OSError, EOFError) as error:  # TimeoutError is an OSError
-            log.debug(f"a client's connection ended: {error}")
+            log.debug(f"a client's connection ended: {error!r}")
         finally:
             writer.close()
 

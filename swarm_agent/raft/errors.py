@@ -15,6 +15,13 @@ class NotLeader(Unavailable):
         self.leader = leader
 
 
+class ReadTimedOut(NotLeader):
+    """The read was not confirmed and applied in time. This member may still lead."""
+
+    def __str__(self) -> str:
+        return "the read timed out: managers are slow or unreachable, try again"
+
+
 class OutcomeUnknown(Unavailable):
     """Leadership was lost with the entry in the log: the next leader may commit it or drop it."""
 

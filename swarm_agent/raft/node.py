@@ -15,6 +15,7 @@ from typing import Any
 
 import msgspec
 
+from swarm_agent import slowness
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.raft import wire
 from swarm_agent.raft.config import RaftConfig, Retention
@@ -31,7 +32,14 @@ from swarm_agent.raft.core import (
 from swarm_agent.raft.core.conf import decode_change, encode_change
 from swarm_agent.raft.disk import Disk
 from swarm_agent.raft.driver import Driver
-from swarm_agent.raft.errors import EntryTooLarge, LogCorrupt, NotLeader, OutcomeUnknown, Stopped
+from swarm_agent.raft.errors import (
+    EntryTooLarge,
+    LogCorrupt,
+    NotLeader,
+    OutcomeUnknown,
+    ReadTimedOut,
+    Stopped,
+)
 from swarm_agent.raft.latency import LatencyHistogram
 from swarm_agent.raft.log import Codec, Log, Owner, Recovered
 from swarm_agent.raft.loops import LoopHost, SameLoop, run_on
@@ -171,7 +179,7 @@ class RaftNode:
         self._require_open()
         context, future = self._reads.ask()
         self._home.raft.put(self.driver.ask, context)
-        patience = 2 * self._config.election_ticks_max * self._config.tick_s
+        patience = 2 * self._config.election_ticks_max * self._config.tick_s * slowness.get_factor()
         timer = self._loop.call_later(patience, self._read_expired, context, future)
         try:
             return await future
@@ -182,7 +190,11 @@ class RaftNode:
     def _read_expired(self, context: int, future: asyncio.Future[int]) -> None:
         self._reads.forget(context)
         if not future.done():
-            future.set_exception(NotLeader(self._status.leader))
+            future.set_exception(ReadTimedOut(self._find_other_leader()))
+
+    def _find_other_leader(self) -> Member | None:
+        leader = self._status.leader
+        return None if leader is None or leader.raft_id == self._config.raft_id else leader
 
     async def add_member(self, m: Member) -> None:
         """Add a learner, wait until it has caught up, and make it a voter unless ``m`` is a learner. May be repeated after any failure. Waits
@@ -320,7 +332,7 @@ class RaftNode:
 
     def leadership_changed(self, oldest_term: int, last_context: int) -> None:
         self._proposals.lose_older_than(oldest_term)
-        self._reads.fail_asked(last_context, lambda: NotLeader(self._status.leader))
+        self._reads.fail_asked(last_context, lambda: NotLeader(self._find_other_leader()))
         self._note_drained()
 
     def restored(self, meta: SnapshotMeta, pieces: tuple[bytes, ...]) -> None:

@@ -502,6 +502,21 @@ def test_stall_of_all_members_keeps_the_leader(stall_s):
     run(main())
 
 
+def test_slow_read_never_refers_the_leader_to_itself(monkeypatch):
+    ask = Driver.ask
+
+    async def main():
+        leader = await RaftCluster(1, 1).start()
+        monkeypatch.setattr(Driver, "ask", lambda *a: asyncio.get_running_loop().call_later(3, ask, *a))
+        with pytest.raises(NotLeader, match="the read timed out") as caught:
+            await leader.read_barrier()
+        assert caught.value.leader is None
+        monkeypatch.setattr("swarm_agent.slowness.get_factor", lambda *_: 2)
+        assert await leader.read_barrier()
+
+    run(main())
+
+
 def test_slow_members_wait_longer_for_each_other(monkeypatch):
     async def main():
         cluster = RaftCluster(16, 3)

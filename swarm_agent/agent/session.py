@@ -22,7 +22,7 @@ from swarm_agent.objects.leases import RENEW_S
 from swarm_agent.objects.records import Node, NodeDescription, TaskStatus
 from swarm_agent.objects.samples import NodeSample
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
-from swarm_agent.rpc.grpc import Call, Redirect, Rpc
+from swarm_agent.rpc.grpc import Call, Redirect, Rpc, is_handshake_timeout
 from swarm_agent.rpc.messages import (
     BEATS_A_PERIOD,
     Assignments,
@@ -131,6 +131,7 @@ class SessionAgent:
         self._stretches = False  # the swarm waits longer for a slow node
         self._reconnect_s = 0.0  # see ``Welcome``
         self._local = False  # the manager runs in this process
+        self._handshake_timeouts: dict[str, int] = {}  # in a row, by address
         self._welcome_factors: dict[str, int] = {}  # by address, doubled with each timeout
         self._usage: NodeSample | None = None
         self._takes_volume_reports = False  # this session has delivered volume steps
@@ -261,10 +262,13 @@ class SessionAgent:
         return self._rng.choice(known) if known else ""
 
     async def _session(self, addr: str) -> None:
-        client = self._rpc.client(addr, self._identity())
+        # The first retry is not longer yet: a frozen leader must not keep the node from its successor.
+        timeouts = self._handshake_timeouts.pop(addr, 0)
+        factor = min(1 << max(0, timeouts - 1), slowness.MAX)
+        client = self._rpc.client(addr, self._identity(), factor=factor)
         call = client.bidirectional("Session")
         try:
-            welcome = await self._open(call, addr)
+            welcome = await self._open(call, addr, CONNECT_TIMEOUT_S * factor)
             self._stretches = bool(welcome.slowness)
             self._record_leader(welcome.slowness)
             self.leader = addr
@@ -281,15 +285,19 @@ class SessionAgent:
             beat_s = welcome.heartbeat_period / 1e9 / BEATS_A_PERIOD
             orders: asyncio.Queue[Down] = asyncio.Queue()
             await first_to_end(self._read(call, orders), self._obey(orders), self._write(call, beat_s))
+        except SwarmError as err:
+            if is_handshake_timeout(err):
+                self._handshake_timeouts[addr] = timeouts + 1
+            raise
         finally:
             await client.close()
 
-    async def _open(self, call: Call, addr: str) -> Welcome:
+    async def _open(self, call: Call, addr: str, connect_timeout_s: float) -> Welcome:
         self._described = None  # hello contains a newer description
         hello = msgspec.structs.replace(self._hello(), slowness=slowness.get_own())
         self._local = addr == hello.rpc_addr
         try:
-            async with slowness.timeout(CONNECT_TIMEOUT_S):  # gRPC would try a dead host for 20 s
+            async with slowness.timeout(connect_timeout_s):  # gRPC would try a dead host for 20 s
                 await call.write(hello)
         except TimeoutError as err:
             raise SwarmError(f"cannot connect: {err}") from err
@@ -305,6 +313,7 @@ class SessionAgent:
         if not isinstance(welcome, Welcome):
             raise SwarmError(f"unexpected first message {welcome!r}")
         self._welcome_factors.clear()
+        self._handshake_timeouts.clear()
         self._reconnect_s = 0.0 if hello.rpc_addr else welcome.reconnect_s
         return welcome
 

@@ -156,7 +156,9 @@ class Rpc(Protocol):
     """How daemons call each other. ``Grpc`` is the real one, ``tests.lib.fake_rpc`` its double."""
 
     def server(self, identity: Callable[[], NodeIdentity], allow: Allow, methods: list[Method]) -> Server: ...
-    def client(self, addr: str, identity: NodeIdentity, server_name: str = SERVER_NAME) -> Client: ...
+    def client(
+        self, addr: str, identity: NodeIdentity, server_name: str = SERVER_NAME, factor: int = 1
+    ) -> Client: ...
 
 
 def check_caller(caller: Subject, method: Method, allow: Allow) -> None:
@@ -199,6 +201,12 @@ def error_of(refusal: WireError, addr: str) -> SwarmError:
     if cls in (NotTaken, Unavailable):
         return cls(f"cannot reach the manager at {addr}: {refusal.text}")
     return cls(refusal.text)
+
+
+def is_handshake_timeout(err: Exception) -> bool:
+    """Whether the manager's host accepted the connection, so it is slow and not dead. gRPC has only texts."""
+    texts = ("Handshake read failed (Endpoint closing)", "timed out before receiving SETTINGS")
+    return any(text in str(err) for text in texts)
 
 
 def encode(message: Any) -> bytes:
@@ -331,9 +339,14 @@ async def _abort(context: Any, err: SwarmError) -> None:
 
 # --- client ----------------------------------------------------------------------------------------------------------
 class RpcClient:
-    """A channel to one manager. ``server_name``: a node id, to accept that manager only."""
+    """A channel to one manager. ``server_name``: a node id, to accept that manager only.
 
-    def __init__(self, addr: str, identity: NodeIdentity, server_name: str = SERVER_NAME) -> None:
+    ``factor`` multiplies the timeout of the handshake.
+    """
+
+    def __init__(
+        self, addr: str, identity: NodeIdentity, server_name: str = SERVER_NAME, factor: int = 1
+    ) -> None:
         self.addr = addr
         credentials = grpc.ssl_channel_credentials(identity.root, identity.key, identity.cert)
         self.channel = grpc.aio.secure_channel(
@@ -341,7 +354,7 @@ class RpcClient:
             credentials,
             [
                 *_OPTIONS,
-                ("grpc.min_reconnect_backoff_ms", HANDSHAKE_MS * slowness.get_factor()),
+                ("grpc.min_reconnect_backoff_ms", HANDSHAKE_MS * max(factor, slowness.get_factor())),
                 ("grpc.max_receive_message_length", limits.REPLY),
                 ("grpc.ssl_target_name_override", server_name),
             ],
@@ -435,8 +448,10 @@ class Grpc:
     def server(self, identity: Callable[[], NodeIdentity], allow: Allow, methods: list[Method]) -> Server:
         return RpcServer(identity, allow, methods, self._folder)
 
-    def client(self, addr: str, identity: NodeIdentity, server_name: str = SERVER_NAME) -> Client:
-        return RpcClient(addr, identity, server_name)
+    def client(
+        self, addr: str, identity: NodeIdentity, server_name: str = SERVER_NAME, factor: int = 1
+    ) -> Client:
+        return RpcClient(addr, identity, server_name, factor)
 
 
 def _refusal(status: str, text: str | None, metadata: Any) -> WireError:

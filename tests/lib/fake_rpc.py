@@ -537,7 +537,9 @@ class RpcEndpoint:
     def server(self, identity: Callable[[], NodeIdentity], allow: Allow, methods: list[Method]) -> FakeServer:
         return FakeServer(self._net, self, identity, allow, methods)
 
-    def client(self, addr: str, identity: NodeIdentity, server_name: str = ca.SERVER_NAME) -> FakeClient:
+    def client(
+        self, addr: str, identity: NodeIdentity, server_name: str = ca.SERVER_NAME, factor: int = 1
+    ) -> FakeClient:
         return FakeClient(self._net, self, addr, identity, server_name)
 
     # --- session.links.Links: a link is a call whose one side says nothing -----------------------------------------------

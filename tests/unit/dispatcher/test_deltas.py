@@ -227,7 +227,7 @@ class Wire:
         self.asked = 0  # for the whole view
         self.sessions = 0
 
-    def client(self, addr: str, identity: object) -> Any:
+    def client(self, addr: str, identity: object, factor: int = 1) -> Any:
         return self
 
     async def close(self) -> None: ...

@@ -132,7 +132,7 @@ def test_only_workers_stagger_their_reconnects(rpc_addr, earliest, latest):
                 raise Unavailable("connection refused")
             return messages.pop()
 
-        def connect(addr, identity):
+        def connect(addr, identity, factor):
             attempts.setdefault(addr, clock())
             call = SimpleNamespace(read=read, write=lambda _: asyncio.sleep(0))
             return SimpleNamespace(bidirectional=lambda _: call, close=lambda: asyncio.sleep(0))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+import socket
 from collections.abc import Callable
 from typing import Any
 
@@ -14,9 +15,10 @@ from swarm_agent.agent.session import SessionAgent
 from swarm_agent.ca.join_server import ManagerAddress
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.records import NodeDescription
-from swarm_agent.rpc.grpc import Redirect
+from swarm_agent.rpc.grpc import Grpc, Redirect
 from swarm_agent.rpc.messages import Described, Hello, Welcome
 from tests.lib.virtual_loop import VirtualLoop
+from tests.unit.manager.test_who_may_call import identity_of
 
 MANAGERS = ("m1:1", "m2:1", "m3:1")
 
@@ -49,8 +51,9 @@ class Net:
         self.said: list[object] = []
         self.welcomed = -1.0
 
-    def client(self, addr: str, identity: object) -> Any:
+    def client(self, addr: str, identity: object, factor: int = 1) -> Any:
         net = self
+        self.factor = factor
 
         class Client:
             def bidirectional(self, name: str) -> Call:
@@ -129,6 +132,27 @@ def test_the_next_leader_is_found_within_a_second_or_so() -> None:
     net = Net(answers)
     look(net, 5, elect, 30)
     assert 0 < net.welcomed - changed[0] < 1.2
+
+
+@pytest.mark.parametrize(("accepts", "factor"), [(True, 8), (False, 1)], ids=["slow", "dead"])
+def test_handshake_timeout_grows_only_for_a_host_that_accepts(monkeypatch, accepts, factor):
+    async def provoke_error():
+        identity = identity_of("w1", "worker")
+        with (
+            socket.create_server(("127.0.0.1", 0), backlog=8 if accepts else 0) as server,
+            socket.create_connection(server.getsockname()),  # with a full backlog, Linux drops the SYN
+        ):
+            client = Grpc().client(f"127.0.0.1:{server.getsockname()[1]}", identity)
+            with pytest.raises(Unavailable) as caught:
+                await client.bidirectional("Session").write(Hello(NodeDescription(), ""))
+            await client.close()
+        return caught.value
+
+    monkeypatch.setattr("swarm_agent.rpc.grpc.HANDSHAKE_MS", 500)
+    error = asyncio.run(provoke_error())
+    net = Net(lambda addr: error)
+    look(net, 30)
+    assert net.factor == factor
 
 
 def test_who_is_sent_on_goes_at_once() -> None:

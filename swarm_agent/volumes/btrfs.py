@@ -41,9 +41,18 @@ async def delete(path: Path) -> None:
 
 
 async def _identify(path: Path) -> str:
-    """The UUID that all copies of a snapshot share; "" for the writable remains of an interrupted receive."""
-    if not is_subvolume(path):
+    """The UUID that all copies of a snapshot share; "" for the remains of an interrupted receive."""
+    if not is_subvolume(path) or _get_marker(path).exists():
         return ""
+    return await _read_uuid(path)
+
+
+def _get_marker(snapshot: Path) -> Path:
+    """Exists until a received snapshot is synced: its read-only flag can reach the disk before its data."""
+    return snapshot.parent.with_name(f"receiving-{snapshot.name}")
+
+
+async def _read_uuid(path: Path) -> str:
     lines = (await run(["btrfs", "subvolume", "show", path])).splitlines()
     fields = {key.strip(): value.strip() for key, _, value in (line.partition(":") for line in lines)}
     if "readonly" not in fields["Flags"]:
@@ -94,15 +103,18 @@ class PoolVolume:
     async def receive(self, number: int, uuid: str, stream: int) -> None:
         path = self.snapshots / str(number)
         await delete(path)
+        _get_marker(path).touch()
         try:
             async with files.guard_disk(self.folder):
                 # The stream names arbitrary paths, so it gets no access outside this volume's snapshots.
                 await run(["btrfs", "-q", "receive", "-e", "--chroot", self.snapshots], stdin=stream)
-            if not uuid or await _identify(path) != uuid:
+            if not uuid or not is_subvolume(path) or await _read_uuid(path) != uuid:
                 raise VolumeError("the transfer ended before the snapshot was complete")
         except VolumeError:
             await delete(path)
             raise
+        _get_marker(path).unlink()
+        await files.sync(self.folder)
 
     async def stage_snapshot(self, number: int) -> None:
         if not await _identify(self.snapshots / str(number)):
@@ -119,6 +131,9 @@ class PoolVolume:
                         await delete(path)
                     except VolumeError as err:  # the kernel refuses while another transfer reads it
                         log.info("cannot delete a snapshot yet: %s", err)
+            for marker in list(self.folder.glob("receiving-*")):
+                if not (self.snapshots / marker.name.removeprefix("receiving-")).exists():
+                    marker.unlink()
 
     def remove_if_empty(self) -> None:
         if not os.path.lexists(self.live):

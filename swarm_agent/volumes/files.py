@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from swarm_agent.state_writer import defer_cancellation
-from swarm_agent.volumes.processes import VolumeError, run
+from swarm_agent.volumes.processes import VolumeError, run, supervise
 
 MIB = 1024 * 1024
 RESERVE = 256 * MIB  # left for Raft, the engine and other volumes
@@ -61,10 +61,10 @@ def check_space(path: Path, needed: int = 0) -> None:
 
 
 @contextlib.asynccontextmanager
-async def guard_disk(path: Path, *, flush: bool = True) -> AsyncIterator[None]:
+async def guard_disk(path: Path) -> AsyncIterator[None]:
     """Abort the block before it fills the file system, and make its writes durable.
 
-    ``flush``: also while it runs, because a large backlog of writes would stall Raft's fsync.
+    They are also flushed while it runs, because a large backlog of writes would stall Raft's fsync.
     """
 
     async def watch_space() -> None:
@@ -73,17 +73,11 @@ async def guard_disk(path: Path, *, flush: bool = True) -> AsyncIterator[None]:
             check_space(path)
 
     async def keep_flushing() -> None:
-        while flush:
+        while True:
             await asyncio.sleep(FLUSH_S)
             await sync(path)
 
     check_space(path)
-    try:
-        async with asyncio.TaskGroup() as group:
-            watchers = group.create_task(watch_space()), group.create_task(keep_flushing())
-            yield
-            for watcher in watchers:
-                watcher.cancel()
-    except ExceptionGroup as errors:
-        raise errors.exceptions[0] from None
+    async with supervise(watch_space(), keep_flushing()):
+        yield
     await sync(path)

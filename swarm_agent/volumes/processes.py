@@ -9,7 +9,7 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from contextvars import ContextVar
 from pathlib import Path
 from typing import IO
@@ -53,6 +53,19 @@ async def lock(path: Path) -> AsyncIterator[None]:
     finally:
         _locks.reset(token)
         os.close(descriptor)
+
+
+@contextlib.asynccontextmanager
+async def supervise(*watchers: Coroutine[None, None, None]) -> AsyncIterator[None]:
+    """Run the watchers during the block, and abort it with the first error."""
+    try:
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(watcher) for watcher in watchers]
+            yield
+            for task in tasks:
+                task.cancel()
+    except ExceptionGroup as errors:
+        raise errors.exceptions[0] from None
 
 
 async def run(

@@ -7,6 +7,7 @@ import contextlib
 import logging
 import socket
 from collections.abc import AsyncIterator, Callable
+from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
@@ -18,7 +19,7 @@ from swarm_agent.objects.limits import GateLimits
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.volumes import btrfs, files, rsync
 from swarm_agent.volumes.channel import TransferChannel
-from swarm_agent.volumes.processes import VolumeError, require
+from swarm_agent.volumes.processes import VolumeError, require, supervise
 from swarm_agent.volumes.storage import VolumeStorage
 
 log = logging.getLogger(__name__)
@@ -30,6 +31,9 @@ LIMITS = GateLimits(seconds=5.0, speaking=32, starts_per_second=100.0)
 CONNECT_DEADLINE_S = 30.0
 RETRY_S = (0.02, 1.0)  # first and longest
 PROGRESS_S = 0.5
+STALL_S = 180.0
+MEASURE_TIMEOUT_S = 1800.0
+SLOWEST_CHECKSUM = 10 * files.MIB  # per second
 
 
 class _Request(msgspec.Struct, frozen=True):
@@ -162,7 +166,7 @@ async def _pull_files(
         def report(count: int) -> None:  # rsync counts holes, too
             progress(min(count, response.size or count), response.size)
 
-        async with channel.stream() as stream:
+        async with channel.stream() as stream, supervise(_detect_stall(channel, path)):
             await rsync.receive(path, stream, final=step.final, progress=report)
 
 
@@ -188,15 +192,22 @@ async def _pull_snapshot(
                 progress(channel.received, response.size and max(response.size, channel.received))
                 await asyncio.sleep(PROGRESS_S)
 
-        reporter = asyncio.create_task(report())
-        try:
-            async with channel.stream() as stream:
-                await pool.receive(step.snapshot, response.uuid, stream)
-        finally:
-            reporter.cancel()
+        async with channel.stream() as stream, supervise(report(), _detect_stall(channel)):
+            await pool.receive(step.snapshot, response.uuid, stream)
         progress(channel.received, channel.received)
     if not step.final:
         await pool.expire(step.retain, before=step.snapshot)
+
+
+async def _detect_stall(channel: TransferChannel, compared: Path | None = None) -> None:
+    """``compared``: a tree that rsync may be reading, during which it sends nothing."""
+    idle = 0.0
+    while True:
+        before = channel.received
+        await asyncio.sleep(STALL_S)
+        idle = idle + STALL_S if channel.received == before else 0
+        if idle and (compared is None or idle > await files.measure(compared) / SLOWEST_CHECKSUM):
+            raise VolumeError(f"the transfer has stalled: no data for {idle:.0f} s")
 
 
 @contextlib.asynccontextmanager
@@ -213,7 +224,8 @@ async def _request(
                 connection = TransferChannel.connect(host, int(port), step.peer, identity())
                 channel = await stack.enter_async_context(connection)
                 await channel.write(_Request(step.id, step.volume, step.epoch, snapshots))
-                response = await channel.read(_Response)
+                async with asyncio.timeout(STALL_S if step.final else MEASURE_TIMEOUT_S):
+                    response = await channel.read(_Response)
             except OSError as err:
                 error = f"{str(err) or 'timed out'}. Check that TCP port {port} is open between the nodes"
             else:

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from swarm_agent.agent.engine_client import EngineClient
 from swarm_agent.config import AgentConfig
 from swarm_agent.objects.volume_steps import VolumeStep
-from swarm_agent.volumes import btrfs, files, processes, transfers
+from swarm_agent.volumes import btrfs, files, processes, rsync, transfers
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 from swarm_agent.volumes.executor import VolumeExecutor
 from swarm_agent.volumes.processes import VolumeError
@@ -286,6 +286,32 @@ def test_truncated_snapshot_is_never_promoted(nodes, monkeypatch):
         nodes[1].do("activate", step)
     assert transfer(*nodes, step) > MIB
     assert transfer(*nodes, step) == 0
+
+
+def test_snapshot_that_was_not_synced_is_sent_again(nodes, monkeypatch):
+    @contextlib.asynccontextmanager
+    async def lose_power(_path):
+        yield
+        raise Crash
+
+    step = new_step(True)
+    (nodes[0].create(step) / "file").write_bytes(os.urandom(MIB))
+    with monkeypatch.context() as patch:
+        patch.setattr(files, "guard_disk", lose_power)
+        with pytest.raises(Crash):
+            transfer(*nodes, step)
+    assert transfer(*nodes, step, snapshot=2) > MIB
+
+
+@both_kinds
+def test_stalled_transfer_fails(nodes, monkeypatch, replicated):
+    monkeypatch.setattr(transfers, "STALL_S", 0.2)
+    for owner in (btrfs.PoolVolume, rsync):
+        monkeypatch.setattr(owner, "send", lambda *_: asyncio.Event().wait())
+    step = new_step(replicated)
+    nodes[0].create(step)
+    with pytest.raises(VolumeError, match="has stalled"):
+        transfer(*nodes, step)
 
 
 def test_nested_subvolume_is_rejected(nodes):

@@ -16,6 +16,7 @@ from typing import TypeVar
 
 import msgspec
 
+from swarm_agent import slowness
 from swarm_agent.ca import tls
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.objects.errors import UNDECODABLE
@@ -59,7 +60,7 @@ class TransferChannel:
         with contextlib.ExitStack() as stack:
             sock = stack.enter_context(socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET))
             sock.setblocking(False)
-            async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            async with slowness.timeout(CONNECT_TIMEOUT_S):
                 await asyncio.get_running_loop().sock_connect(sock, (host, port))
                 context = tls.mutual_client(identity)
                 wrapped = context.wrap_socket(sock, server_hostname=node_id, do_handshake_on_connect=False)

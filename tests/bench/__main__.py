@@ -5,6 +5,7 @@
 network (``dispatcher``), ``./run bench network`` packets beside the kernel's own ways (``network``), ``./run bench api`` calls in a swarm with many
 services, beside Docker's (``api``), ``./run bench dashboard`` what open pages cost (``dashboard``), ``./run bench playbook`` the way from bare hosts to a served request (``playbook``).
 ``./run bench usage`` measures what resource usage reports cost (``usage``).
+``./run bench volumes`` measures moves, replication and failover (``volumes``).
 ``./run bench silent`` measures for how long a silent host costs connections (``silent``).
 ``./run bench scale`` compares thirty hosts (``scale``).
 """
@@ -38,6 +39,7 @@ from tests.bench import (
     scheduler,
     silent,
     usage,
+    volumes,
 )
 from tests.bench.report import render
 from tests.bench.sections import sections
@@ -251,6 +253,7 @@ def main() -> None:
         "playbook": playbook.main,
         "scale": scale.main,
         "usage": usage.main,
+        "volumes": volumes.main,
         "silent": silent.main,
     }.get("".join(sys.argv[1:2]))
     if alone is not None:

@@ -83,7 +83,9 @@ class StepRunner:
             expected = isinstance(err, SwarmError | OSError)
             log.warning("volume %s: %s failed: %s", step.volume, step.action, err, exc_info=not expected)
             result = VolumeReport(id=step.id, error=str(err)[:TEXT] or type(err).__name__)
-        while step.action in _CHANGE_VOLUMES and not await self._describe():
+        # If a target's engine has failed, the task can continue on the owner, so that error must not wait.
+        waits = step.action == "adopt" or (step.action in _CHANGE_VOLUMES and not result.error)
+        while waits and not await self._describe():
             await asyncio.sleep(DESCRIBE_RETRY_S)
         if step.id in self._assigned:
             self._results[step.id] = replace(result, id=step.id, done=not result.error)
@@ -95,13 +97,14 @@ class StepRunner:
                 await self._images.ensure(step.image, step.logins)
             return None
         loop = asyncio.get_running_loop()
-        due = 0.0
+        due, size = 0.0, 0
 
         def report_progress(transferred: int, total: int) -> None:
-            nonlocal due
+            nonlocal due, size
+            size = max(size, total)
             if loop.time() >= due and step.id not in self._results:
                 due = loop.time() + PROGRESS_INTERVAL_S
                 self._report(VolumeReport(id=step.id, transferred=transferred, total=total))
 
         self._executor = self._executor or self._create_executor()
-        return await self._executor.execute(step, report_progress)
+        return await self._executor.execute(step, report_progress) or VolumeReport(id=step.id, total=size)

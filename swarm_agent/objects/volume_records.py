@@ -55,6 +55,8 @@ class VolumeOperation(_Part, frozen=True, kw_only=True):
     backup_id: str = ""  # restore: a restic snapshot, or "latest"
     backup_of: str = ""  # restore: the volume's name in the repository
     loss: int = 0  # failover: the period whose writes may be missing
+    size: int = 0  # bytes in the first pass
+    deadline: int = 0  # of the current step; 0: none
     started_at: int = 0
     finished_at: int = 0
 

@@ -125,7 +125,12 @@ async def move_there_and_back(world):
     shown = await world.cluster.api("GET", "/swarm-agent/volumes/data", query="size=1")
     assert [bool(copy["Size"]) for copy in shown["Copies"]] == [True, True]
     assert (shown["Owner"], shown["Epoch"], shown["Warnings"]) == (source, 3, [])
+    assert sorted((c["Name"][:9], c["Reason"]) for c in shown["Kept"]) == [
+        ("data", "moved"),
+        ("data.kept", "moved"),
+    ]
     assert await world.run("prune") == ""
+    assert not world.record.copies
     assert list(world.cluster[target].engine.volumes) == ["wal"]
 
 
@@ -142,6 +147,16 @@ async def drain_with_a_full_target(world):
     await world.cluster.set_node(source, Availability="active")
     await world.cluster.set_node(target, Availability="drain")
     await world.until("it moves back", lambda: world.owner == source)
+
+
+async def lose_the_targets_engine(world):
+    source, target = await world.deploy()
+    await world.request("move", Node=target)
+    await world.reach("activate")
+    world.storages[target].errors["activate"] = "cannot reach the engine"
+    world.cluster[target].engine.go_down()
+    await world.settle()
+    assert world.owner == source
 
 
 async def fail_over_in_a_partition(world):
@@ -264,6 +279,7 @@ async def delete_the_owners_copy(world):
         drain_with_a_full_target,
         back_up_and_restore,
         pytest.param(lose_the_owner_of_a_stale_standby, marks=slow),
+        pytest.param(lose_the_targets_engine, marks=slow),
         pytest.param(lose_an_unfenced_owner, marks=slow),
         pytest.param(reboot_within_the_grace_period, marks=slow),
         pytest.param(adopt_redeploy_and_remove, marks=slow),

@@ -10,8 +10,9 @@ from hashlib import blake2b
 
 from msgspec.structs import replace
 
-from swarm_agent.control.tasks import lost_node
+from swarm_agent.control.tasks import MINUTE, lost_node
 from swarm_agent.control.volumes import managed
+from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.volume_records import KeptCopy, ManagedVolume, VolumeOperation, VolumeStandby
 from swarm_agent.objects.volume_steps import VolumeReport
 from swarm_agent.objects.volumes import has_copy
@@ -27,6 +28,8 @@ STEPS = {
     "prune": ("prune",),
     "remove": ("prune",),
 }
+HELD_STEP_TIMEOUT = 3 * MINUTE
+SLOWEST_RATE = 5_000_000  # bytes per second
 TRANSFERS = ("copy", "sync")
 NEW_EPOCH = ("move", "adopt", "failover", "restore")
 
@@ -66,7 +69,7 @@ def apply_report(view: View, volume: ManagedVolume, node_id: str, report: Volume
         if report.done and executes:
             if operation.steps[0] == "backup" and report.backups:
                 volume = replace(volume, last_backup=replace(report.backups[0], at=operation.started_at))
-            return update(volume, replace(operation, done=True))
+            return update(volume, replace(operation, done=True, size=max(operation.size, report.total)))
     return volume
 
 
@@ -79,6 +82,7 @@ def _enter(
 ) -> ManagedVolume:
     holds = steps[0] == "stop" or (operation.holds and steps[0] != "forget")
     operation = replace(operation, steps=steps, done=False, holds=holds)
+    operation = replace(operation, deadline=_compute_deadline(operation, now))
     from_snapshot = steps[0] == "backup" and operation.backup and operation.backup.consistency == "snapshot"
     if volume.replicated and (steps[0] in TRANSFERS or from_snapshot):
         volume = replace(volume, last_snapshot=max(now, volume.last_snapshot + 1))
@@ -88,6 +92,22 @@ def _enter(
     return replace(volume, operations=tuple(kept))
 
 
+def _compute_deadline(operation: VolumeOperation, now: int) -> int:
+    """A node with a hung engine or disk still sends heartbeats, and must not keep a task stopped.
+
+    Comparing content shows no progress, so the final pass gets time by its size and by the first pass.
+    """
+    step = operation.steps[0]
+    if not operation.holds or step == "stop":
+        return 0
+    timeout = HELD_STEP_TIMEOUT
+    if step == "sync":
+        timeout += 3 * (now - operation.started_at) + operation.size * SECOND // SLOWEST_RATE
+    elif step == "backup" and operation.backup is not None:
+        timeout += operation.backup.timeout
+    return min(now + timeout, (1 << 63) - 1)
+
+
 def may_replicate(volume: ManagedVolume, node_id: str) -> bool:
     operation = volume.operation
     if operation is None or operation.kind == "backup":
@@ -95,12 +115,15 @@ def may_replicate(volume: ManagedVolume, node_id: str) -> bool:
     return operation.kind in ("move", "restore") and not operation.holds and operation.target != node_id
 
 
-def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation) -> str:
+def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation, now: int) -> str:
     """Why the operation has to be abandoned; "" if it can continue."""
     if operation.error:
         return operation.error
     if is_irrevocable(volume, operation) and view.nodes.get(volume.owner) is not None:
         return ""
+    if 0 < operation.deadline <= now and not operation.done:
+        host = managed.get_hostname(view, get_executor(volume, operation))
+        return f"{operation.steps[0]} on {host} timed out: check its engine and its disk"
     if operation.kind == "failover" and not managed.is_lost(view, volume):
         return f"node {volume.hostname} is back with the current data"
     if operation.kind == "replicate" and operation.done:
@@ -148,17 +171,24 @@ def list_pruned(volume: ManagedVolume, operation: VolumeOperation) -> list[KeptC
     ]
 
 
+def _classify_displaced(volume: ManagedVolume, operation: VolumeOperation) -> str:
+    """The reason for keeping the data that had the volume's name on the target."""
+    known = (c.reason for c in volume.copies if (c.node_id, c.name) == (operation.target, volume.id))
+    return "moved" if operation.kind == "adopt" else next(known, "diverged")
+
+
 def abort(volume: ManagedVolume, operation: VolumeOperation, error: str, now: int) -> ManagedVolume:
     """The record after a failure, with whatever may have been left on the target."""
     if operation.kind in ("move", "restore", "failover") and operation.steps[0] != "check":
         volume = keep_copy(volume, operation.target, "", "partial", now)
     if operation.steps[0] == "activate":
+        reason = _classify_displaced(volume, operation)
         if operation.existing == "keep":
-            volume = keep_copy(volume, operation.target, make_kept_name(volume, operation), "diverged", now)
+            volume = keep_copy(volume, operation.target, make_kept_name(volume, operation), reason, now)
         if operation.target != volume.owner:
             # unless the node has confirmed the step, the name may belong to other data
-            ours = operation.done or operation.existing == "replace"
-            volume = keep_copy(volume, operation.target, volume.id, "moved" if ours else "diverged", now)
+            reason = "moved" if operation.done else reason
+            volume = keep_copy(volume, operation.target, volume.id, reason, now)
     return finish(volume, replace(operation, error=error), now)
 
 
@@ -217,9 +247,10 @@ def change_owner(view: View, volume: ManagedVolume, node_id: str, reason: str, n
 def _commit(view: View, old: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
     kind, aside = operation.kind, make_kept_name(old, operation)
     volume = mark_diverged(old) if kind == "restore" else old
+    reason = _classify_displaced(volume, operation)
     volume = change_owner(view, volume, operation.target, "moved" if kind == "move" else "diverged", now)
     if has_copy(view.nodes.get(operation.target), aside):
-        volume = keep_copy(volume, operation.target, aside, "diverged", now)
+        volume = keep_copy(volume, operation.target, aside, reason, now)
     # a snapshot up to the promoted one is part of the new history too
     standbys = [
         replace(s, epoch=volume.epoch) if s.epoch == old.epoch and s.snapshot <= operation.snapshot else s

@@ -127,7 +127,7 @@ def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Manage
         return True
     store, changed = tx.view.base, volume
     for operation in (o for o in volume.operations if o.kind == "replicate"):
-        if error := operations.find_error(store, changed, operation):
+        if error := operations.find_error(store, changed, operation, tx.now):
             changed = operations.abort(changed, operation, error, tx.now)
         elif operation.done:
             changed = operations.advance(store, changed, operation, tx.now)
@@ -143,10 +143,13 @@ def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Manage
 def _advance_group(tx: Transaction, group: list[ManagedVolume]) -> bool:
     store = tx.view.base
     members = [(volume, volume.operation) for volume in group if volume.operation]
-    error = next(filter(None, (operations.find_error(store, *member) for member in members)), "")
+    error = next(filter(None, (operations.find_error(store, *member, tx.now) for member in members)), "")
     if not error and not all(operations.is_step_complete(store, *member) for member in members):
         for volume in filter(managed.is_held, group):
             _stop_tasks(tx, volume)
+        for volume, operation in members:
+            if operation.deadline > tx.now:
+                tx.wake(Key(KeyKind.MANAGED_VOLUME, volume.id), operation.deadline)
         return False
     for volume, operation in members:
         if error:
@@ -200,7 +203,7 @@ def _follow_claim(tx: Transaction, volume: ManagedVolume) -> ManagedVolume:
     view = tx.view.base
     active = [c for c in view.volume_claims.by("volume", volume.id) if claims.is_active(view, c)]
     if used := {c.current.node_id for c in active} & {
-        c.node_id for c in volume.copies if c.reason == "moved"
+        c.node_id for c in volume.copies if (c.name, c.reason) == (volume.id, "moved")
     }:
         for node_id in sorted(used):
             volume = operations.keep_copy(volume, node_id, volume.id, "diverged", tx.now)
@@ -232,11 +235,12 @@ def _drop_missing_copies(tx: Transaction, volume: ManagedVolume) -> ManagedVolum
     for copy in volume.copies:
         node = nodes.get(copy.node_id)
         gone = copy.name and managed.is_ready(node) and not has_copy(node, copy.name)
+        replaceable = (copy.name, copy.reason) == (volume.id, "moved")
         if gone and volume.replicated:  # its subvolume remains, for a forced prune to delete
-            if copy.reason == "moved":
+            if replaceable:
                 volume = operations.keep_copy(volume, copy.node_id, copy.name, "diverged", tx.now)
         # an abandoned step may still create it
-        elif node is None or (gone and (copy.reason == "moved" or tx.now > copy.at + MINUTE)):
+        elif node is None or (gone and (replaceable or tx.now > copy.at + MINUTE)):
             volume = replace(volume, copies=tuple(c for c in volume.copies if c != copy))
     return replace(volume, standbys=tuple(s for s in volume.standbys if nodes.get(s.node_id)))
 

@@ -148,7 +148,7 @@ class VolumePlanner:
         if volume.epoch:
             self._check_source(volume, "btrfs")
             self._check_plain(volume)
-        return [self._begin(volume, kind="adopt", target=volume.owner)]
+        return [self._begin(volume, kind="adopt", target=volume.owner, existing="keep")]
 
     def plan_failover(
         self, volume: ManagedVolume, node_id: str, max_loss: int, *, force: bool = False
@@ -367,7 +367,9 @@ class VolumePlanner:
 
     def _classify_existing(self, volume: ManagedVolume, target: Node) -> str:
         copy = next((c for c in volume.copies if (c.node_id, c.name) == (target.id, volume.id)), None)
-        return "fail" if copy is None else "replace" if copy.reason == "moved" else "keep"
+        return (
+            "fail" if copy is None else "replace" if volume.replicated and copy.reason == "moved" else "keep"
+        )
 
     def _find_misfit(self, users: list[managed.VolumeUser], node: Node) -> str:
         """Why one of the slots cannot run on a node; "" if all can."""

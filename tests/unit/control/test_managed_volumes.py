@@ -275,3 +275,33 @@ def test_subvolume_is_found_again_after_docker_volume_prune(swarm):
     assert swarm.hosts() == []
     swarm.complete()
     assert (swarm.hosts(), swarm.warnings()) == (["n1"], "")
+
+
+@pytest.mark.parametrize(("step", "seconds"), [("seal", 180), ("sync", 380), ("activate", 180)])
+def test_hung_step_does_not_keep_the_task_stopped(swarm, step, seconds):
+    swarm.start()
+    swarm.begin_move("n2")
+    while swarm.volume.operation.steps[0] != step:
+        swarm.write(operations.update(swarm.volume, replace(swarm.volume.operation, done=True, size=10**9)))
+        swarm.settle()
+    swarm.new_leader()
+    swarm.advance(seconds - 1)
+    assert swarm.hosts() == []
+    swarm.advance(2)
+    assert swarm.hosts() == ["n1"]
+    assert "timed out" in swarm.volume.results["move"].error
+
+
+@pytest.mark.parametrize(
+    ("old", "error"), [(["n1"], "below feature level 5"), (["n2", "n3"], "no other active")]
+)
+def test_drain_with_released_agents_reports_once(swarm, old, error):
+    swarm.start(MOVES)
+    for name in old:
+        swarm.write(replace(swarm.node(name), feature_level=4))
+        swarm.report(name, volume_tools=())
+    swarm.change("n1", availability="drain")
+    index = swarm.store.index
+    swarm.advance(600)
+    assert (swarm.hosts(), swarm.store.index) == (["n1"], index)
+    assert error in swarm.volume.results["move"].error

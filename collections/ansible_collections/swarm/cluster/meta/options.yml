@@ -53,6 +53,14 @@ backup:
     description: On the controller, the file with the backups' key. It is created if it does not exist.
     type: path
     default: backups/swarm.key
+  cluster_volumes:
+    description: Also back up the volumes that have backup labels, to their repositories.
+    type: bool
+    default: true
+  cluster_timeout:
+    description: Timeout for each volume, in seconds.
+    type: int
+    default: 3600
 restore:
   cluster_backup:
     description: On the controller, the backup.
@@ -62,6 +70,18 @@ restore:
     description: On the controller, its key.
     type: path
     required: true
+  cluster_volumes:
+    description: Also restore the lost volumes that have backup labels, from their latest backups.
+    type: bool
+    default: true
+  cluster_force:
+    description: Confirm that former hosts whose names are not in the inventory are switched off.
+    type: bool
+    default: false
+  cluster_timeout:
+    description: Timeout for each volume, in seconds.
+    type: int
+    default: 3600
 readdress: {}
 rotate_tokens: {}
 rotate_ca:

@@ -16,3 +16,10 @@
     - name: Back up from one manager
       ansible.builtin.import_tasks: tasks/backup.yml
       run_once: true
+
+    # Last, so that a failing repository does not cost the swarm's backup.
+    - name: Back up the volumes that have backup labels
+      swarm.cluster.swarm_volume_backup:
+        wait_timeout: "{{ cluster_timeout | default(omit) }}"
+      run_once: true
+      when: cluster_volumes | default(true) | bool

@@ -141,3 +141,13 @@
                         | map(attribute='Description.Hostname')) }}
       loop_control:
         label: "{{ item.Description.Hostname }}"
+
+- name: Restore volumes
+  hosts: managers[0]
+  gather_facts: false
+  tasks:
+    - name: Restore lost volumes from their latest backups
+      swarm.cluster.swarm_volume_restore:
+        force: "{{ cluster_force | default(false) | bool }}"
+        wait_timeout: "{{ cluster_timeout | default(omit) }}"
+      when: cluster_volumes | default(true) | bool

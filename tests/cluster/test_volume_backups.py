@@ -1,0 +1,157 @@
+"""Backups and restores of a PostgreSQL on one host, through swarmctl and the modules."""
+
+import functools
+import subprocess
+import sys
+
+import pytest
+
+from tests.cluster.network.lab import until
+from tests.cluster.swarm_lab import ROOT, swarm_lab
+from tests.cluster.test_volumes import Database
+from tests.lib.ansible_modules import run_module
+
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("volume-backups")]
+
+PREFIX = "swarm-agent.volume.backup."
+DUMP = "pg_basebackup -U postgres -D - -F tar -X fetch -c fast"
+
+
+class BackedUpDatabase(Database):
+    def label(self, **labels):
+        words = (f"--label-add={PREFIX}{key.replace('_', '-')}={value}" for key, value in labels.items())
+        self.lab[1].swarm("service", "update", "--detach", *words, "shop_db")
+
+    def ctl(self, verb, *words):
+        """The output, with the error if the command fails."""
+        swarmctl = (sys.executable, "-m", "swarm_agent.cli", "--socket", self.lab[1].socket)
+        argv = (*swarmctl, "volume", verb, "shop_data", *words)
+        done = subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, check=False)
+        return done.stdout + (done.stderr if done.returncode else "")
+
+    def inspect(self):
+        return self.lab[1].get("/swarm-agent/volumes/shop_data")
+
+
+@pytest.fixture
+def db(tmp_path_factory, tmp_path):
+    with swarm_lab(tmp_path_factory.mktemp("backups"), (1,), volumes=True) as lab:
+        lab[1].swarm("swarm", "init", "--advertise-addr", lab[1].address, "--dispatcher-heartbeat=30s")
+        for name in ("right", "wrong"):
+            lab[1].swarm("secret", "create", name, "-", input=f"hunter2-{name}\n")
+        db = BackedUpDatabase(lab, tmp_path)
+        db.deploy()
+        db.wait_for_restart()
+        db.query("create table orders as select generate_series(1, 100) n")
+        db.label(repository=tmp_path, secret="right", consistency="stop")
+        yield db
+        assert "hunter2" not in (lab[1].folder / "agent.log").read_text()
+
+
+@pytest.fixture
+def module(db, capsys):
+    return lambda verb, **options: run_module(capsys, db.lab[1].socket, f"swarm_volume_{verb}", **options)
+
+
+def test_restore_keeps_the_data_that_it_replaces(db, module):
+    host = db.lab[1]
+    assert module("backup", check=True)["volumes"] == ["shop_data"]
+    assert db.inspect()["LastBackup"] is None
+    assert module("backup")["changed"]
+    db.wait_for_restart()
+    (backup,) = module("info", scope="swarm", name="shop_data", backups=True)["volumes"][0]["Backups"]
+    assert backup["ID"] in db.ctl("backups")
+    db.query("delete from orders")
+
+    restore = functools.partial(module, "restore", name="shop_data")
+    assert not restore()["changed"]
+    assert not module("move", name="shop_data", node=db.lab.node_id(1))["changed"]
+    assert restore(replace=True, check=True)["changed"]
+    assert "no backup 'abcdef12'" in restore(replace=True, backup="abcdef12", check=True)["msg"]
+    assert "no backup 'abcdef12'" in db.ctl("restore", "--backup=abcdef12")
+    assert restore(name="trial", backup_of="shop_data")["changed"]
+    assert not restore(name="trial", backup_of="shop_data")["changed"]
+    assert db.query() == "0"
+
+    assert restore(replace=True, backup=backup["ID"])["changed"]
+    db.wait_for_restart()
+    assert db.query() == "100"
+    (kept,) = (copy["Name"] for copy in db.inspect()["Kept"] if copy["Name"])
+    for name in (kept, "trial"):
+        assert (
+            host.docker(
+                "run", "--rm", "--network=none", f"-v={name}:/v", "postgres:15", "cat", "/v/PG_VERSION"
+            )
+            == "15\n"
+        )
+
+    db.label(secret="wrong")
+    assert "wrong password for repository" in db.ctl("backup")
+    assert "wrong password for repository" in db.ctl("restore")
+    assert "BACKUP_FAILED" in host.ctl("doctor", check=False)
+    assert db.query() == "100"  # in the same container
+
+
+def test_only_a_complete_dump_is_stored_or_restored(db, module):
+    for command, error in {
+        "sh -c 'echo half; psql -U nobody'": 'role "nobody" does not exist',
+        "sh -c :": "wrote nothing",
+        "pg_dumb": "not found",
+    }.items():
+        db.label(consistency="dump", command=command)
+        assert error in db.ctl("backup")
+    db.label(command="sleep 600", timeout="3s")
+    assert "timed out after 3s" in module("backup")["msg"]
+    assert db.ctl("backups", "--json").strip() == "[]"
+
+    db.label(command=DUMP, timeout="1h", schedule="* * * * *")
+    until(lambda: db.inspect()["LastBackup"], "the scheduled backup", 150)
+    db.label(schedule="@yearly")
+    db.query("delete from orders")
+    assert "restore-command" in module("restore", replace=True)["msg"]
+    assert "BACKUP_FAILED" not in db.lab[1].ctl("doctor", check=False)
+    db.label(restore_command="sh -c 'echo half >file; exit 3'")
+    assert "the restore command failed with exit code 3" in db.ctl("restore")
+    assert db.query() == "0"  # in the same container
+
+    db.label(restore_command="busybox tar -x")
+    assert "earlier data is kept in shop_data.kept-" in db.ctl("restore")
+    db.wait_for_restart()
+    assert db.query() == "100"
+
+
+def test_backup_survives_a_killed_agent_and_serves_a_new_swarm(db, tmp_path):
+    host = db.lab[1]
+    db.ctl("backup", "--detach")
+    until(
+        lambda: (
+            db.inspect()["Operation"]["Step"] == "backup" and any((tmp_path / "shop_data/locks").iterdir())
+        ),
+        "restic's lock",
+        90,
+    )
+    host.kill_agent()
+    host.start_agent()
+    db.wait_for_restart()
+    files = db.inspect()["LastBackup"]["ID"]
+    dump = {"consistency": "dump", "command": DUMP, "restore_command": "busybox tar -x"}
+    db.label(keep="last=2", **dump)
+    db.query("insert into orders values (101)")
+    assert "stored as" in db.ctl("backup")
+    assert not any((tmp_path / "shop_data/locks").iterdir())
+
+    host.swarm("swarm", "leave", "--force")
+    db.lab.no_containers(1)
+    host.docker("volume", "rm", "shop_data")
+    host.swarm("swarm", "init", "--advertise-addr", host.address, "--dispatcher-heartbeat=30s")
+    host.swarm("secret", "create", "new", "-", input="hunter2-right")
+    until(lambda: host.get("/nodes")[0]["Status"]["State"] == "ready", "the node", 30)
+    location = (f"--repository={tmp_path}", "--secret=new")
+    host.ctl("volume", "restore", "trial", "--backup-of=shop_data", f"--backup={files}", *location)
+    db.service["deploy"] = {"replicas": 0}
+    db.deploy()
+    db.label(repository=tmp_path, secret="new", **dump)
+    assert "complete" in db.ctl("restore")
+    host.swarm("service", "scale", "--detach", "shop_db=1")
+    db.wait_for_restart()
+    assert db.query() == "101"

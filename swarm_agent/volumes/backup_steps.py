@@ -125,7 +125,9 @@ class _Runner:
             raise VolumeError(f"the backup was stored, but old ones were not deleted: {error}") from None
 
     async def fetch(self) -> VolumeReport:
-        snapshot = await self._repository.find_snapshot(self._step.backup_id or "latest")
+        snapshot = await self._repository.find_snapshot(
+            self._step.backup_id or "latest", self._step.cluster_id
+        )
         backup = _describe(snapshot)
         is_dump = snapshot.tags.get("consistency") == "dump"
         if is_dump:

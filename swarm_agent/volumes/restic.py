@@ -81,10 +81,11 @@ class ResticRepository:
         )
         return sorted(found, key=lambda snapshot: snapshot.at)
 
-    async def find_snapshot(self, wanted: str) -> ResticSnapshot:
-        """``wanted``: "latest", or the beginning of an id."""
+    async def find_snapshot(self, wanted: str, swarm: str = "") -> ResticSnapshot:
+        """``wanted``: the beginning of an id, or "latest", which prefers the backups of ``swarm``."""
         snapshots = await self.list_snapshots()
-        found = snapshots[-1:] if wanted == "latest" else [s for s in snapshots if s.id.startswith(wanted)]
+        own = [s for s in snapshots if s.tags.get("swarm") == swarm] or snapshots
+        found = own[-1:] if wanted == "latest" else [s for s in snapshots if s.id.startswith(wanted)]
         if len(found) != 1:
             count = "more than one" if found else "no"
             raise VolumeError(f"repository {self.location} has {count} backup {wanted!r}")

@@ -118,6 +118,8 @@ async def test_retention_spares_other_swarms_and_live_locks(connect, source, tmp
         await repository.forget([("last", 1)], "swarm=this")
     await repository.forget([("last", 1)], "swarm=this")
     assert [snapshot.id[:8] for snapshot in await repository.list_snapshots()] == [saved[0], saved[2]]
+    assert (await repository.find_snapshot("latest", "former")).id.startswith(saved[0])
+    assert (await repository.find_snapshot("latest", "new")).id.startswith(saved[2])
 
 
 @run_in_loop

@@ -66,7 +66,10 @@ def _begin(session: TakeoverSession, *, imported: bool = True) -> None:
 
 def _remember_choices(session: TakeoverSession) -> None:
     journal = session.journal
-    journal.accepted = sorted({item for item in session.accepted if not item.startswith(_ASKED_EACH_TIME)})
+    # By name: a bare code must not also accept the blockers of other groups later.
+    shown = [blocker for part in (session.result, *session.result["Groups"]) for blocker in part["Blockers"]]
+    accepted = {*journal.accepted, *(blocker["ID"] for blocker in shown if blocker["Accepted"])}
+    journal.accepted = sorted(item for item in accepted if not item.startswith(_ASKED_EACH_TIME))
     for id_, entry in journal.services.items():
         if service := session.old.services.get(id_):
             entry.marked = groups.get_mark(get_name(service), session.options) or entry.marked
@@ -121,16 +124,16 @@ def _import(session: TakeoverSession) -> None:
     session.journal.cluster = session.old.swarm["ID"]
     session.journal.images = probe_images(session.docker, session.old)
     SwarmImporter(session).run()
-    _remember_choices(session)
     if not session.options.check:
         session.refresh()
         _describe(session)
+        _remember_choices(session)
 
 
 def _move(session: TakeoverSession, *, forward: bool) -> None:
     _begin(session)
-    _remember_choices(session)
     _describe(session, forward=forward)
+    _remember_choices(session)
     goal, shown = SWITCHED if forward else IMPORTED, session.result["Groups"]
     for group in shown:
         if session.result["Changed"] and not session.options.check:

@@ -161,6 +161,14 @@ def test_service_that_stays_behind_blocks_the_finish(world):
     assert not world.left
 
 
+def test_accepted_code_covers_only_the_named_groups(world):
+    for name in "ab":
+        world.old.deploy(make_spec(name, Mounts=mount("")))
+    world.run("import")
+    world.run("switch", groups=["a"], accept=["anonymous-volume"])
+    assert world.attempt("switch")["Error"] == "blocked by anonymous-volume:b"
+
+
 def test_return_to_an_older_spec_must_be_accepted(world):
     world.run("import", "switch")
     specs.get_container(get_spec(world.new, "shop_db"))["Image"] = "newer"

@@ -16,7 +16,7 @@ services:
     image: ${IMAGE_PREFIX}postgres:15
     command: [busybox, httpd, -f, -h, /www]
     stop_signal: SIGKILL
-    environment: &client {PGHOST: db, PGUSER: postgres, PGCONNECT_TIMEOUT: 2}
+    environment: &client {PGHOST: db, PGUSER: postgres, PGCONNECT_TIMEOUT: 10}
     secrets: [password]
     configs: [{source: insert, target: /www/cgi-bin/index.cgi, mode: 365}]
     ports: [{published: 8082, target: 80, mode: host}]

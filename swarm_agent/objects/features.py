@@ -59,7 +59,7 @@ LEVELS: dict[int, Level] = {
             "the completed tasks and former node ids of a migrated Docker Swarm",
             "the handover of published ports from and to a Docker Swarm",
             "longer timeouts for slow hosts",
-            "staggered reconnects in large swarms",
+            "slower heartbeats and staggered reconnects in large swarms",
             # one line for each addition
         ),
         in_spec=lambda spec: next(

@@ -53,7 +53,13 @@ async def cancel(tasks):
 
 @pytest.mark.parametrize(
     ("nodes", "level", "period", "expected"),
-    [(100, 5, 1, (1, 0)), (101, 4, 5, (10, 0)), (101, 5, 300, (300, 8)), (401, 5, 5, (20, 25))],
+    [
+        (100, 5, 1, (1, 0)),
+        (401, 4, 5, (5, 0)),
+        (101, 5, 5, (10, 8)),
+        (101, 5, 300, (300, 8)),
+        (401, 5, 5, (20, 25)),
+    ],
 )
 def test_timing_follows_the_size(nodes, level, period, expected):
     cluster = build_cluster(nodes, level)

@@ -265,7 +265,9 @@ class SessionAgent:
         # The first retry is not longer yet: a frozen leader must not keep the node from its successor.
         timeouts = self._handshake_timeouts.pop(addr, 0)
         factor = min(1 << max(0, timeouts - 1), slowness.MAX)
-        client = self._rpc.client(addr, self._identity(), factor=factor)
+        # A lease would expire during a stretched wait for a dead host.
+        minimum = 1 if self._orders.lease_wanted() else slowness.get_factor()
+        client = self._rpc.client(addr, self._identity(), factor=max(factor, minimum))
         call = client.bidirectional("Session")
         try:
             welcome = await self._open(call, addr, CONNECT_TIMEOUT_S * factor)

@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Callable
 
 from swarm_agent import slowness
+from swarm_agent.objects.leases import LEASE_S
 from swarm_agent.raft.config import RaftConfig
 from swarm_agent.raft.core import Core
 
@@ -22,6 +23,8 @@ class Ticker:
         self._tick_s = config.tick_s
         self._most = config.election_ticks - 1
         self._heartbeat_ticks = config.heartbeat_ticks
+        # The lease of a strict singleton must outlast an election and its node's reconnect.
+        self._max_stretch = max(1, int(LEASE_S / 2 / (config.election_ticks_max * config.tick_s)))
         self._core = core
         self._due = due
         self._loop = asyncio.get_running_loop()
@@ -44,7 +47,8 @@ class Ticker:
         late = max(0, passed - self._ahead)
         self.missed += late
         slowness.record_delay(late * self._tick_s)
-        self._core.stretch = slowness.get_factor("follower") if self._core.leading else slowness.get_factor()
+        factor = slowness.get_factor("follower") if self._core.leading else slowness.get_factor()
+        self._core.stretch = min(factor, self._max_stretch)
         most = min(max(1, self._ahead), self._heartbeat_ticks) if late > 1 else self._most
         self._ahead = max(0, self._ahead - passed)
         for _ in range(min(passed, most)):

@@ -157,7 +157,7 @@ class Rpc(Protocol):
 
     def server(self, identity: Callable[[], NodeIdentity], allow: Allow, methods: list[Method]) -> Server: ...
     def client(
-        self, addr: str, identity: NodeIdentity, server_name: str = SERVER_NAME, factor: int = 1
+        self, addr: str, identity: NodeIdentity, server_name: str = SERVER_NAME, factor: int = 0
     ) -> Client: ...
 
 
@@ -341,11 +341,11 @@ async def _abort(context: Any, err: SwarmError) -> None:
 class RpcClient:
     """A channel to one manager. ``server_name``: a node id, to accept that manager only.
 
-    ``factor`` multiplies the timeout of the handshake.
+    ``factor`` multiplies the timeout of the handshake; 0 stands for the current slowness.
     """
 
     def __init__(
-        self, addr: str, identity: NodeIdentity, server_name: str = SERVER_NAME, factor: int = 1
+        self, addr: str, identity: NodeIdentity, server_name: str = SERVER_NAME, factor: int = 0
     ) -> None:
         self.addr = addr
         credentials = grpc.ssl_channel_credentials(identity.root, identity.key, identity.cert)
@@ -354,7 +354,7 @@ class RpcClient:
             credentials,
             [
                 *_OPTIONS,
-                ("grpc.min_reconnect_backoff_ms", HANDSHAKE_MS * max(factor, slowness.get_factor())),
+                ("grpc.min_reconnect_backoff_ms", HANDSHAKE_MS * (factor or slowness.get_factor())),
                 ("grpc.max_receive_message_length", limits.REPLY),
                 ("grpc.ssl_target_name_override", server_name),
             ],
@@ -449,7 +449,7 @@ class Grpc:
         return RpcServer(identity, allow, methods, self._folder)
 
     def client(
-        self, addr: str, identity: NodeIdentity, server_name: str = SERVER_NAME, factor: int = 1
+        self, addr: str, identity: NodeIdentity, server_name: str = SERVER_NAME, factor: int = 0
     ) -> Client:
         return RpcClient(addr, identity, server_name, factor)
 

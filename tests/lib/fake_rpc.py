@@ -17,6 +17,7 @@ from typing import Any
 
 import msgspec
 
+from swarm_agent import slowness
 from swarm_agent.ca import ca
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.ca.join_server import Answering, JoinRefused
@@ -180,7 +181,9 @@ class Connection:
         addr: str,
         server_name: str,
         name: str,
+        factor: int = 1,
     ) -> None:
+        self._connect_s = CONNECT_S * factor
         self._net = net
         self._endpoint = endpoint
         self._identity = identity
@@ -208,7 +211,7 @@ class Connection:
     # --- opening ----------------------------------------------------------------------------------------------------------
     async def _open(self) -> None:
         try:
-            async with asyncio.timeout(RAFT_PORT.seconds if self._name == FRAMES else CONNECT_S):
+            async with asyncio.timeout(RAFT_PORT.seconds if self._name == FRAMES else self._connect_s):
                 await self._net.travel(self.client, self.server)
                 server = self._net.servers.get(self._addr)
                 await self._net.travel(self.server, self.client)
@@ -479,10 +482,16 @@ class FakeClient:
     """Implements ``rpc.Client``."""
 
     def __init__(
-        self, net: RpcNet, endpoint: RpcEndpoint, addr: str, identity: NodeIdentity, server_name: str
+        self,
+        net: RpcNet,
+        endpoint: RpcEndpoint,
+        addr: str,
+        identity: NodeIdentity,
+        server_name: str,
+        factor: int = 1,
     ) -> None:
         self.addr = addr
-        self._make = functools.partial(Connection, net, endpoint, identity, addr, server_name)
+        self._make = functools.partial(Connection, net, endpoint, identity, addr, server_name, factor=factor)
         self._calls: list[Connection] = []
 
     async def unary(self, name: str, request: Any, timeout_s: float = 10.0) -> Any:
@@ -538,9 +547,9 @@ class RpcEndpoint:
         return FakeServer(self._net, self, identity, allow, methods)
 
     def client(
-        self, addr: str, identity: NodeIdentity, server_name: str = ca.SERVER_NAME, factor: int = 1
+        self, addr: str, identity: NodeIdentity, server_name: str = ca.SERVER_NAME, factor: int = 0
     ) -> FakeClient:
-        return FakeClient(self._net, self, addr, identity, server_name)
+        return FakeClient(self._net, self, addr, identity, server_name, factor or slowness.get_factor())
 
     # --- session.links.Links: a link is a call whose one side says nothing -----------------------------------------------
     async def links(

@@ -1,20 +1,25 @@
 """Slow nodes and slow managers are not mistaken for dead ones."""
 
 import asyncio
+from functools import partial
 
 import msgspec
 import pytest
 
+from swarm_agent import slowness
 from swarm_agent.agent import session
+from swarm_agent.config import AgentConfig
 from swarm_agent.dispatcher.dispatcher import Dispatcher
 from swarm_agent.dispatcher.liveness import Liveness
 from swarm_agent.objects.enums import NodeState
+from swarm_agent.objects.leases import FENCE_S
 from swarm_agent.objects.records import Node, NodeDescription
 from swarm_agent.objects.specs import NodeSpec
 from swarm_agent.rpc.messages import Beat, Described, Hello
 from swarm_agent.store import Group, Put
 from tests.lib.sim_cluster import simulation
 from tests.lib.virtual_loop import run
+from tests.sim.test_fencing import running
 from tests.sim.test_sim_doctor import asked
 from tests.unit.dispatcher.test_dispatcher import Log, ids
 
@@ -93,5 +98,22 @@ def test_doctor_and_next_leader_wait_for_a_slow_node(monkeypatch):
         await asyncio.sleep(2)
         assert [node.status.pause for node in nodes.all()] == [0, 0]
 
+    with simulation(1) as sim:
+        sim.run(story(sim.cluster))
+
+
+@pytest.mark.parametrize("timing", ["lan", "wan"])
+def test_lease_outlasts_the_loss_of_a_slow_leader(monkeypatch, timing):
+    async def story(cluster):
+        await cluster.start(3, 1)
+        host = await running(cluster)
+        containers = host.engine.running()
+        monkeypatch.setattr(slowness, "get_factor", lambda *_: slowness.MAX)
+        await asyncio.sleep(2)
+        cluster.isolate(cluster.leader().name)
+        await asyncio.sleep(FENCE_S)
+        assert host.engine.running() == containers
+
+    monkeypatch.setattr("tests.lib.sim_host.AgentConfig", partial(AgentConfig, timing=timing))
     with simulation(1) as sim:
         sim.run(story(sim.cluster))

@@ -81,16 +81,20 @@ class NetworkApplier:
 
     async def run(self) -> None:
         """Apply each new view. After a failure, retry for as long as it is the latest; tasks that do not need the failed part continue."""
+        avoided: frozenset[str] = frozenset()
         while True:
             await self._news.wait()
             await self._coalesce()
             self._news.clear()
-            view, version = self._wanted, self._version
+            view, version, gone = self._wanted, self._version, self._gone
             if view is None:
                 continue
             self._began = asyncio.get_running_loop().time()
             try:
                 await self._network.apply(view)
+                if gone - avoided:
+                    await self._network.reroute_unanswered()
+                avoided = gone
             except SwarmError as err:
                 log.error("%s", err)
                 self._retry()

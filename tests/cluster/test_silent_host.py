@@ -13,7 +13,7 @@ CONNECT = """
 import socket, sys
 for _ in range(4):
     try:
-        print(socket.create_connection((sys.argv[1], 7000), 0.5).recv(99).split()[0].decode())
+        print(socket.create_connection((sys.argv[1], 7000), float(sys.argv[2])).recv(99).split()[0].decode())
     except OSError as err:
         print(type(err).__name__)
 """
@@ -44,8 +44,8 @@ def test_virtual_ip_avoids_a_silent_host_but_keeps_its_last_backend(lab, options
     inside = worker.in_container(lab.containers("web")[2][0])
     (overlay,) = set(worker.netns()) - {"ov-node", "ov-wg"}
 
-    def connect(name):
-        return set(run(*inside, sys.executable, "-c", CONNECT, vips[name]).split())
+    def connect(name, timeout_s=0.5):
+        return set(run(*inside, sys.executable, "-c", CONNECT, vips[name], str(timeout_s)).split())
 
     def is_balanced():
         return "numgen inc mod 2" in worker.space.run("ip", "netns", "exec", overlay, "nft", "list ruleset")
@@ -55,7 +55,8 @@ def test_virtual_ip_avoids_a_silent_host_but_keeps_its_last_backend(lab, options
     assert connect("web") == {"web"}
     assert is_balanced(), "a host without its agent still serves"
     lab.cut(1)
-    until(lambda: connect("web") == {"web"}, "only the local backend")
+    assert connect("web", 20) == {"web"}, "a retransmitted SYN reaches the local backend"
+    assert not is_balanced()
     assert connect("sole") == {"TimeoutError"}, "without a backend, connections would be refused"
     lab.mend(1)
     until(lambda: is_balanced() and connect("sole") == {"sole"}, "all backends again", 60)

@@ -148,6 +148,9 @@ class FakeNodeNetwork:
         self.started = False
         self.plan = Plan()  # what is on the host is looked at again after a start
 
+    async def reroute_unanswered(self) -> None:
+        """It tracks no connections."""
+
     async def recheck(self, *, full: bool = True) -> None:
         self._called("recheck", None)
         self.plan = Plan()

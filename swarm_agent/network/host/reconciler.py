@@ -225,6 +225,9 @@ class HostNetwork:
 
         await self._run(finish)
 
+    async def reroute_unanswered(self) -> None:
+        await self._run(lambda: conntrack.delete_unanswered(self._current))
+
     async def detach(self, task_id: str) -> None:
         self._attached.discard(task_id)
         self._internal.pop(task_id, None)

@@ -23,6 +23,8 @@ from swarm_agent.network.model.flows import (
     FlowFilter,
     TrackedFlow,
     match_cuts,
+    match_draining_ports,
+    match_draining_vips,
     match_stale_ports,
     match_stale_vips,
 )
@@ -34,6 +36,7 @@ log = logging.getLogger(__name__)
 _GET, _DELETE = 0x101, 0x102
 _CTA_TUPLE_ORIG, _CTA_ID, _CTA_ZONE = 1, 12, 18
 _CTA_PROTOINFO, _CTA_PROTOINFO_TCP, _CTA_PROTOINFO_TCP_STATE = 4, 1, 1
+_CTA_STATUS, _IPS_SEEN_REPLY = 3, 2
 _TCP_OPEN = range(2, 6)  # SYN_RECV, ESTABLISHED, FIN_WAIT and CLOSE_WAIT
 _PROTOCOLS = {6: "tcp", 17: "udp", 132: "sctp"}
 # A tuple attribute without its headers: source, destination, protocol, source port, destination port.
@@ -77,6 +80,20 @@ def cut(netns: str | None, cuts: Sequence[Cut], subnets6: Subnets6) -> None:
         _delete(netns, match_cuts(cuts), subnets6)
 
 
+def delete_unanswered(plan: Plan) -> None:
+    """Delete connection attempts to former backends, so that their retransmissions reach a current one."""
+    if plan.node is not None and plan.ports:
+        subnets6 = NODE_SUBNETS6 if plan.node.ipv6 is not None else ()
+        _delete(None, match_draining_ports(plan.ports), subnets6, only_unanswered=True)
+    for overlay in plan.overlays.values():
+        if overlay.vips and not _is_empty(overlay.netns):
+            _delete(overlay.netns, match_draining_vips(overlay), overlay.subnets6, only_unanswered=True)
+
+
+def _is_answered(entry: bytes) -> bool:
+    return bool(int.from_bytes(attributes(entry[4:])[_CTA_STATUS], "big") & _IPS_SEEN_REPLY)
+
+
 def list_open() -> list[TrackedFlow]:
     """Return the host's TCP connections that can still carry data. Errors are logged."""
     try:
@@ -95,13 +112,15 @@ def _is_open(entry: bytes) -> bool:
     return bool(value) and value[0] in _TCP_OPEN
 
 
-def _delete(netns: str | None, matches: FlowFilter, subnets6: Subnets6) -> None:
+def _delete(
+    netns: str | None, matches: FlowFilter, subnets6: Subnets6, *, only_unanswered: bool = False
+) -> None:
     """Delete matching flows in one pass over a namespace's table (None: the host's). Errors are logged."""
     try:
         with _enter(netns), Netlink(NETLINK_NETFILTER) as kernel:
             for family in _TUPLES if subnets6 else (socket.AF_INET,):
-                found = _list_flows(kernel, family, subnets6)
-                kernel.do(*(_build_deletion(entry) for flow, entry in found if matches(flow)))
+                found = (entry for flow, entry in _list_flows(kernel, family, subnets6) if matches(flow))
+                kernel.do(*(_build_deletion(e) for e in found if not (only_unanswered and _is_answered(e))))
     except OSError as error:
         log.warning(f"cannot delete connections to stopped tasks (needs nf_conntrack_netlink): {error}")
 

@@ -211,6 +211,9 @@ class NodeNetwork(Protocol):
         """The host's own IPv4 networks. Can be called before ``start``."""
         ...
 
+    async def reroute_unanswered(self) -> None:
+        """Let connection attempts that wait for a withdrawn backend choose again."""
+
     async def recheck(self, *, full: bool = True) -> None:
         """Make the next ``apply`` check the whole host instead of trusting what was applied before.
 

@@ -37,6 +37,17 @@ def match_cuts(cuts: Sequence[Cut]) -> FlowFilter:
     )
 
 
+def match_draining_ports(ports: Mapping[PortKey, PortPlan]) -> FlowFilter:
+    """Match the host's flows to tasks that get no new connections."""
+    draining = {(*key, backend) for key, port in ports.items() for backend in port.draining}
+    return lambda flow: (flow.protocol, flow.port, flow.backend) in draining
+
+
+def match_draining_vips(overlay: OverlayPlan) -> FlowFilter:
+    """Match an overlay's flows to tasks that get no new connections."""
+    return lambda flow: bool(flow.backend) and flow.backend not in overlay.vips.get(flow.destination, ())
+
+
 def match_stale_ports(node: NodePlan, ports: Mapping[PortKey, PortPlan]) -> FlowFilter:
     """Match the host's flows that contradict the plan, for when the previous plan is unknown."""
     network = ipaddress.ip_network(node.underlay.node_network)

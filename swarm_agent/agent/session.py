@@ -336,6 +336,9 @@ class SessionAgent:
                 if not self._leasing:  # if the leader refuses a lease, the session must time out and reopen
                     self._confirmed_at = asyncio.get_running_loop().time()
             else:
+                # An overloaded leader confirms late, and a new session would add to its load.
+                if self._confirmed_at is not None and not self._leasing and slowness.get_factor() > 1:
+                    self._confirmed_at = asyncio.get_running_loop().time()
                 orders.put_nowait(message)
 
     async def _obey(self, orders: asyncio.Queue[Down]) -> None:

@@ -16,7 +16,7 @@ from swarm_agent.ca.join_server import ManagerAddress
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.records import NodeDescription
 from swarm_agent.rpc.grpc import Grpc, Redirect
-from swarm_agent.rpc.messages import Described, Hello, Welcome
+from swarm_agent.rpc.messages import Described, Hello, Trust, Welcome
 from tests.lib.virtual_loop import VirtualLoop
 from tests.unit.manager.test_who_may_call import identity_of
 
@@ -153,6 +153,22 @@ def test_handshake_timeout_grows_only_for_a_host_that_accepts(monkeypatch, accep
     net = Net(lambda addr: error)
     look(net, 30)
     assert net.factor == factor
+
+
+@pytest.mark.parametrize(("factor", "kept"), [(1, False), (2, True)])
+def test_slow_session_is_kept_while_messages_arrive(monkeypatch, factor, kept):
+    async def read(call):
+        if isinstance(net.said[-1], Hello) and not hasattr(call, "opened"):
+            call.opened = True
+            return Welcome("s", 5 * 10**9, answers=True, slowness=factor)
+        await asyncio.sleep(1)
+        return Trust(b"", b"")
+
+    monkeypatch.setattr(Call, "read", read)
+    monkeypatch.setattr("swarm_agent.slowness.get_factor", lambda: factor)
+    net = Net(lambda addr: None)
+    look(net, 30)
+    assert (sum(isinstance(message, Hello) for message in net.said) == 1) == kept
 
 
 def test_who_is_sent_on_goes_at_once() -> None:

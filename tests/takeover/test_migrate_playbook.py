@@ -138,7 +138,7 @@ def move_under_load(lab):
     assert max(overheads) <= MARGIN_S
 
 
-@on_both_engines("load")
+@on_both_engines("move")
 def test_swarm_is_moved_under_load(lab, kind):
     lab.create(kind, managers=1)
     install(lab)

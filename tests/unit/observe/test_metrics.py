@@ -14,7 +14,8 @@ from swarm_agent.control.loop import ControlLoop
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.records import UpdateStatus
 from swarm_agent.objects.samples import NodeSample, UsageSample
-from swarm_agent.objects.specs import Limits, Reservations, Resources, TaskTemplate
+from swarm_agent.objects.specs import ContainerSpec, Limits, Mount, Reservations, Resources, TaskTemplate
+from swarm_agent.objects.volume_records import ManagedVolume, VolumeBackup
 from swarm_agent.observe.losses import LossCount
 from swarm_agent.observe.manager_metrics import ManagerMetrics
 from swarm_agent.observe.metrics import METRICS, Metric, render
@@ -38,7 +39,12 @@ def _manager(*, leads: bool) -> Any:
         cluster.write(msgspec.structs.replace(node, cert_not_after=expiry * 10**9))
     web = cluster.service("web")
     cluster.write(msgspec.structs.replace(web, update_status=UpdateStatus(state="updating", message="")))
-    cluster.service("db")
+    backup = {"repository": "/backups", "secret": "password", "consistency": "stop"}
+    labels = {f"volume.backup.{key}": text for key, text in backup.items()}
+    mounts = (Mount(type="volume", source="data", target="/data"),)
+    cluster.service("db", labels=labels, container_spec=ContainerSpec(image="db:1", mounts=mounts))
+    last = VolumeBackup(id="5cbcea09", at=8 * 10**9, size=300)
+    cluster.write(ManagedVolume(id="data", owner=node.id, epoch=3, replicated=True, last_backup=last))
     first, *others = cluster.place("web", 3)
     cluster.end(first, TaskState.FAILED)
     usage = NodeSample(UsageSample(), {task.id: UsageSample(memory=100) for task in (first, *others)})
@@ -124,6 +130,8 @@ def test_a_leader_serves_every_declared_metric() -> None:
     } == {name: (metric.kind, metric.help) for name, metric in METRICS.items()}
     assert value(found, "swarm_manager_leader") == 1
     assert value(found, "swarm_raft_term") == 7
+    assert value(found, "swarm_volume_epoch", volume="data") == 3
+    assert value(found, "swarm_volume_last_backup_timestamp_seconds", volume="data") == 8
     assert value(found, "swarm_task_cpu_usage_seconds_total", service="web", slot="1", task_id="0") == 2.5
     assert value(found, "swarm_service_memory_usage_bytes", service="web") == 200
     assert value(found, "swarm_raft_missed_ticks_total") == 3

@@ -26,7 +26,6 @@ action_groups:
     - swarm_stack
     - swarm_stack_info
     - swarm_volume_backup
-    - swarm_takeover
     - swarm_volume_info
     - swarm_volume_move
     - swarm_volume_restore

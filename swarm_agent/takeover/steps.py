@@ -97,6 +97,11 @@ def _require_unblocked(*sections: Json) -> None:
         raise TakeoverError(f"blocked by {', '.join(dict.fromkeys(ids))}")
 
 
+def _log_accepted(session: TakeoverSession, section: Json) -> None:
+    for blocker in section["Blockers"]:
+        session.log(f"accepted {blocker['ID']}: {blocker['Problem']}")
+
+
 def _check(session: TakeoverSession) -> None:
     session.old = read_docker_swarm(session.docker)
     groups.check_marks(session.old, session.options)
@@ -148,6 +153,8 @@ def _move(session: TakeoverSession, *, forward: bool) -> None:
         done = group["State"] == goal and not any(assessment.runs_unexpectedly(session, id_) for id_ in ids)
         if done or not ids or _list_open(group):
             continue
+        _log_accepted(session, session.result)
+        _log_accepted(session, group)
         if session.announce(f"move {group['Name']} to {(session.agent if forward else session.docker).name}"):
             try:
                 _move_group(session, group["Name"], ids, forward=forward)
@@ -188,6 +195,7 @@ def _finish(session: TakeoverSession) -> None:
         found = [*session.list_node_blockers(), *finish.find_blockers(session)]
         session.result["Blockers"] = report.show_blockers(found, session.accepted)
         _require_unblocked(session.result)
+        _log_accepted(session, session.result)
         journal.leaving = finish.order_hosts(session)
         session.save()
     elif not session.options.check:

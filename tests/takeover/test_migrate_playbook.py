@@ -83,10 +83,8 @@ def check_finished(lab):
     lab.deploy(NEW)
     time.sleep(10)  # nothing must happen
     assert lab.list_containers() == containers
-    assert not lab.ssh(f"docker service ps -q --filter desired-state=running {' '.join(JOBS)}")
-    assert len(" ".join(lab.on_all("docker ps -aq -f name=orders_schema -f name=report")).split()) == len(
-        JOBS
-    )
+    jobs = {lab.get(NEW, f"/services/{name}")["ID"] for name in JOBS}
+    assert not any(task.get("NodeID") for task in lab.get(NEW, "/tasks") if task["ServiceID"] in jobs)
 
 
 def read_events(lab, since):

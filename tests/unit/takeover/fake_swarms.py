@@ -182,7 +182,7 @@ class World:
     def __init__(self):
         self.time, self.writes, self.killed, self.faults = 0, 0, False, {}
         self.stopping, self.started, self.data, self.left = [], [], {}, set()
-        self.volumes = []
+        self.volumes, self.log = [], []
         self.old, self.new = FakeSwarm("old", self), FakeSwarm("new", self)
 
     def get_time(self):
@@ -219,7 +219,9 @@ class World:
 
     def attempt(self, step, **options):
         self.killed = False
-        return run_step(TakeoverSession(self.old, self.new, TakeoverOptions(**options), len), step)
+        return run_step(
+            TakeoverSession(self.old, self.new, TakeoverOptions(**options), self.log.append), step
+        )
 
     def run(self, *steps, **options):
         for step in steps:

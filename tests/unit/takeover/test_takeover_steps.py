@@ -166,6 +166,7 @@ def test_accepted_code_covers_only_the_named_groups(world):
         world.old.deploy(make_spec(name, Mounts=mount("")))
     world.run("import")
     world.run("switch", groups=["a"], accept=["anonymous-volume"])
+    assert world.log[world.log.index("move a to new") - 1].startswith("accepted anonymous-volume:a: ")
     assert world.attempt("switch")["Error"] == "blocked by anonymous-volume:b"
 
 

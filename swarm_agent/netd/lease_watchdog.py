@@ -52,6 +52,7 @@ class Guard:
 
     def __init__(self, folder: Path = FOLDER) -> None:
         self.folder = folder
+        self._beat = folder / BEAT
         self._ended = threading.Event()
         self._thread = threading.Thread(target=self._run, name="guard", daemon=True)
         self._kills: dict[str, int] = {}  # checks since the lease expired, by container
@@ -74,8 +75,12 @@ class Guard:
     def look(self) -> bool:
         """Kill containers with expired leases, and record the time of this check. Returns whether there are any leases."""
         now = boottime()
-        self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        known = leases(self.folder)
+        try:
+            idle = all(entry.name == BEAT for entry in list(os.scandir(self.folder)))
+        except FileNotFoundError:
+            self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            idle = True
+        known = [] if idle else leases(self.folder)
         for lease in known:
             if now - lease.until < PATIENCE_S:
                 self._kills.pop(lease.container, None)
@@ -86,7 +91,7 @@ class Guard:
                 log.warning(f"the lease of container {lease.container[:12]} has ended: killing it")
             if looks < OFTEN or looks % SELDOM == 0:
                 kill(lease)
-        put(self.folder / BEAT, str(now))
+        put(self._beat, str(now))
         return bool(known)
 
 

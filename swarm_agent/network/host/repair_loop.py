@@ -39,6 +39,7 @@ class RepairLoop:
         self._lock = lock
         self._look = look
         self._fd = -1
+        self._listening = False
         self._stirred = asyncio.Event()
         self._loop_task: asyncio.Task[None] | None = None
         self._asked: list[asyncio.Future[None]] = []  # those who wait for a thorough check
@@ -52,7 +53,7 @@ class RepairLoop:
     async def start(self, news: int) -> None:
         """``news``: a file descriptor that is readable when the kernel has reported a change."""
         if self._loop_task is None:
-            self._fd = news
+            self._fd, self._listening = news, False
             self._loop_task = asyncio.create_task(self._run(), name="network watch")
 
     async def stop(self) -> None:
@@ -78,11 +79,16 @@ class RepairLoop:
 
     async def _run(self) -> None:
         loop = asyncio.get_running_loop()
+        paused_until = 0.0
         while True:
-            loop.add_reader(self._fd, self._hear)
+            if not self._listening:
+                loop.add_reader(self._fd, self._hear)
+                self._listening = True
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(TICK_S):
+                async with asyncio.timeout(TICK_S + PAUSE_S):
                     await self._stirred.wait()
+            if (pause := paused_until - loop.time()) > 0:
+                await asyncio.sleep(pause)
             if self._stirred.is_set() and not self._asked:
                 await asyncio.sleep(SETTLE_S)
             self._stirred.clear()
@@ -97,10 +103,11 @@ class RepairLoop:
             for done in asked:
                 if not done.done():  # nobody waits for it any more
                     done.set_result(None)
-            await asyncio.sleep(PAUSE_S)
+            paused_until = loop.time() + PAUSE_S
 
     def _hear(self) -> None:
         asyncio.get_running_loop().remove_reader(self._fd)  # until `look` has read the notifications
+        self._listening = False
         self._stirred.set()
 
     def _take(self, found: NetworkTrouble) -> None:

@@ -14,6 +14,7 @@ chains that would drop everything they do not know get our two rules. ``rules.ho
 from __future__ import annotations
 
 import contextlib
+import io
 import json
 import os
 import re
@@ -111,7 +112,8 @@ def _programs(names: tuple[str, ...]) -> dict[str, str]:
 
 def _legacy_in_use(names: str) -> bool:
     try:
-        return "filter" in Path("/proc/thread-self/net", names).read_text().split()
+        with io.FileIO(f"/proc/thread-self/net/{names}") as tables:
+            return b"filter" in tables.read(4096).split()
     except OSError:
         return False
 

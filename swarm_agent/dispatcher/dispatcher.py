@@ -478,7 +478,8 @@ class Dispatcher:
             self._tell_silent(now)
 
     def _silent_after(self) -> float:
-        return max(SILENT_S, SILENT_BEATS * self._period_s() / BEATS_A_PERIOD)
+        # A slow leader reads heartbeats late; reporting their nodes would make all nodes probe each other.
+        return max(SILENT_S, SILENT_BEATS * self._period_s() / BEATS_A_PERIOD) * slowness.get_own()
 
     def _tell_silent(self, now: float) -> None:
         """Tell all nodes which ones are silent, well before these are considered lost, so that they probe them (``network.host.probe``)."""

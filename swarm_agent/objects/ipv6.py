@@ -24,6 +24,7 @@ Subnets6 = tuple[tuple[str, str], ...]
 NODE_SUBNETS6: Subnets6 = (("0.0.0.0/0", NODE_SUBNET),)
 
 
+@functools.lru_cache(maxsize=1024)
 def ipv6_of(subnet: str, address: str) -> str:
     """The IPv6 address, in this IPv6 subnet, of the interface with this IPv4 address."""
     return str(ipaddress.IPv6Address(_base(subnet) + int(ipaddress.IPv4Address(address))))

@@ -17,8 +17,6 @@ from swarm_agent.objects.records import PortHandover
 
 log = logging.getLogger(__name__)
 
-_REUSE_S = 0.1
-
 
 class LeftPorts:
     """``published``: the ports of the last view; ``left``: what the last ``look`` found."""
@@ -29,7 +27,6 @@ class LeftPorts:
         self._yielded = Yielded()
         self.published: Collection[PortKey] = ()
         self.left = Left()
-        self._recent: tuple[float, Seen] | None = None
         self._shared: dict[PortKey, str] = {}  # service ids of the ports that are being handed over
         self._blocked: frozenset[PortKey] = frozenset()  # those left to a program other than the engine
         self._handover = HandoverStatus()
@@ -46,15 +43,9 @@ class LeftPorts:
         yielded = self._journal.get_ports().yielded
         self._yielded.remember(((protocol, number) for protocol, number in yielded), time.monotonic())
 
-    def look_again(self) -> Left:
-        """Like ``look``, but reuses the sockets if ``seen`` has just listed them."""
-        recent = self._recent
-        return self.look(recent[1] if recent and time.monotonic() - recent[0] < _REUSE_S else None)
-
     def seen(self, *, shared: bool = True) -> Seen:
         """``shared``: include the ports that the engine holds during their handover."""
         seen = self._sockets.seen(lambda: set(self._journal.get_holds().inodes))
-        self._recent = time.monotonic(), seen
         return seen if shared else self._omit_shared(seen)
 
     def _omit_shared(self, seen: Seen) -> Seen:
@@ -64,7 +55,6 @@ class LeftPorts:
 
     def look(self, seen: Seen | None = None) -> Left:
         seen = self._omit_shared(seen or self.seen()) if self.published else Seen({}, frozenset())
-        self._recent = None
         before = self._yielded.ports
         self._yielded.forget(self._shared.keys() - self._blocked)
         found = self._yielded.look(self.published, seen.holders, time.monotonic())

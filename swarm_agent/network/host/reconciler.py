@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import time
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from typing import TypeVar
@@ -48,7 +49,7 @@ from swarm_agent.network.kernel import guards as guarding
 from swarm_agent.network.kernel.encryption import Encryption
 from swarm_agent.network.kernel.namespace_handles import Spaces
 from swarm_agent.network.kernel.nft import Loaders
-from swarm_agent.network.kernel.sockets import HostSockets
+from swarm_agent.network.kernel.sockets import HostSockets, Seen
 from swarm_agent.network.model.changes import (
     Change,
     DropEncryption,
@@ -160,6 +161,7 @@ class HostNetwork:
             self._lock, lambda thorough: self._run(lambda: self._look(thorough=thorough))
         )
         self._ports = LeftPorts(self._journal, sockets or HostSockets())
+        self._ports_changed, self._ports_fresh_until = False, 0.0
 
     # --- the contract
 
@@ -260,10 +262,21 @@ class HostNetwork:
     # --- the host's own ports
 
     async def ports_changed(self) -> bool:
-        return await self._run(self._serves_otherwise)
+        if time.monotonic() >= self._ports_fresh_until:  # the agent polls `port_holders` right before
+            await self.port_holders()
+        changed, self._ports_changed, self._ports_fresh_until = self._ports_changed, False, 0.0
+        return changed
 
     async def port_holders(self, *, shared: bool = True) -> dict[PortKey, str]:
-        return (await self._run(lambda: self._ports.seen(shared=shared))).holders
+        def read() -> dict[PortKey, str]:
+            seen = self._ports.seen(shared=shared)
+            if self._serves_otherwise(seen):
+                self._ports_changed = True
+            return seen.holders
+
+        holders = await self._run(read)
+        self._ports_fresh_until = time.monotonic() + 0.1
+        return holders
 
     async def read_handover(self) -> dict[str, PortHandover]:
         async with self._lock:
@@ -335,12 +348,12 @@ class HostNetwork:
         except ValueError as error:
             raise NetworkError(f"the network view for this node is invalid: {error}") from error
 
-    def _serves_otherwise(self) -> bool:
+    def _serves_otherwise(self, seen: Seen) -> bool:
         """Whether published ports are to be left to other programs than before, or to be served at other kinds of addresses."""
         node, before = self._current.node, self._ports.left
         if node is not None and node.ipv6 is not None and node.ipv6 != self._host_ipv6():
             return True
-        return bool(self._ports.published) and self._ports.look_again() != before
+        return bool(self._ports.published) and self._ports.look(seen) != before
 
     def _start(self) -> None:
         self._journal.prepare()

@@ -8,6 +8,7 @@ they cause a check, and a check that finds nothing wrong changes nothing and so 
 
 from __future__ import annotations
 
+import dataclasses
 import errno
 import logging
 import select
@@ -56,6 +57,7 @@ class Watch:
         self.version = 0  # counts notifications about links, addresses and routes, except our own
         self.tunnel = 0  # index of the link whose entries are ours
         self._addresses: set[tuple[int, bytes]] = set()  # those that `send` added
+        self._bridge: netlink_format.Link | None = None  # as last reported
         self.batches = _open(NETLINK_NETFILTER)
         self._route = _open(netlink_format.NETLINK_ROUTE)
         for group in (RTNLGRP_LINK, *_OF_ADDRESSES_AND_ROUTES):
@@ -98,6 +100,8 @@ class Watch:
             expected = self._addresses if kind == netlink_format.RTM_NEWADDR else own
             if kind in _OF_ADDRESSES and _identify(kind, body) in expected:
                 continue
+            if kind == 0:
+                self._bridge = None
             matters = kind == 0 or self._matters(kind, body)
             self.stirred = self.stirred or matters
             self.version += matters or self._mine is not None or kind in _OF_LINKS
@@ -131,11 +135,20 @@ class Watch:
         found = attributes(data[20:]).get(1, b"")
         return int(struct.unpack("!I", found)[0]) if len(found) == 4 else -1
 
+    def _link_changed(self, kind: int, body: bytes) -> bool:
+        """A bridge is also reported when only its ports or its carrier have changed."""
+        link = dataclasses.replace(netlink_format.read_link(body), carrier=False)
+        if kind == netlink_format.RTM_DELLINK or link.kind != "bridge":
+            return True
+        before, self._bridge = self._bridge, link
+        return link != before
+
     def _matters(self, kind: int, body: bytes) -> bool:
         if kind in {netlink_format.RTM_NEWLINK, netlink_format.RTM_DELLINK}:
             name = attributes(body[16:]).get(netlink_format.IFLA_IFNAME, b"")
             if self._mine is None:
-                return not name.startswith(b"vp")  # containers' links have a check of their own
+                # Containers' links have a check of their own.
+                return not name.startswith(b"vp") and self._link_changed(kind, body)
             return name.rstrip(b"\0").decode(errors="replace") in self._mine
         if kind in {netlink_format.RTM_NEWADDR, netlink_format.RTM_DELADDR}:
             if (body[0], body[3]) == (socket.AF_INET6, netlink_format.RT_SCOPE_LINK):

@@ -33,11 +33,13 @@ def test_full_reload_finds_no_difference(host, seed):
     ("damage", "listing", "entry"),
     [
         ("ip -n ov-app addr del 10.50.1.2/32 dev br0", "ip -n ov-app addr", "10.50.1.2/32"),
+        ("ip -n ov-app link set br0 down", "ip -n ov-app link show up", "br0:"),
+        ("ip -n ov-app link set br0 mtu 1300", "ip -n ov-app link show br0", "mtu 1450"),
         ("ip -n ov-app neigh del 10.50.101.2 dev vx0", "ip -n ov-app neigh", "02:42:0a:32:65:02"),
         ("bridge -n ov-app fdb del 02:42:0a:32:65:02 dev vx0 self", "bridge -n ov-app fdb", "0a:32:65:02"),
     ],
 )
-def test_entry_of_an_update_is_repaired(host, damage, listing, entry):
+def test_damage_after_an_update_is_repaired(host, damage, listing, entry):
     host.call("apply", ServiceFeed(1).receive())
     host.call("examine")
     host.call("apply", ServiceFeed(2).receive())
@@ -77,6 +79,15 @@ def test_netd_holds_logged_ports(host):
     assert not is_free()
     host.call("apply", ServiceFeed(1).receive())
     until(is_free, "netd to release the port")
+
+
+def test_new_holder_of_a_port_is_reported_once(host):
+    host.kill_netd()
+    host.call("apply", ServiceFeed(1).receive())
+    assert not host.call("ports_changed")
+    server = "import socket; s = socket.create_server(('', 20000)); print('up', flush=True); s.accept()"
+    with host.serving(server):
+        assert [host.call("ports_changed") for _ in range(2)] == [True, False]
 
 
 def test_periodic_recheck_restores_names_and_reloads_no_rules(host):

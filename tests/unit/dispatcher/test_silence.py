@@ -165,3 +165,13 @@ def test_a_node_that_falls_silent_is_told_of_soon() -> None:
         assert 12 < first < 13.1
 
     run(main())
+
+
+def test_slow_leader_does_not_report_late_heartbeats(monkeypatch):
+    def is_reported():
+        sent = run(silences(Log(), 30, {"n1": beating("n1", 3.0), "n2": beating("n2", 1.0)}))
+        return any(silent.nodes for _, silent in sent)
+
+    assert is_reported()
+    monkeypatch.setattr("swarm_agent.slowness.get_own", lambda: 4)
+    assert not is_reported()

@@ -161,6 +161,9 @@ class GroupMover:
             return
         if specs.is_parked(spec) and id_ in self._exclusive:
             self._wait_stopped(target, [id_])  # a reversed move may have left a task that is still stopping
+        if not self._forward and specs.is_parked(spec) and specs.get_replicas(spec) == 0:
+            with contextlib.suppress(StepTimeoutError):
+                self._wait(partial(self._find_undeleted, id_), session.waiter.timeout * _HEAD_START_SHARE)
         if not self._forward and id_ in self._overlapping:
             self._set_handover([id_], "all")  # a deployment may have dropped the label
         session.log(f"  starting {self._name(id_)} in {target.name}")
@@ -174,6 +177,11 @@ class GroupMover:
                 session.update_service(target, id_, partial(pin, hosts=hosts[:count], replicas=count))
                 self._wait(partial(self._find_unassigned, id_, count))
         session.update_service(target, id_, partial(pin, hosts=hosts))
+
+    def _find_undeleted(self, id_: str) -> str:
+        """Docker counts a removed task as a replica until it is deleted, if its policy allows no restart."""
+        left = any(task.get("NodeID") in self._session.pairs for task in self._list_tasks(self._target, id_))
+        return f"{self._name(id_)} still has removed tasks" if left else ""
 
     def _find_unassigned(self, id_: str, count: int) -> str:
         slots = {task["Slot"] for task in list_unfinished(self._list_tasks(self._target, id_))}

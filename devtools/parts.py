@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 ENGINE = "root dockerd docker nft conntrack iptables ip gcc busybox openssl curl wireguard-go"
 HOSTS = f"{ENGINE} mmdebstrap ssh"
+MACHINES = "root qemu-system-x86_64 mmdebstrap mkfs.ext4 ip ssh gcc busybox"
 BROWSER = "chromium-headless-shell"
 PREPARE = "devtools.hosts prepare"
 UNPACK = "tests.cluster.programs"
@@ -87,6 +88,7 @@ _PARTS = (
         command="devtools.sanity",
         alias="ansible-test sanity",
     ),
+    Part("vm", "long", 30, MACHINES, "devtools.vm prepare", timeout=1800),
     Part("load", "long", 30, ENGINE, timeout=1200),
     _soak("saturated", 45, ENGINE, "SWARM_SATURATED_MINUTES=30", "half an hour saturated"),
     _soak("screen", 70, BROWSER, "SWARM_OFFICE_MINUTES=60", "an hour on a screen"),

@@ -14,6 +14,7 @@ PLACES = {
     "tests/unit/api/test_flags_table.py::test_every_flag": "cluster-core",  # needs the docker CLI
     "tests/browser/": "browser",
     "tests/install/": "install",
+    "tests/vm/": "vm",
     "tests/load/": "load",
     "tests/load/test_office_screen.py": "screen",
     "tests/load/test_saturation.py": "saturated",

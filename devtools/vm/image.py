@@ -1,0 +1,116 @@
+"""Build the disks of virtual machines from cached file trees."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+import shlex
+import shutil
+import tempfile
+import uuid
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from devtools.hosts.hosts import ROOT
+from devtools.hosts.packages import build_once, list_sources
+from devtools.hosts.shell import run
+
+_PACKAGES = (
+    "linux-image-amd64,zstd,systemd,systemd-sysv,systemd-resolved,udev,dbus,kmod,apparmor,e2fsprogs,procps,"
+    "openssh-server,sudo,ca-certificates,python3,python3-apt,python3-venv,docker.io,"
+    "iproute2,iptables,nftables,conntrack,wireguard-tools,tcpdump,curl,iputils-ping"
+)
+# Slow in emulation, and of no use here. AppArmor stays enabled: the engine loads its own profile.
+_MASKED = (
+    "apt-daily.timer apt-daily-upgrade.timer dpkg-db-backup.timer e2scrub_all.timer fstrim.timer "
+    "getty.target apparmor.service e2scrub_reap.service ldconfig.service modprobe@.service "
+    "systemd-hwdb-update.service systemd-journal-catalog-update.service systemd-sysusers.service"
+)
+SUITES = {"bookworm": _PACKAGES, "trixie": f"{_PACKAGES},docker-cli,linux-sysctl-defaults"}
+
+
+def build_tree(suite: str) -> Path:
+    """Return the cached file tree of a Debian release with its kernel and engine."""
+    options = [
+        "--mode=root",
+        "--variant=minbase",
+        f"--include={SUITES[suite]}",
+        "--dpkgopt=force-unsafe-io",
+        *(f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in ("man", "doc", "locale")),
+        # The usual initramfs takes long to build and to unpack.
+        '--customize-hook=echo MODULES=list >"$1"/etc/initramfs-tools/conf.d/lab',
+        '--customize-hook=printf "%s\\n" virtio_pci virtio_blk ext4 >>"$1"/etc/initramfs-tools/modules',
+        '--customize-hook=chroot "$1" update-initramfs -c -k "$(ls "$1"/lib/modules)"',
+    ]
+    digest = hashlib.sha256("\n".join(options).encode()).hexdigest()[:16]
+    command = ["env", "INITRD=No", "mmdebstrap", *options, suite]
+    return build_once(
+        f"vm/{suite}-tree-{digest}",
+        lambda root: run([*command, str(root), *list_sources(suite)], timeout=1800),
+    )
+
+
+def build_disk(suite: str, files: Mapping[str, str], directory: Path) -> None:
+    """Write ``disk``, ``kernel``, ``initrd`` and ``host_key`` to ``directory``. ``files``: text by path."""
+    directory.mkdir(exist_ok=True)
+    with _mount_copy(build_tree(suite), directory) as root:
+        for name, text in files.items():
+            (root / name).parent.mkdir(exist_ok=True)
+            (root / name).write_text(text)
+        _configure(root)
+        _unpack_agent(root)
+        shutil.copy(next(root.glob("boot/vmlinuz-*")), directory / "kernel")
+        shutil.copy(next(root.glob("boot/initrd.img-*")), directory / "initrd")
+        shutil.copy(root / "etc/ssh/ssh_host_ed25519_key.pub", directory / "host_key")
+        partial = root.with_name("disk")
+        run(["mkfs.ext4", "-q", "-d", str(root), str(partial), "8G"], timeout=900)
+        partial.rename(directory / "disk")
+
+
+@contextlib.contextmanager
+def _mount_copy(tree: Path, parent: Path) -> Iterator[Path]:
+    with tempfile.TemporaryDirectory(dir=parent) as scratch:
+        root, upper, work = (Path(scratch, name) for name in ("root", "upper", "work"))
+        for path in (root, upper, work):
+            path.mkdir()
+        options = f"lowerdir={tree},upperdir={upper},workdir={work}"
+        run(["mount", "--types=overlay", f"--options={options}", "overlay", str(root)])
+        try:
+            yield root
+        finally:
+            run(["umount", str(root)])
+
+
+def _configure(root: Path) -> None:
+    for name in ("etc/resolv.conf", "etc/docker/key.json", "var/lib/dbus/machine-id"):
+        (root / name).unlink(missing_ok=True)
+    (root / "etc/machine-id").write_text(f"{uuid.uuid4().hex}\n")
+    (root / "etc/resolv.conf").symlink_to("../run/systemd/resolve/stub-resolv.conf")
+    (root / "etc/fstab").write_text("/dev/vda / ext4 errors=remount-ro 0 1\n")
+    run(["chroot", str(root), "systemctl", "enable", "systemd-networkd"])
+    run(["chroot", str(root), "systemctl", "mask", *_MASKED.split()])
+    packages = root / "usr/lib/python3/dist-packages"
+    shutil.copy(Path(__file__).with_name("zip_bytecode.py"), packages)
+    (packages / "zip_bytecode.pth").write_text("import zip_bytecode; zip_bytecode.install()\n")
+
+
+def _unpack_agent(root: Path) -> None:
+    """Unpack and byte-compile the agent, which takes minutes in emulation. site.yml activates it."""
+    python = root.with_name("python")
+    chroot = f"chroot {shlex.quote(str(root))}"
+    python.write_text(f'#!/bin/sh\nexec env -i PATH=/usr/sbin:/usr/bin LANG=C.UTF-8 {chroot} python3 "$@"\n')
+    python.chmod(0o755)
+    # Ansible's temporary files must have the same path inside and outside the chroot.
+    alias = root / root.relative_to("/")
+    alias.parent.mkdir(parents=True)
+    alias.symlink_to("/")
+    variables = {"ansible_python_interpreter": str(python), "ansible_remote_tmp": str(root / "tmp")}
+    command = [
+        *("env", f"ANSIBLE_CONFIG={ROOT}/ansible.cfg", "ansible", "all", "--inventory=image,"),
+        *("--connection=local", "--module-name=swarm.cluster.swarm_program"),
+        f"--args={json.dumps({'source': str(ROOT), 'activate': False})}",
+        f"--extra-vars={json.dumps(variables)}",
+    ]
+    run(command, timeout=900)
+    alias.unlink()

@@ -29,6 +29,8 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
             found[number].kill_agent()
             found[number].start_agent(small_state="16m", more=WAN)
         found[1].swarm("swarm", "init", "--advertise-addr", found[1].address)
+        # On a busy machine, restarting a killed agent can outlast the default timeout.
+        found[1].swarm("swarm", "update", "--dispatcher-heartbeat=30s")
         token = found[1].swarm("swarm", "join-token", "-q", "manager").strip()
         for number in (2, 3):
             found[number].swarm("swarm", "join", "--token", token, f"{found[1].address}:2377")

@@ -326,6 +326,11 @@ async def autolock(c: SimCluster) -> str:
         ),
         60,
     )
+    # Each manager replaces its private key last.
+    files = [host.directory / "certificates" / "swarm-node.pem" for host, _ in c.managers()]
+    await c.until(
+        "sealed keys", lambda: "".join(str(f) for f in files if b"SEALED" not in f.read_bytes()), 60
+    )
     key: str = (await c.api("GET", "/swarm/unlockkey"))["UnlockKey"]
     return key
 

@@ -276,6 +276,9 @@ class Sequence:
                     "other": f"greet {other.name} | cut -d' ' -f1",
                 },
             )
+            shared = {"front", self.back}.intersection(container.networks, other.networks)
+            if shared and other.state == "running" and result["inside"].get("other") == []:
+                result["inside"]["other"] = "unreachable on a shared overlay"
         for host, peer in self.peers.items():
             result["same host" if host == container.host else "other host"] = probe(peer, commands)
         return result

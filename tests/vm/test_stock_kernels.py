@@ -22,6 +22,8 @@ CONTAINER = f"$({OURS} ps --quiet --filter name=lab_app)"
 def app(swarm):
     swarm.deploy(OURS, "lab", STACK)
     wait_until_served(swarm)
+    yield
+    swarm.ssh(MANAGER, f"{OURS} stack rm lab")  # Docker Swarm would choose the same subnets
 
 
 def list_names(swarm):
@@ -91,3 +93,11 @@ def test_reboot_playbook_returns_the_worker_to_service(swarm):
     for number in NUMBERS:
         restarts = swarm.ssh(number, "systemctl show --value --property=NRestarts swarm-agent{,-net} docker")
         assert restarts.split() == ["0"] * 3
+
+
+@pytest.mark.parametrize("number", NUMBERS)
+def test_agent_needs_no_fallback_for_a_kernel_feature(swarm, number):
+    journal = swarm.ssh(number, "journalctl --quiet --output=cat --unit=swarm-agent")
+    assert journal
+    assert "cannot update rules through netlink" not in journal
+    assert "cannot monitor traffic" not in journal

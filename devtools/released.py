@@ -15,7 +15,8 @@ from devtools.hosts.shell import run
 FORMAT_1 = "5006597"
 FORMAT_2 = "b37b323"
 LAST_0_1 = "8125750"
-LATEST = "41dcaea"
+LAST_0_2 = "41dcaea"
+LATEST = "c988b7b"
 FIXTURES = ROOT / "tests" / "fixtures" / "releases"
 
 

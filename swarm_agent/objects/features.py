@@ -60,7 +60,6 @@ LEVELS: dict[int, Level] = {
             "the handover of published ports from and to a Docker Swarm",
             "longer timeouts for slow hosts",
             "slower heartbeats and staggered reconnects in large swarms",
-            # one line for each addition
         ),
         in_spec=lambda spec: next(
             (

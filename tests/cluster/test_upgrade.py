@@ -133,8 +133,11 @@ def assert_new_task_finds_its_data(lab):
     assert execute_in_db(lab, "busybox nc -w 5 web 7000 </dev/null").startswith("web ")
 
 
-def test_rolling_upgrade_from_the_latest_release(tmp_path_factory):
-    with released_swarm(tmp_path_factory.mktemp("up"), released.LATEST) as lab:
+@pytest.mark.parametrize(
+    "release", [released.LATEST, pytest.param(released.LAST_0_2, marks=pytest.mark.part("upgrade-format-2"))]
+)
+def test_rolling_upgrade(tmp_path_factory, release):
+    with released_swarm(tmp_path_factory.mktemp("up"), release) as lab:
         previous, level = lab[1].source, read_level(lab)
         # Host 2 is rolled back once, and reads what the new version has written.
         steps = ((2, ROOT), (1, ROOT), (2, previous), (3, ROOT), (2, ROOT))

@@ -61,6 +61,15 @@ def wait_for_container(lab, service):
     return lab.running(1, service, 1)[0]["Status"]["ContainerStatus"]["ContainerID"]
 
 
+@pytest.mark.parametrize("kind", ["config", "secret"])
+def test_file_with_an_executable_mode_runs_and_is_read_only(lab, docker, kind):
+    docker(f"{kind} create script -", input="#!/bin/sh\necho >>/script || echo ran\n")
+    docker(f"{CREATE} --name {kind} --{kind} source=script,target=/script,mode=0755 {IDLE}")
+    assert docker(f"exec {wait_for_container(lab, kind)} /script") == "ran"
+    docker(f"service rm {kind}")
+    docker(f"{kind} rm script")
+
+
 def test_service_commands(lab, docker):
     started = int(time.time())
     docker(f"{CREATE} --name web -p 8080:80 --dns 10.92.0.254 {SHELL} sh -c 'echo hello; sleep 1000'")

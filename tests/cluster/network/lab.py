@@ -101,7 +101,7 @@ class Space:
         prepare = ""
         if mounts:  # a /run and a resolv.conf of its own
             prepare = (
-                "conf=$(readlink -f /etc/resolv.conf) && mount -t tmpfs tmpfs /run && "
+                "conf=$(readlink -f /etc/resolv.conf) && mount -t tmpfs -o noexec,nosuid,nodev tmpfs /run && "
                 'mkdir -p "$(dirname "$conf")" && touch /run/swnet-resolv.conf "$conf" && '
                 'mount --bind /run/swnet-resolv.conf "$conf" && '
             )

@@ -223,6 +223,7 @@ def test_secrets_and_configs_are_mounted_read_only() -> None:
     files = (FileMount("/run/x/secret-0", "/run/secrets/key"),)
     assert create_body(TASK, revision, PLAIN, files)["HostConfig"]["Mounts"] == [
         {"Type": "bind", "Source": "/run/x/secret-0", "Target": "/run/secrets/key", "ReadOnly": True}
+        | {"BindOptions": {"ReadOnlyNonRecursive": True}}
     ]
 
 

@@ -14,6 +14,8 @@ MIGRATION = "swarm-agent-migration"
 """The label of a service that ``swarmctl migrate`` is moving, and the name of its journal, a config."""
 DOCKER_NODE_ID = "swarm-agent.docker-node-id"
 """Node label: the id that the host had in Docker Swarm, which ``node.id`` constraints still match."""
+PARKED = "node.id==parked-by-swarmctl-migrate"
+"""The constraint of a service in the swarm that does not run it."""
 COMPLETED = '{"Completed": true}'
 """While ``MIGRATION`` has this value, new tasks are created as complete: they have run in Docker Swarm."""
 

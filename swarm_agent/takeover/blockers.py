@@ -181,7 +181,7 @@ def list_notices(spec: Json, facts: TakeoverFacts) -> Iterator[str]:
     if any(mount.get("Source", "").endswith("/docker.sock") for mount in specs.list_mounts(spec)):
         yield f"{name} mounts the Docker socket, and sees only the tasks of the swarm that runs it"
     if specs.is_writer(spec):
-        yield f"{name} gets a second writer if you deploy it to the swarm that does not run it"
+        yield f"{name} gets a second writer if you deploy it to Docker Swarm after the switch"
     if facts.images.get(specs.get_container(spec).get("Image", "")) == "unknown":
         yield f"{name}: the image lookup failed; if its registry needs a login, run swarmctl registry login"
 

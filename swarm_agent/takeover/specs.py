@@ -21,7 +21,6 @@ LABEL = handover.MIGRATION
 HANDOVER = handover.LABEL
 STACK = "com.docker.stack.namespace"
 NODE_ID = re.compile(r"(?i)\s*node\.id\s*(==|!=)\s*(\S+)\s*")
-_NOWHERE = "node.id==parked-by-swarmctl-migrate"
 
 
 def get_container(spec: Json) -> Json:
@@ -70,7 +69,7 @@ def _read_undo(spec: Json) -> Json:
 
 
 def is_parked(spec: Json) -> bool:
-    return _NOWHERE in list_constraints(spec)
+    return handover.PARKED in list_constraints(spec)
 
 
 def is_scaled_down(spec: Json) -> bool:
@@ -112,7 +111,7 @@ def _restrict(spec: Json, constraints: list[str], replicas: int | None, **undo: 
 
 def park(spec: Json, run: str) -> Json:
     """``run`` forces a new version, which invalidates any delayed write of an earlier run."""
-    return _restrict(spec, [_NOWHERE], 0, Run=run)
+    return _restrict(spec, [handover.PARKED], 0, Run=run)
 
 
 def pin(spec: Json, hosts: Iterable[str], nodes: Iterable[str], replicas: int | None = None) -> Json:

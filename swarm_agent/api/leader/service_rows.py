@@ -6,6 +6,7 @@ import msgspec
 
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.resolve import resolve
+from swarm_agent.control import takeover_guard
 from swarm_agent.control.admission import held, must_be_free, must_not_be_the_swarms
 from swarm_agent.control.diagnostics import volumes
 from swarm_agent.control.diagnostics.explain import updates_without_room
@@ -75,6 +76,7 @@ def updated(
         raise Unimplemented("renaming services is not supported")
     if defaults.mode(spec) != defaults.mode(now.spec):
         raise Unimplemented("service mode change is not allowed")
+    takeover_guard.check_update(view, now, spec)
     if backend.store.feature_level >= features.LEVEL_4:
         template = implied.keep_stored(spec.task_template, now.spec.task_template)
         spec = msgspec.structs.replace(spec, task_template=template)
@@ -106,6 +108,7 @@ def back_to(
 ) -> list[Put | Delete]:
     """The writes of a rollback to ``spec`` and its ``revision``."""
     must_be_kept(view, revision)
+    takeover_guard.check_update(view, now, spec)
     known = view.revisions.get(revision.id) is not None
     status = UpdateStatus(state="rollback_started", message=message, started_at=backend.now())
     changed = msgspec.structs.replace(

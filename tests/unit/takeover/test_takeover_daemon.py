@@ -1,5 +1,7 @@
 """What the daemon does for a migration."""
 
+import json
+
 import pytest
 
 from swarm_agent.agent.images import Images
@@ -9,6 +11,7 @@ from swarm_agent.objects.handover import COMPLETED, DOCKER_NODE_ID, MIGRATION
 from swarm_agent.objects.normalise import normalise
 from swarm_agent.objects.records import Config, Node
 from swarm_agent.objects.specs import ConfigSpec, NodeSpec, RestartPolicy, ServiceMode
+from swarm_agent.takeover import journal, specs
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.specs import a_spec
 from tests.lib.virtual_loop import run
@@ -59,5 +62,39 @@ def test_engine_is_changed_only_during_a_migration(tmp_path):
         assert (await home.ask("POST", f"{path}/secret-reader/attach?container=web"))[0] == 400
         await home.ask("POST", f"{path}/leave")
         assert home.engine.asked() == ["POST /swarm/leave?force=1"]
+
+    play(tmp_path, scenario)
+
+
+@pytest.mark.parametrize(
+    ("state", "change", "read_only", "refused"),
+    [
+        (journal.IMPORTED, "deploy", False, True),
+        (journal.IMPORTED, "rollback", False, True),
+        (journal.IMPORTED, "deploy", True, False),
+        (journal.IMPORTED, "park", False, False),
+        (journal.SWITCHING, "deploy", False, True),
+        (journal.SWITCHING, "pin", False, False),
+        (journal.RETURNING, "pin", False, True),
+        (None, "deploy", False, False),
+    ],
+)
+def test_parked_writer_starts_only_by_a_switch(tmp_path, state, change, read_only, refused):
+    mount = {"Type": "volume", "Source": "db", "Target": "/db", "ReadOnly": read_only}
+    spec = {"Name": "db", "TaskTemplate": {"ContainerSpec": {"Image": "db", "Mounts": [mount]}}}
+    changes = {"park": specs.park(spec, "2"), "pin": specs.pin(spec, ["n1"], ["n1"])}
+
+    async def scenario(home):
+        async def update(body, query=""):
+            (service,) = home.backend.store.services.all()
+            return await home.ask("POST", f"/services/db/update?version={service.version}{query}", body)
+
+        _, created = await home.ask("POST", "/services/create", spec)
+        await update(specs.park(spec, "1"))
+        if state:
+            labels = {"state": json.dumps({"services": {created["ID"]: {"state": state}}})}
+            home.backend.put(Config(id="c1", spec=ConfigSpec(name=MIGRATION, labels=labels)))
+        status, body = await update(changes.get(change, spec), "&rollback=previous" * (change == "rollback"))
+        assert (status != 200, "still belongs to Docker Swarm" in str(body)) == (refused, refused)
 
     play(tmp_path, scenario)

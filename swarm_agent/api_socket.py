@@ -16,7 +16,7 @@ import socket
 import stat
 from pathlib import Path
 
-from swarm_agent import service_manager
+from swarm_agent import service_manager, ticks
 from swarm_agent.connection_limiter import BACKLOG
 from swarm_agent.netd.fallback_proxy import KEPT, MEETING_POINT, Offer, identity
 
@@ -96,7 +96,7 @@ class ApiSocket:
 
     async def _follow_access(self) -> None:
         while True:
-            await asyncio.sleep(ACCESS_POLL_S)
+            await asyncio.sleep(ticks.compute_delay(ACCESS_POLL_S))
             self._copy_access()
 
     def _copy_access(self) -> None:

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import uvloop
 
-from swarm_agent import heap, slowness
+from swarm_agent import heap, slowness, ticks
 from swarm_agent.agent.attachment_watcher import AttachmentWatcher
 from swarm_agent.agent.engine_client import EngineClient
 from swarm_agent.api.access import TcpAccess
@@ -340,6 +340,7 @@ async def run(config: AgentConfig, make_network: MakeNetwork) -> None:
         loop.add_signal_handler(number, ended.set)
     keep_thread()
     slowness.start()
+    ticks.start()
     engine = EngineClient(config.engine_socket)
     rng = random.Random(secrets.randbits(128))
     daemon = Daemon(config, engine, make_network(config, engine), rng)

@@ -11,7 +11,7 @@ from typing import Any, Protocol
 
 import msgspec
 
-from swarm_agent import slowness
+from swarm_agent import slowness, ticks
 from swarm_agent.agent.assigned import Assigned, AssignedTasks
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.ca.join_server import ManagerAddress
@@ -418,10 +418,10 @@ class SessionAgent:
             leasing = self._assigned and self._orders.lease_wanted()
             if now >= next_beat or (leasing and self._beat_now):
                 self._beat_now = False
+                next_beat = now + (min(beat_s, RENEW_S) if leasing else ticks.compute_delay(beat_s))
                 lease = self._orders.lease_beat() if leasing else 0
                 await call.write(Beat(lease, self._answers and not leasing, slowness.get_own()))
                 self._asked(now, leasing)
-                next_beat = now + (min(beat_s, RENEW_S) if leasing else beat_s)
             patience = self._compute_confirm_timeout(beat_s, leasing)
             self._must_be_confirmed(loop.time(), patience)
             self._news.clear()

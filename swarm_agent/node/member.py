@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from swarm_agent import slowness
+from swarm_agent import slowness, ticks
 from swarm_agent.agent import examine as examining
 from swarm_agent.agent.assigned import Assigned
 from swarm_agent.agent.attachment_client import AttachmentClient
@@ -369,7 +369,7 @@ class LocalMember:
                 await self.views.look_at_ports()
             except (SwarmError, OSError) as err:
                 log.warning("cannot check which ports of this host are in use: %s", err)
-            await asyncio.sleep(LOOK_AT_PORTS_EVERY_S)
+            await asyncio.sleep(ticks.compute_delay(LOOK_AT_PORTS_EVERY_S))
 
     async def _keep_described(self) -> None:
         while True:
@@ -396,7 +396,7 @@ class LocalMember:
                 self.node_files.hints.reload()
             self._look_for_room()
             self._tell()
-            await asyncio.sleep(LOOK_EVERY_S)
+            await asyncio.sleep(ticks.compute_delay(LOOK_EVERY_S))
 
     def _look_for_room(self) -> None:
         """Check the state directory's disk space. File systems send no events; this poll serves all parts of the host."""

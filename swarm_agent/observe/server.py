@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Protocol
 
 import h11
 
-from swarm_agent import slowness
+from swarm_agent import slowness, ticks
 from swarm_agent.connection_limiter import Gate, Visitor, open_streams, tcp_listener
 from swarm_agent.http_connection import ServerConnection
 from swarm_agent.node.member import LocalMember
@@ -81,7 +81,7 @@ class ObserveServer:
         loop = asyncio.get_running_loop()
         while True:
             before = loop.time()
-            interval = LAG_EVERY_S if self._observed.is_manager else WORKER_LAG_EVERY_S
+            interval = ticks.compute_delay(LAG_EVERY_S if self._observed.is_manager else WORKER_LAG_EVERY_S)
             await asyncio.sleep(interval)
             lag = loop.time() - before - interval
             slowness.record_delay(lag)

@@ -14,7 +14,7 @@ from collections.abc import Callable, Container, Iterable, Iterator
 from functools import partial
 
 from swarm_agent.network.host import entries
-from swarm_agent.network.host.repair_loop import TICK_S, NetworkTrouble
+from swarm_agent.network.host.repair_loop import POLL_S, NetworkTrouble
 from swarm_agent.network.kernel import (
     container_links,
     host_firewalls,
@@ -48,9 +48,9 @@ _SETTLED_S = 5.0
 
 
 def _touched(space: NamespaceHandles) -> bool:
-    """Whether to check the namespace now. Changed neighbour and forwarding entries alone cause a check only every ``TICK_S``."""
+    """Whether to check the namespace now. Changed neighbour and forwarding entries alone cause a check only every ``POLL_S``."""
     watch = space.watch
-    entries_ = watch.entries and time.monotonic() - space.looked_at >= TICK_S
+    entries_ = watch.entries and time.monotonic() - space.looked_at >= POLL_S
     return watch.stirred or watch.rules or entries_
 
 
@@ -94,7 +94,7 @@ class NetworkRepair:
         """Check and repair what other programs may have changed. ``troubled``: ids of networks that the last look could not repair; ``thorough``: compare
         everything with the plan, also what the kernel has reported no change of."""
         spaces.read_news()
-        self._poll = thorough or time.monotonic() - self._polled_at >= TICK_S
+        self._poll = thorough or time.monotonic() - self._polled_at >= POLL_S
         if self._poll:
             self._polled_at = time.monotonic()
         checked, self._checked = {} if thorough else self._checked, {}

@@ -12,9 +12,12 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable
 from typing import NamedTuple
 
+from swarm_agent import ticks
+
 log = logging.getLogger(__name__)
 
 TICK_S = 2.0
+POLL_S = 0.75 * TICK_S  # minimum time between polls; below a tick, so that jitter skips none
 SETTLE_S = 0.1  # wait for related changes: a firewall's reload or an engine's restart causes many
 PAUSE_S = 0.3  # minimum time between checks
 
@@ -85,7 +88,7 @@ class RepairLoop:
                 loop.add_reader(self._fd, self._hear)
                 self._listening = True
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(TICK_S + PAUSE_S):
+                async with asyncio.timeout(ticks.compute_delay(TICK_S)):
                     await self._stirred.wait()
             if (pause := paused_until - loop.time()) > 0:
                 await asyncio.sleep(pause)

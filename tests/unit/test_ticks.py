@@ -1,0 +1,13 @@
+import pytest
+
+from swarm_agent import ticks
+
+
+@pytest.mark.parametrize(
+    ("origin", "now", "period", "delay"),
+    [(None, 7.5, 2, 2), (0.3, 7.5, 1, 0.8), (0.3, 7.5, 2, 0.8), (0.3, 8.299, 2, 2.001), (0.3, 8.3, 2, 2)],
+)
+def test_delay_ends_at_the_next_tick(monkeypatch, origin, now, period, delay):
+    monkeypatch.setattr(ticks, "_origin", origin)
+    monkeypatch.setattr(ticks.time, "monotonic", lambda: now)
+    assert ticks.compute_delay(period) == pytest.approx(delay)

@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-import os
 from typing import Any
+
+from tests.bench.scale import describe_machine
 
 METHOD = """\
 # Benchmarks
 
 All hosts and clients share one machine, so compare ratios within a table. Sections were measured separately, on
-cores of different speeds; CPU models and engine versions were not recorded.
+cores of different speeds. Where a section names no CPU model or engine version, they were not recorded.
 
 ## Three hosts
 
-`./run bench`, on {cores} cores: three managers in namespaces, each with its own engine, and no registry.
-Median of {runs} runs, with the range.
+`./run bench`, on {machine}.
+Three managers in namespaces, each with its own engine, and no registry. Median of {runs} runs, with the range.
 
 - **50 replicas**: from the create request until all run. The *floor* starts plain containers, 8 at a time per engine.
 - **leader process killed**: from kill -9 to the next acknowledged write. This resets connections, so it is detected
@@ -41,7 +42,7 @@ ROWS = (
 
 def render(results: dict[str, Any]) -> str:
     ours, docker = results["ours"], results["docker"]
-    lines = [METHOD.format(cores=os.cpu_count(), runs=ours["failover"]["runs"])]
+    lines = [METHOD.format(machine=describe_machine(), runs=ours["failover"]["runs"])]
     lines += ["| what | swarm-agent | Docker Swarm | ratio (ours / Docker's) |", "|---|---|---|---|"]
     for text, key, _ in ROWS:
         a, b = ours[key], docker[key]

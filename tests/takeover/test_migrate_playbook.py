@@ -184,8 +184,17 @@ def wait_settled(lab, side):
     wait_for(f"nodes and tasks at {side}", is_settled, timeout=300, every=2)
 
 
+def check_groups(lab):
+    report = lab.hosts.directory / "report.json"
+    lab.run("check", report=str(report))
+    return json.loads(report.read_text())["Groups"]
+
+
 def move_with_kills(lab):
     with preserving_data(lab):
+        groups = check_groups(lab)
+        interrupt(lab, "check", dict.fromkeys(("swarm-agent", "docker", "playbook"), "looking up images"))
+        assert check_groups(lab) == groups != []
         interrupt(lab, "import", {"playbook": "create network"})
         interrupt(lab, "import", {"docker": "copy secret", "swarm-agent": "create service ops_status"})
         lab.run("import")

@@ -26,6 +26,8 @@ LOG = RUN_DIR / "dockerd.log"
 BEFORE = RUN_DIR / "network-before.json"  # what this machine's network was like without it
 CONFIG = RUN_DIR / "daemon.json"  # empty: what the machine's own configuration says is not for this engine
 DEFAULT_SOCKET = Path("/var/run/docker.sock")
+# The engine outlives this process. Collecting its Popen would raise a warning, which fails a test.
+_STARTED: list[subprocess.Popen[bytes]] = []
 
 
 class _UnixConnection(http.client.HTTPConnection):
@@ -111,6 +113,7 @@ def start() -> Engine:
             stderr=log,
             start_new_session=True,
         )
+    _STARTED.append(process)
 
     def up() -> bool:
         if process.poll() is not None:

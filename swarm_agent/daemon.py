@@ -51,8 +51,9 @@ from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.specs import InitRequest, JoinRequest, RecoverOptions
 from swarm_agent.objects.underlay import Underlay
 from swarm_agent.observe.server import ObserveServer
-from swarm_agent.rpc.grpc import Grpc, keep_thread
+from swarm_agent.rpc.grpc import Grpc
 from swarm_agent.rpc.messages import CommandReply, ManagerHealth, Order, UsageQuery, UsageResponse
+from swarm_agent.rpc.poller import start_poller
 from swarm_agent.service_manager import notify
 from swarm_agent.store import ApplyResult, CannotApply, Group, Store
 from swarm_agent.version import compute_version
@@ -338,7 +339,7 @@ async def run(config: AgentConfig, make_network: MakeNetwork) -> None:
     ended = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, ended.set)
-    keep_thread()
+    start_poller()
     slowness.start()
     ticks.start()
     engine = EngineClient(config.engine_socket)

@@ -433,12 +433,6 @@ class _GrpcCall:
         return error_of(_refusal(code.name, details, metadata), self._addr)
 
 
-def keep_thread() -> None:
-    """Keep gRPC's background thread alive until this process ends. gRPC stops it when the last connection closes, and that can block the event loop
-    forever (https://github.com/grpc/grpc/pull/40989). Call this once, on the event loop that opens the connections."""
-    grpc.aio.init_grpc_aio()
-
-
 class Grpc:
     """Implements ``Rpc``. ``folder``: see ``Front``."""
 

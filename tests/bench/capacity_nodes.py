@@ -23,6 +23,7 @@ from swarm_agent.objects.records import ContainerStatus, HeldPort, HostSubnet, N
 from swarm_agent.objects.samples import SAMPLE_INTERVAL_S, NodeSample, UsageSample
 from swarm_agent.rpc import grpc
 from swarm_agent.rpc.messages import Hello
+from swarm_agent.rpc.poller import start_poller
 from tests.lib.fake_engine import FakeEngine, FakeEngineClient
 from tests.lib.fake_network import FakeNodeNetwork
 
@@ -129,7 +130,7 @@ class Agent:
 
 async def run_agents(addr, token, count):
     """Join, then respond to each line of input with the agents' counters."""
-    grpc.keep_thread()
+    start_poller()
     agents, numbers, https = [], iter(range(count)), Https()
     root = await fetch_root(https, addr, token)
 

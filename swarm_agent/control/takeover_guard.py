@@ -11,20 +11,32 @@ from swarm_agent.objects.specs import ServiceSpec
 from swarm_agent.store import View
 
 
-def check_update(view: View, service: Service, spec: ServiceSpec) -> None:
-    """Raises FailedPrecondition if ``spec`` would start a second writer."""
-    if not _is_parked(service.spec) or _is_parked(spec):
-        return
+def check_change(view: View, before: Service, after: Service) -> None:
+    """Raises FailedPrecondition if the change would start a second writer."""
+    spec = after.spec
     mounts = defaults.container(spec.task_template).mounts or ()
-    if all(mount.read_only or mount.type in ("tmpfs", "image") for mount in mounts):
+    if _is_parked(spec) or all(mount.read_only or mount.type in ("tmpfs", "image") for mount in mounts):
         return
-    state = _read_state(view, service.id)
-    # While it switches, only the migration may start it. A stack file lacks the migration's label.
-    if state in ("imported", "returning") or (state == "switching" and handover.MIGRATION not in spec.labels):
+    state = _read_state(view, before.id)
+    if _is_parked(before.spec):
+        # While it switches, only the migration may start it. A stack file lacks the migration's label.
+        foreign = state == "switching" and handover.MIGRATION not in spec.labels
+        refused = foreign or state in ("imported", "returning")
+    else:  # jobs and completed services are imported without being parked
+        refused = state == "imported" and _starts_tasks(before, after)
+    if refused:
         raise FailedPrecondition(
             f"service {spec.name} still belongs to Docker Swarm, and a task here would write to the same "
             "data: deploy it there, or run swarmctl migrate switch first"
         )
+
+
+def _starts_tasks(before: Service, after: Service) -> bool:
+    if before.job is not None and after.job is not None:
+        return after.job.iteration != before.job.iteration
+    return after.revision_id != before.revision_id or defaults.replicas(after.spec) > defaults.replicas(
+        before.spec
+    )
 
 
 def _is_parked(spec: ServiceSpec) -> bool:

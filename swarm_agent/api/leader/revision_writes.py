@@ -9,6 +9,7 @@ from swarm_agent.api.leader.service_rows import back_to
 from swarm_agent.api.leader.writes import write_spec
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.views import host_name
+from swarm_agent.control import takeover_guard
 from swarm_agent.control.orchestrator import jobs
 from swarm_agent.control.orchestrator.rebalance import movable, suggest
 from swarm_agent.control.orchestrator.update import going
@@ -83,14 +84,13 @@ async def run(backend: Backend, command: RunJob) -> Response:
     service = resolve(backend.store, Service, command.service)
     if not defaults.is_job(service.spec):
         raise InvalidSpec(f"service {service.spec.name} is not a job; only jobs can be run again")
-    await write_spec(
-        backend,
-        Service,
-        service.id,
-        service.version,
-        service.id,
-        lambda now: [Put(jobs.again(now, backend.now()), now.version)],
-    )
+
+    def change(now: Service) -> list[Put | Delete]:
+        changed = jobs.again(now, backend.now())
+        takeover_guard.check_change(backend.store, now, changed)
+        return [Put(changed, now.version)]
+
+    await write_spec(backend, Service, service.id, service.version, service.id, change)
     return Response()
 
 

@@ -76,7 +76,6 @@ def updated(
         raise Unimplemented("renaming services is not supported")
     if defaults.mode(spec) != defaults.mode(now.spec):
         raise Unimplemented("service mode change is not allowed")
-    takeover_guard.check_update(view, now, spec)
     if backend.store.feature_level >= features.LEVEL_4:
         template = implied.keep_stored(spec.task_template, now.spec.task_template)
         spec = msgspec.structs.replace(spec, task_template=template)
@@ -97,6 +96,7 @@ def updated(
     if _runs_again(now, spec):
         changed = jobs.again(changed, backend.now())
     changed = _timed(backend, changed, now.spec)
+    takeover_guard.check_change(view, now, changed)
     must_be_free(view, changed)
     _no_circle(view, changed)
     volume_admission.check_service(view, changed)
@@ -108,7 +108,6 @@ def back_to(
 ) -> list[Put | Delete]:
     """The writes of a rollback to ``spec`` and its ``revision``."""
     must_be_kept(view, revision)
-    takeover_guard.check_update(view, now, spec)
     known = view.revisions.get(revision.id) is not None
     status = UpdateStatus(state="rollback_started", message=message, started_at=backend.now())
     changed = msgspec.structs.replace(
@@ -123,6 +122,7 @@ def back_to(
     if _runs_again(now, spec):
         changed = jobs.again(changed, backend.now())
     changed = _timed(backend, changed, now.spec)
+    takeover_guard.check_change(view, now, changed)
     must_be_free(view, changed)
     volume_admission.check_service(view, changed)
     return [*(() if known else (Put(revision, 0),)), Put(changed, now.version)]

@@ -98,3 +98,30 @@ def test_parked_writer_starts_only_by_a_switch(tmp_path, state, change, read_onl
         assert (status != 200, "still belongs to Docker Swarm" in str(body)) == (refused, refused)
 
     play(tmp_path, scenario)
+
+
+@pytest.mark.parametrize("state", [journal.IMPORTED, journal.SWITCHED])
+@pytest.mark.parametrize("change", ["deploy job", "run job", "scale", "new image", "label"])
+def test_unparked_writer_starts_no_task_before_its_switch(tmp_path, state, change):
+    container = {"Image": "init", "Mounts": [{"Type": "volume", "Source": "db", "Target": "/db"}]}
+    spec = {"Name": "init", "TaskTemplate": {"ContainerSpec": container}}
+    if "job" in change:
+        spec |= {"Mode": {"ReplicatedJob": {}}, "Labels": {"swarm-agent.schedule": "@manual"}}
+    changes = {
+        "scale": {"Mode": {"Replicated": {"Replicas": 2}}},
+        "new image": {"TaskTemplate": {"ContainerSpec": container | {"Image": "newer"}}},
+    }
+
+    async def scenario(home):
+        _, created = await home.ask("POST", "/services/create", spec)
+        labels = {"state": json.dumps({"services": {created["ID"]: {"state": state}}})}
+        home.backend.put(Config(id="c1", spec=ConfigSpec(name=MIGRATION, labels=labels)))
+        (service,) = home.backend.store.services.all()
+        path = f"/services/init/update?version={service.version}"
+        if change == "run job":
+            path = "/swarm-agent/services/init/run"
+        status, body = await home.ask("POST", path, spec | changes.get(change, {"Labels": {"a": "b"}}))
+        refused = state == journal.IMPORTED and change != "label"
+        assert (status != 200, "still belongs to Docker Swarm" in str(body)) == (refused, refused)
+
+    play(tmp_path, scenario)

@@ -70,9 +70,25 @@ def find_switch_blockers(session: TakeoverSession, id_: str) -> Iterator[Takeove
         yield TakeoverBlocker("dropped-field", name, f"swarm-agent has no {', '.join(entry.dropped)}")
 
 
+def _find_other_copies(session: TakeoverSession, id_: str) -> Iterator[TakeoverBlocker]:
+    """Services that were created here do not stop when a group returns."""
+    spec = session.old.services[id_]["Spec"]
+    for other in (item["Spec"] for i, item in session.new.services.items() if i not in session.old.services):
+        if other["Name"] == spec["Name"]:
+            problem = "it was removed and created again in swarm-agent, and would run in both swarms"
+            yield TakeoverBlocker("recreated-here", other["Name"], problem)
+        elif shared := specs.list_written_volumes(other) & specs.list_written_volumes(spec):
+            problem = f"it writes to volume {min(shared)}, as {spec['Name']} will in Docker Swarm"
+            yield TakeoverBlocker("only-here", other["Name"], problem)
+
+
 def _find_return_blockers(session: TakeoverSession, id_: str) -> Iterator[TakeoverBlocker]:
     new, entry = session.new, session.journal.services.get(id_)
-    if entry is None or entry.state != SWITCHED or id_ not in new.services:
+    if entry is None or entry.state == IMPORTED:
+        return
+    if entry.method != JOB:
+        yield from _find_other_copies(session, id_)
+    if entry.state != SWITCHED or id_ not in new.services:
         return
     spec = new.services[id_]["Spec"]
     if entry.method == JOB:

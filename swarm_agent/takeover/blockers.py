@@ -41,11 +41,12 @@ REMEDIES = {
     "changed": "run swarmctl migrate import again",
     "running-twice": "run swarmctl migrate back, then import and switch again",
     "changed-here": "accept to return to the spec that Docker Swarm has",
-    "only-here": "remove it, or accept that it loses the group's services",
+    "only-here": "remove it, or accept that it keeps running here, without the group's services",
+    "recreated-here": "remove it from swarm-agent, which keeps its volumes",
     "not-switched": "switch its group, or accept that it stops for good",
 }
 LEFT_BEHIND = ("templated-secret", "secret-driver", "cluster-volume", "unsupported")
-_MANDATORY = ("changed", "running-twice")
+_MANDATORY = ("changed", "running-twice", "recreated-here")
 
 
 class TakeoverBlocker(NamedTuple):

@@ -24,6 +24,10 @@ def find_blockers(session: TakeoverSession) -> Iterator[TakeoverBlocker]:
                 yield TakeoverBlocker("not-running", get_name(service), f"{problem} in swarm-agent")
         else:
             yield TakeoverBlocker("not-switched", get_name(service), "it is still in Docker Swarm")
+    for id_, entry in session.journal.services.items():
+        ours = None if id_ in session.old.services else session.new.services.get(id_)
+        if ours and entry.state == journal.IMPORTED and specs.is_parked(ours["Spec"]):
+            yield TakeoverBlocker("changed", get_name(ours), "it was removed from Docker Swarm")
     for id_, item in (session.old.secrets | session.old.configs).items():
         if id_ not in session.journal.copied and (id_ in session.old.configs or blockers.is_readable(item)):
             yield TakeoverBlocker("changed", get_name(item), "this secret or config has not been imported")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import hashlib
+from collections.abc import Callable, Iterator
 from functools import partial
 
 from swarm_agent.objects.handover import COMPLETED, DOCKER_NODE_ID
@@ -43,6 +44,26 @@ def _copy_node(node: Json, spec: Json) -> Json:
     return spec | {"Labels": own | (old.get("Labels") or {}), "Availability": old["Availability"]}
 
 
+def _list_settings(session: TakeoverSession) -> Iterator[tuple[str, str, str, Callable[[Json], Json]]]:
+    """Each key in the journal, with a description, the path here, and the change that copies it."""
+    yield (
+        "swarm",
+        "the swarm's settings",
+        "/swarm",
+        partial(_merge, select_settings(session.old.swarm["Spec"])),
+    )
+    for id_, ours in session.pairs.items():
+        what = f"the labels and availability of {session.old.get_hostname(id_)}"
+        yield id_, what, f"/nodes/{ours}", partial(_copy_node, session.old.nodes[id_])
+
+
+def find_changed_settings(session: TakeoverSession) -> Iterator[blockers.TakeoverBlocker]:
+    for key, what, _, change in _list_settings(session) if session.journal.cluster else ():
+        if session.journal.copied.get(key) != specs.compute_digest(change({})):
+            problem = f"{what} were changed in Docker Swarm after the import"
+            yield blockers.TakeoverBlocker("changed", session.old.get_hostname(key), problem)
+
+
 class SwarmImporter:
     def __init__(self, session: TakeoverSession) -> None:
         self._session = session
@@ -68,12 +89,7 @@ class SwarmImporter:
 
     def _copy_settings(self) -> None:
         """Only what has changed in Docker Swarm, so that a second import keeps changes made here."""
-        settings = select_settings(self._old.swarm["Spec"])
-        copies = [("swarm", "the swarm's settings", "/swarm", partial(_merge, settings))]
-        for id_, ours in self._session.pairs.items():
-            what = f"the labels and availability of {self._old.get_hostname(id_)}"
-            copies.append((id_, what, f"/nodes/{ours}", partial(_copy_node, self._old.nodes[id_])))
-        for key, what, path, change in copies:
+        for key, what, path, change in _list_settings(self._session):
             digest, spec = specs.compute_digest(change({})), self._agent.get(path)["Spec"]
             differs = specs.compute_digest(change(spec)) != specs.compute_digest(spec)
             if self._journal.copied.get(key) != digest and differs and self._session.announce(f"copy {what}"):

@@ -123,28 +123,52 @@ class GroupMover:
                     slots[claim["Slot"]] = volume.get("OwnerID") or claim["NodeID"]
             if slots:
                 self._claimed.add(id_)
-                entry.hosts = [slots[slot] for slot in sorted(slots)]
+                self._set_hosts(id_, slots)
+
+    def _count_replicas(self, id_: str) -> int:
+        """In the target swarm. The service may have been scaled here since its switch."""
+        side = self._session.new if self._forward else self._session.old
+        return specs.get_replicas(specs.restore(side.services[id_]["Spec"])) or 0
+
+    def _set_hosts(self, id_: str, slots: dict[int, str]) -> None:
+        """Replicas that only the target swarm has keep their last hosts."""
+        entry = self._entries[id_]
+        absent = [(slot, host) for slot, host in enumerate(entry.hosts, 1) if slot not in slots]
+        kept = absent[: max(0, self._count_replicas(id_) - len(slots))]
+        entry.hosts = [host for _, host in sorted([*slots.items(), *kept])]
 
     def _record_hosts(self) -> None:
         """Stopping a service deletes its tasks, and with them the location of its data."""
         for id_ in self._list_existing(self._source, list(self._entries)):
             entry, tasks = self._entries[id_], self._list_tasks(self._source, id_)
             spec = self._source.get(f"/services/{id_}")["Spec"]
-            hosts = [self._session.pairs.get(node, node) for node in locate_slots(spec, tasks).values()]
-            complete = not specs.is_scaled_down(spec) and len(hosts) == specs.get_replicas(spec)
+            slots = {n: self._session.pairs.get(node, node) for n, node in locate_slots(spec, tasks).items()}
+            complete = not specs.is_scaled_down(spec) and len(slots) == specs.get_replicas(spec)
             if entry.state == IMPORTED and self._forward:
-                entry.hosts, entry.running = hosts, len(list_running(tasks))
-            elif hosts and complete and (list_running(tasks) or id_ not in self._claimed):
-                entry.hosts = hosts
+                self._set_hosts(id_, slots)
+                entry.running = len(list_running(tasks))
+            elif slots and complete and (list_running(tasks) or id_ not in self._claimed):
+                self._set_hosts(id_, slots)
+            if specs.is_writer(spec) and specs.get_replicas(spec) is None and entry.method != JOB:
+                self._require_engines(id_, tasks)
         for id_ in self._exclusive:
             self._list_hosts(id_)  # fail before anything stops
         for entry in self._entries.values():
             entry.state = SWITCHING if self._forward else RETURNING
         self._session.save()
 
+    def _require_engines(self, id_: str, tasks: list[Json]) -> None:
+        """A global writer would also start on a host that cannot confirm the stop of its old task."""
+        session = self._session
+        source, target = (session.old, session.new)[:: 1 if self._forward else -1]
+        ready = {target.get_hostname(i) for i, n in target.nodes.items() if n["Status"]["State"] == "ready"}
+        for name in (source.get_hostname(task["NodeID"]) for task in list_unfinished(tasks)):
+            if name in session.unavailable and name in ready:
+                raise TakeoverError(f"{self._name(id_)} may still run on {name}, which cannot be queried")
+
     def _list_hosts(self, id_: str) -> list[str]:
         """The target swarm's node for each replica; none if the service may run anywhere."""
-        session, hosts = self._session, self._entries[id_].hosts
+        session, hosts = self._session, self._entries[id_].hosts[: self._count_replicas(id_) or None]
         nodes = {ours: ours if self._forward else theirs for theirs, ours in session.pairs.items()}
         missing = [host for host in hosts if host not in nodes]
         if missing and specs.is_writer(session.old.services[id_]["Spec"]):

@@ -64,6 +64,11 @@ def is_writer(spec: Json) -> bool:
     return any(m.get("Type") not in ("tmpfs", "image") and not m.get("ReadOnly") for m in list_mounts(spec))
 
 
+def list_written_volumes(spec: Json) -> set[str]:
+    writable = (m for m in list_mounts(spec) if m.get("Type") == "volume" and not m.get("ReadOnly"))
+    return {mount["Source"] for mount in writable if mount.get("Source")}
+
+
 def _read_undo(spec: Json) -> Json:
     return dict(json.loads(dig(spec, "Labels", LABEL) or "{}"))
 

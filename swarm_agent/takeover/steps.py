@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from swarm_agent.takeover import assessment, blockers, finish, groups, report
 from swarm_agent.takeover.client import Json, StepTimeoutError, SwarmApiError, TakeoverError
-from swarm_agent.takeover.importer import SwarmImporter
+from swarm_agent.takeover.importer import SwarmImporter, find_changed_settings
 from swarm_agent.takeover.journal import IMPORTED, SWITCHED
 from swarm_agent.takeover.mover import GroupMover, SwitchAbortedError
 from swarm_agent.takeover.session import TakeoverSession
@@ -79,7 +79,8 @@ def _remember_choices(session: TakeoverSession) -> None:
 def _describe(session: TakeoverSession, *, forward: bool = True) -> None:
     selected = groups.select_groups(session.old, session.options.groups)
     found = session.list_node_blockers()
-    found += blockers.find_swarm_blockers(session.old, session.new) if forward else []
+    if forward:
+        found += [*blockers.find_swarm_blockers(session.old, session.new), *find_changed_settings(session)]
     session.result["Blockers"] = report.show_blockers(found, session.accepted)
     session.result["Groups"] = [
         assessment.describe(session, *item, forward=forward) for item in selected.items()
@@ -192,7 +193,11 @@ def _finish(session: TakeoverSession) -> None:
             return
     if not journal.leaving:
         _begin(session)
-        found = [*session.list_node_blockers(), *finish.find_blockers(session)]
+        found = [
+            *session.list_node_blockers(),
+            *finish.find_blockers(session),
+            *find_changed_settings(session),
+        ]
         session.result["Blockers"] = report.show_blockers(found, session.accepted)
         _require_unblocked(session.result)
         _log_accepted(session, session.result)

@@ -185,6 +185,64 @@ def test_service_that_was_removed_here_returns(world):
     assert "shop_db" in list_active(world.old)
 
 
+@pytest.mark.parametrize(("name", "code"), [("shop_db", "recreated-here"), ("other_db", "only-here")])
+def test_writer_that_was_created_here_blocks_the_return(world, name, code):
+    world.run("import", "switch")
+    world.new.remove("/services/shop_db")
+    world.new.add("services", "another-id", make_spec(name, Mounts=mount("db{{.Task.Slot}}")))
+    assert world.attempt("back", groups=["shop"])["Error"] == f"blocked by {code}:{name}"
+    assert list_active(world.old) == []
+    world.new.remove("/services/another-id")
+    world.run("back")
+    assert "shop_db" in list_active(world.old)
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_writer_that_was_scaled_here_keeps_its_hosts(world, replicas):
+    def list_hosts(swarm):
+        return [task["NodeID"][-1] for task in swarm.list_tasks("shop_db")]
+
+    hosts = list_hosts(world.old)
+    world.run("import", "switch")
+    world.new.update(
+        "/services/shop_db", lambda spec: spec | {"Mode": {"Replicated": {"Replicas": replicas}}}
+    )
+    hosts_here = list_hosts(world.new)
+    world.run("back", accept=["changed-here"])
+    assert list_hosts(world.old) == hosts
+    assert specs.list_constraints(get_spec(world.old, "shop_db")) == ["node.id!=old1"]
+    world.run("switch")
+    assert list_hosts(world.new) == hosts_here
+
+
+def test_global_writer_stays_if_a_host_cannot_be_queried(world):
+    world.run("import", "switch")
+    specs.get_container(get_spec(world.new, "shop_app"))["Mounts"] = mount("cache")
+    world.new.objects["nodes"]["new3"]["Status"]["State"] = "down"
+    error = world.attempt("back", groups=["shop"], accept=["node-unavailable", "changed-here"])["Error"]
+    assert "shop_app may still run on host3" in error
+    assert list_active(world.old) == []
+
+
+@pytest.mark.parametrize("steps", [["switch"], ["switch", "finish"]])
+def test_changed_node_is_imported_before_the_next_step(world, steps):
+    *earlier, step = steps
+    world.run("import", *earlier)
+    world.old.objects["nodes"]["old3"]["Spec"]["Labels"] = {"disk": "hdd"}
+    assert world.attempt(step)["Error"] == "blocked by changed:host3"
+    world.run("import", step)
+    assert world.new.objects["nodes"]["new3"]["Spec"]["Labels"]["disk"] == "hdd"
+
+
+def test_service_that_was_removed_in_docker_does_not_stay_parked(world):
+    world.run("import")
+    world.old.remove("/services/site")
+    world.run("switch")
+    assert world.attempt("finish")["Error"] == "blocked by changed:site"
+    world.run("import", "finish")
+    assert "site" not in world.new.objects["services"]
+
+
 def test_writer_returns_to_a_volume_that_has_moved(world):
     world.run("import", "switch")
     world.new.remove("/services/shop_db")

@@ -150,7 +150,7 @@ class Attachments:
         record = None
         reserved = not container.network_ids - self._list_reserved(container)
         try:
-            async with asyncio.timeout(REPORT_TIMEOUT_S if reserved else None):
+            async with slowness.timeout(REPORT_TIMEOUT_S) if reserved else contextlib.nullcontext():
                 record = await self._claim(container)
         except (SwarmError, OSError) as err:
             if not reserved or isinstance(err, LeaderRefused):

@@ -1,4 +1,4 @@
-"""Records as Docker's JSON. Only this module renders them: it joins rows, leaves out secrets, and writes zero values as Go does."""
+"""Records as Docker's JSON. Joins rows, leaves out secrets, and writes zero values as Go does. Tasks are in ``task_view``."""
 
 from __future__ import annotations
 
@@ -17,7 +17,6 @@ from swarm_agent.ca.ca import Issuer, as_issuer
 from swarm_agent.objects import defaults, encryption, features, go_types
 from swarm_agent.objects.driver_options import VNI_OPTION
 from swarm_agent.objects.enums import NodeState, TaskState
-from swarm_agent.objects.ipv6 import ipv6_of, subnet_for
 from swarm_agent.objects.local_networks import config_of, is_local
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.records import (
@@ -29,7 +28,6 @@ from swarm_agent.objects.records import (
     Network,
     Node,
     Reason,
-    Revision,
     Secret,
     Service,
     Task,
@@ -39,7 +37,6 @@ from swarm_agent.objects.specs import EndpointSpec, ServiceSpec
 from swarm_agent.objects.underlay import MTU_OPTION, WIREGUARD_OVERHEAD, Underlay, tunnel_mtu
 from swarm_agent.rpc.messages import ManagerHealth
 from swarm_agent.store import Store
-from swarm_agent.store.uniqueness import ingress_network
 
 Json = dict[str, Any]
 ROUTED_OPTION = "swarm-agent.routed"  # of the ingress network: what really carries published ports
@@ -64,7 +61,7 @@ def builtins(value: Any) -> Any:
     return go_types.hide_invalid(msgspec.to_builtins(value))
 
 
-def _meta(row: Any) -> Json:
+def render_meta(row: Any) -> Json:
     return {
         "ID": row.id,
         "Version": {"Index": row.version},
@@ -74,7 +71,7 @@ def _meta(row: Any) -> Json:
 
 
 @functools.lru_cache(maxsize=64)
-def _format_cidr(text: str) -> str:
+def format_cidr(text: str) -> str:
     """Go's clients parse ``address/length`` only; a stored prefix may have a netmask, or no length."""
     return str(ipaddress.ip_interface(text))
 
@@ -92,11 +89,11 @@ def cluster(record: Cluster) -> Json:
     for never in ("SigningCACert", "SigningCAKey"):  # nobody writes them there
         spec["CAConfig"].pop(never, None)
     return {
-        **_meta(record),
+        **render_meta(record),
         "Spec": spec,
         "TLSInfo": tls_info(record.root_ca.cert, as_issuer((record.next_root or record.root_ca).cert)),
         "RootRotationInProgress": record.next_root is not None,
-        "DefaultAddrPool": list(map(_format_cidr, record.default_addr_pool)) if record.pool_given else None,
+        "DefaultAddrPool": list(map(format_cidr, record.default_addr_pool)) if record.pool_given else None,
         "SubnetSize": record.subnet_size,
         "DataPathPort": record.underlay.vxlan_port,
     }
@@ -145,7 +142,7 @@ def node(record: Node, roots: Mapping[str, bytes], health: ManagerHealth | None)
         engine["Labels"] = about.engine_labels
     engine["Plugins"] = [{"Type": p.type, "Name": p.name} for p in about.plugins]
     out = {
-        **_meta(record),
+        **render_meta(record),
         "Spec": builtins(record.spec),
         "Description": {
             "Hostname": about.hostname,
@@ -153,7 +150,7 @@ def node(record: Node, roots: Mapping[str, bytes], health: ManagerHealth | None)
             "Resources": {
                 "NanoCPUs": about.nano_cpus,
                 "MemoryBytes": about.memory_bytes,
-                **_generic(about.generic),
+                **render_generic(about.generic),
             },
             "Engine": engine,
             "TLSInfo": tls_info(roots.get(about.trust_root, b""), issuer),
@@ -187,7 +184,7 @@ def _held_ports(held: tuple[HeldPort, ...]) -> Json:
     return {"HeldPorts": found} if found else {}
 
 
-def _generic(resources: tuple[Generic, ...]) -> Json:
+def render_generic(resources: tuple[Generic, ...]) -> Json:
     """``GenericResources``, if there are any."""
     found = [
         {"NamedResourceSpec": {"Kind": g.kind, "Value": g.name}}
@@ -207,7 +204,10 @@ def service(
     level: int = features.FIRST,
 ) -> Json:
     """``nowhere``: published ports that no node serves; they are left out of the endpoint, whatever the spec says."""
-    out = {**_meta(record), "Spec": service_spec(record.spec, insert_defaults=insert_defaults, level=level)}
+    out = {
+        **render_meta(record),
+        "Spec": service_spec(record.spec, insert_defaults=insert_defaults, level=level),
+    }
     if record.previous_spec is not None:
         out["PreviousSpec"] = service_spec(record.previous_spec, level=level)
     out["Endpoint"] = _endpoint(record, nowhere)
@@ -223,13 +223,13 @@ def service(
         out["UpdateStatus"] = shown
     if record.job is not None:
         out["JobStatus"] = {
-            "JobIteration": _iteration(record.job.iteration),
+            "JobIteration": render_iteration(record.job.iteration),
             "LastExecution": time_text(record.job.last_execution),
         }
     return out
 
 
-def _iteration(number: int) -> Json:
+def render_iteration(number: int) -> Json:
     """Go omits the index of the first run, which is 0."""
     return {"Index": number} if number else {}
 
@@ -254,11 +254,13 @@ def _endpoint(record: Service, nowhere: Container[PortKey]) -> Json:
         return {"Spec": {}}
     shown: Json = {"Mode": defaults.endpoint_mode(spec)}
     if spec.ports:
-        shown["Ports"] = [_port(p) for p in spec.ports]
+        shown["Ports"] = [render_port(p) for p in spec.ports]
     out: Json = {"Spec": shown}
     if record.endpoint.ports:
         out["Ports"] = [
-            _port(p) for p in record.endpoint.ports if (defaults.protocol(p), p.published_port) not in nowhere
+            render_port(p)
+            for p in record.endpoint.ports
+            if (defaults.protocol(p), p.published_port) not in nowhere
         ]
     if record.endpoint.virtual_ips:
         out["VirtualIPs"] = [
@@ -267,7 +269,7 @@ def _endpoint(record: Service, nowhere: Container[PortKey]) -> Json:
     return out
 
 
-def _port(port: Any) -> Json:
+def render_port(port: Any) -> Json:
     shown: Json = builtins(port)
     shown.setdefault("Protocol", "tcp")
     shown.setdefault("PublishMode", "ingress")
@@ -297,41 +299,6 @@ def service_status(record: Service, store: Store) -> Json:
 
 
 # --- tasks -----------------------------------------------------------------------------------------------------------
-def task(record: Task, revision: Revision | None, store: Store, not_taken: str, cache: Json) -> Json:
-    """``revision``: the task's. ``not_taken``: the problem with its service's published ports, shown as the error of a running task that has none.
-    ``cache``: the parts that the tasks of one response share."""
-    spec = cache.get(record.revision_id)
-    if spec is None:
-        spec = render_template(revision.template, store.feature_level) if revision is not None else {}
-        spec.pop("Runtime", None)
-        cache[record.revision_id] = spec
-    out = {**_meta(record), "Labels": {}, "Spec": spec, "ServiceID": record.service_id, "Volumes": None}
-    if record.slot:
-        out["Slot"] = record.slot
-    if record.node_id or record.preset:
-        out["NodeID"] = record.node_id or record.preset
-    if record.iteration or record.desired_state == TaskState.COMPLETE:
-        out["JobIteration"] = _iteration(record.iteration)
-    out["Status"] = _task_status(record, revision)
-    if not_taken and record.status.state == TaskState.RUNNING and not record.status.err:
-        out["Status"]["Err"] = not_taken
-    out["DesiredState"] = record.desired_state.word
-    if record.reasons:  # our own field, which Docker's clients ignore
-        out["Reasons"] = reasons(record.reasons)
-    out.update(_generic(record.generic))
-    attachments = [
-        _attachment(a.network_id, record.address_on(a.network_id), store, cache) for a in record.networks
-    ]
-    if attachments:
-        out["NetworksAttachments"] = [a for a in attachments if a]
-    if revision is not None and defaults.publishes_on_ingress(revision.endpoint) and record.node_address:
-        found = ingress_network(store.networks)
-        if found is not None and store.cluster is not None:
-            attachment = _ingress_attachment(found, store.cluster.underlay.node_network, record.node_address)
-            out.setdefault("NetworksAttachments", []).insert(0, attachment)
-    return out
-
-
 def reasons(found: tuple[Reason, ...]) -> list[Json]:
     return [
         {"Code": r.code, "Nodes": r.nodes, "Text": r.text, **({"Best": r.best} if r.best else {})}
@@ -343,114 +310,6 @@ def host_name(store: Store, node_id: str) -> str:
     """A node's host name; its id if it has none or was removed."""
     found = store.nodes.get(node_id)
     return node_id if found is None else found.description.hostname or node_id
-
-
-def _task_status(record: Task, revision: Revision | None) -> Json:
-    status = record.status
-    out: Json = {
-        "Timestamp": time_text(status.timestamp),
-        "State": status.state.word,
-        "Message": status.message,
-    }
-    if status.err:
-        out["Err"] = status.err
-    if status.container is not None:
-        out["ContainerStatus"] = {
-            "ContainerID": status.container.container_id,
-            "PID": status.container.pid,
-            "ExitCode": status.container.exit_code,
-        }
-    elif status.state == TaskState.REJECTED:
-        out["ContainerStatus"] = {"ContainerID": "", "PID": 0, "ExitCode": 0}
-    running = status.state == TaskState.RUNNING and revision is not None
-    ports = [*_host_ports(revision), *map(_port, status.ports)] if running and revision is not None else []
-    out["PortStatus"] = {"Ports": ports} if ports else {}
-    return out
-
-
-def _host_ports(revision: Revision) -> list[Json]:
-    """The host-mode ports, which a running task serves on its own host."""
-    return [
-        _port(p)
-        for p in revision.endpoint.ports or ()
-        if defaults.publish_mode(p) == "host" and p.published_port
-    ]
-
-
-def _attachment(network_id: str, address: str, store: Store, cache: Json) -> Json | None:
-    found = store.networks.get(network_id)
-    if found is None:
-        return None
-    key = f"network/{network_id}"
-    if key not in cache:
-        cache[key] = msgspec.Raw(msgspec.json.encode(_render_task_network(found)))
-    return {"Network": cache[key], "Addresses": [address, *_ipv6_address(found, address)] if address else []}
-
-
-def _render_task_network(found: Network) -> Json:
-    spec = found.spec
-    driver = spec.driver or "overlay"
-    configs = [
-        _omit_empty(Subnet=c["Subnet"], Range=c.get("IPRange"), Gateway=c["Gateway"]) for c in _ipam(found)
-    ]
-    return {
-        **_meta(found),
-        "Spec": {
-            "Name": found.spec.name,
-            "Labels": found.spec.labels or {},
-            "DriverConfiguration": _omit_empty(Name=driver, Options=spec.options),
-            **_omit_empty(IPv6Enabled=spec.enable_ipv6, Internal=spec.internal, Attachable=spec.attachable),
-            "IPAMOptions": _omit_empty(
-                Driver={"Name": "default"}, Configs=spec.ipam and spec.ipam.config and configs
-            ),
-            "Scope": "swarm",
-        },
-        "DriverState": {
-            "Name": driver,
-            "Options": {} if is_local(found.spec) else {VNI_OPTION: str(found.vni), **(spec.options or {})},
-        },
-        "IPAMOptions": {
-            "Driver": {"Name": "default"},
-            "Configs": configs,
-        },
-    }
-
-
-def _omit_empty(**fields: Any) -> Json:
-    return {key: value for key, value in fields.items() if value}
-
-
-def _ipv6_address(network: Network, address: str) -> list[str]:
-    """The IPv6 address that belongs to an IPv4 address, if the network has IPv6. Both with their prefix length."""
-    subnets = ipv6_subnets(network.subnets)
-    if not subnets:
-        return []
-    bare = address.partition("/")[0]
-    subnet = subnet_for(subnets, bare)
-    return [f"{ipv6_of(subnet, bare)}/{subnet.partition('/')[2]}"]
-
-
-def _ingress_attachment(network: Network, node_network: str, address: str) -> Json:
-    """The address at which published ports reach a task: on the node network, which is what our ingress network really is."""
-    return {
-        "Network": {
-            **_meta(network),
-            "Spec": {
-                "Name": network.spec.name,
-                "Labels": network.spec.labels or {},
-                "DriverConfiguration": {"Name": "overlay"},
-                "Ingress": True,
-                "IPAMOptions": {"Driver": {"Name": "default"}},
-                "Scope": "swarm",
-            },
-            "DriverState": {"Name": "overlay", "Options": {ROUTED_OPTION: node_network}},
-            "IPAMOptions": {
-                "Driver": {"Name": "default"},
-                "Configs": [{"Subnet": _format_cidr(node_network)}],
-            },
-        },
-        "Addresses": [f"{address}/22"],
-    }
 
 
 # --- networks --------------------------------------------------------------------------------------------------------
@@ -492,7 +351,7 @@ def network(record: Network, by: Carrier | None = None) -> Json:
         "IPAM": {
             "Driver": "default",
             "Options": (spec.ipam and spec.ipam.options) or None,
-            "Config": _ipam(record),
+            "Config": render_ipam(record),
         },
         "Internal": bool(spec.internal),
         "Attachable": bool(spec.attachable),
@@ -555,7 +414,7 @@ def _services_on(record: Network, store: Store, tasks: list[Task], addresses: di
     return out
 
 
-def _ipam(record: Network) -> list[Json]:
+def render_ipam(record: Network) -> list[Json]:
     """The subnets in the order of the spec, then those that were chosen."""
     if not record.subnets:
         return []
@@ -568,7 +427,7 @@ def _ipam(record: Network) -> list[Json]:
     for asked in (record.spec.ipam and record.spec.ipam.config) or ():
         shown: Json = (by_ipv6 if ":" in (asked.subnet or "") else by_ipv4).pop(0)
         if asked.ip_range:
-            shown["IPRange"] = _format_cidr(asked.ip_range)
+            shown["IPRange"] = format_cidr(asked.ip_range)
         if asked.auxiliary_addresses:
             shown["AuxiliaryAddresses"] = asked.auxiliary_addresses
         out.append(shown)
@@ -581,7 +440,7 @@ def content_owner(record: Secret | Config, data: bytes | None) -> Json:
     spec = builtins(record.spec)
     if data is not None:
         spec["Data"] = _base64(data)
-    return {**_meta(record), "Spec": spec}
+    return {**render_meta(record), "Spec": spec}
 
 
 def digest(data: bytes) -> str:

@@ -8,6 +8,7 @@ from swarm_agent.api import views
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.filters import Filters, keep, label_matches, one_of, parse_filters
 from swarm_agent.api.resolve import resolve
+from swarm_agent.api.task_view import render_task
 from swarm_agent.control.admission import held_ingress
 from swarm_agent.control.diagnostics.volumes import format_task_warning
 from swarm_agent.control.revisions import up_to_date
@@ -57,7 +58,7 @@ def _view(backend: Backend, rows: list[Task]) -> Callable[[Task], views.Json]:
     # they may be removed while a long list is made
     revisions = {id_: store.revisions.get(id_) for id_ in {task.revision_id for task in rows}}
     cache: views.Json = {}
-    return lambda task: views.task(
+    return lambda task: render_task(
         task,
         revisions[task.revision_id],
         store,

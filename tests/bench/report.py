@@ -23,6 +23,7 @@ Three managers in namespaces, each with its own engine, and no registry. Median 
 - **worker loss**: from cutting a host's link until all six tasks run on the others.
 - **rolling update**: ten replicas, one at a time, no delay, monitor 1 s, until all ten run the new image.
 - **creates**: services without replicas created per second through the leader's API, by one client and by sixteen.
+  A run lasts under a second, and these rows vary by a third between invocations.
 - **memory, idle CPU**: over 20 idle seconds. Our column excludes the engine, which hosts need too;
   [Thirty hosts](#thirty-hosts) counts it on both sides. Docker's swarm mode cannot be measured separately.
 

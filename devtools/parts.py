@@ -45,6 +45,7 @@ def _soak(name: str, minutes: int, needs: str, env: str, alias: str) -> Part:
 
 
 _bare = functools.partial(_molecule, scenario="bare", images="bookworm-bare trixie-bare")
+_ONLY_CUTS = "PYTEST_ADDOPTS='-k \"test_bare_hosts or every_task\"'"  # the first installs the hosts
 _PARTS = (
     Part("unit", "quick", 3, timeout=180),
     Part("sim-quick", "quick", 1, timeout=180),
@@ -75,8 +76,8 @@ _PARTS = (
     Part("takeover-kills-28", "long", 30, HOSTS, PREPARE, timeout=3600),
     _molecule("default", images="trixie", env="SWARM_RUNS=25"),
     _bare("bare"),
-    _bare("cuts-odd", env="SWARM_CUT_ALL=odd"),
-    _bare("cuts-even", env="SWARM_CUT_ALL=even"),
+    _bare("cuts-odd", env=f"SWARM_CUT_ALL=odd {_ONLY_CUTS}"),
+    _bare("cuts-even", env=f"SWARM_CUT_ALL=even {_ONLY_CUTS}"),
     _molecule("reset", images="trixie"),
     _molecule("edges"),
     _molecule("maintenance"),

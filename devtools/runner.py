@@ -48,7 +48,7 @@ def run_part(part: Part, options: list[str]) -> list[tuple[str, str]]:
     python = [sys.executable, "-m"]
     if part.setup and step.run(f"set up {part.name}", [*python, *part.setup.split()]):
         return [("failed", "set-up")]
-    env = dict(word.split("=") for word in part.env.split()) | dict(os.environ)
+    env = dict(word.split("=") for word in shlex.split(part.env)) | dict(os.environ)
     with tempfile.TemporaryDirectory() as scratch:
         report = Path(scratch) / "report.xml"
         arguments = [*options, f"--junitxml={report}"]

@@ -1,10 +1,15 @@
 """For all tests."""
 
+import os
 import signal
+import sysconfig
 
 from hypothesis import HealthCheck, settings
 
 pytest_plugins = ["tests.tiers"]
+
+# Tests run ansible-playbook and others by name, also when the virtual environment is not activated.
+os.environ["PATH"] = os.pathsep.join([sysconfig.get_path("scripts"), os.environ.get("PATH", os.defpath)])
 
 # A shell has what it runs in the background ignore control-C, and so would every program that a test starts and interrupts.
 signal.signal(signal.SIGINT, signal.default_int_handler)

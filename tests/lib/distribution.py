@@ -48,6 +48,7 @@ class UserShell:
         self.environment = {
             **{key: value for key, value in os.environ.items() if not key.startswith(hidden)},
             "HOME": str(home),
+            "ANSIBLE_REMOTE_TMP": f"{home}/.ansible/tmp",  # the default ignores HOME
             "PATH": f"{venv}/bin:{os.defpath}",
             "REPO": repository.as_uri(),
             "LC_ALL": "C.UTF-8",

@@ -58,7 +58,9 @@ def run_part(part: Part, options: list[str]) -> list[tuple[str, str]]:
         else:
             # Real daemons and browsers have deadlines, so they get the cores to themselves.
             parallel = [] if part.needs else ["--numprocesses=logical", "--dist=worksteal"]
-            command = ["pytest", "-q", "--durations=10", f"--part={part.name}", *parallel, *arguments]
+            # Output is passed on by line: dots would show no progress for half an hour.
+            verbosity = "-v" if part.needs and part.tier == "long" else "-q"
+            command = ["pytest", verbosity, "--durations=10", f"--part={part.name}", *parallel, *arguments]
         code = step.run(part.name, [*python, *command], env=env)
         outcomes = list(read_outcomes(report))
     if code == NO_TESTS and options and not part.command:

@@ -67,7 +67,7 @@ _PARTS = (
     Part(
         "volume-backups", "long", 20, f"{HOSTS} restic rsync", "tests.cluster.backup_programs", timeout=1200
     ),
-    Part("install", "long", 30, HOSTS, f"{PREPARE} trixie"),
+    Part("install", "long", 30, HOSTS, "tests.install.downloads"),
     Part("upgrade-format-1", "long", 30, HOSTS, PREPARE, timeout=3600),
     Part("upgrade-format-2", "long", 30, HOSTS, PREPARE, timeout=3600),
     Part("takeover-move-20", "long", 30, HOSTS, PREPARE, timeout=3600),

@@ -1,4 +1,4 @@
-"""Clean controllers and a fresh host for each test. Only fixtures download."""
+"""Clean controllers and a fresh host for each test."""
 
 import ipaddress
 import sys
@@ -8,6 +8,7 @@ import pytest
 from devtools.hosts import engine, image
 from devtools.hosts.hosts import TEST_PREFIX, TEST_SUBNET, HostSet
 from devtools.hosts.shell import run
+from tests.install import downloads
 from tests.lib.distribution import ROOT, UserShell, snapshot_repository
 
 
@@ -17,22 +18,16 @@ def repository(tmp_path_factory):
 
 
 @pytest.fixture(scope="session")
-def wheels(tmp_path_factory):
-    """The agent's dependencies for Debian 12 and 13 hosts, fetched with the command in docs/install.md."""
-    directory = tmp_path_factory.mktemp("offline")
-    (directory / "requirements.lock").symlink_to(ROOT / "requirements.lock")
-    section = (ROOT / "docs/install.md").read_text().split("## Offline")[1]
-    command = section.split("```")[1].removeprefix("sh")
-    for python in ("3.11", "3.13"):
-        UserShell(directory, sys.prefix, ROOT).run(command.replace("3.11", python))
-    return directory / "wheels"
+def wheels():
+    return downloads.require("wheels")
 
 
 @pytest.fixture(scope="session")
 def ansible_venv(tmp_path_factory):
     venv = tmp_path_factory.mktemp("ansible")
     run([sys.executable, "-m", "venv", str(venv)])
-    run([f"{venv}/bin/pip", "install", "ansible-core==2.19.*"])
+    source = downloads.require("ansible-2.19")
+    run([f"{venv}/bin/pip", "install", "--no-index", f"--find-links={source}", "ansible-core"])
     return venv
 
 

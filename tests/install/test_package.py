@@ -5,6 +5,7 @@ import sys
 import pytest
 
 from swarm_agent.version import compute_version
+from tests.install.downloads import require
 from tests.lib.distribution import UserShell
 
 
@@ -12,6 +13,7 @@ from tests.lib.distribution import UserShell
 def downloads(tmp_path_factory, repository):
     """A directory with pipx, and with wheels of the project, its dependencies and its build tools."""
     shell = UserShell(tmp_path_factory.mktemp("downloads"), sys.prefix, repository)
+    shell.environment |= {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(require("packaging"))}
     shell.run("""
         python -m venv venv; venv/bin/pip install pipx
         venv/bin/pip wheel --wheel-dir wheels "git+$REPO" pip setuptools""")

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from devtools.hosts import image
-from devtools.hosts.shell import run
+from tests.install import downloads
 from tests.lib.distribution import COLLECTION, INSTALL_COMMANDS, UserShell
 
 pytestmark = [pytest.mark.host, pytest.mark.engine, pytest.mark.timeout(900)]
@@ -38,12 +38,10 @@ def test_site_creates_a_swarm(controller, hosts, method):
     assert_leader(hosts)
 
 
-@pytest.fixture(params=["==2.20.*", "==2.21.*", ">=2.22"], ids=["2.20", "2.21", "newest"])
+@pytest.fixture(params=list(downloads.DEBIAN_13_ANSIBLE))
 def ansible_wheels(request, controller):
     """ansible-core for Debian 13's Python, in the controller's home."""
-    target = ["--python-version=3.13", "--platform=manylinux_2_28_x86_64", "--platform=manylinux2014_x86_64"]
-    download = [sys.executable, "-m", "pip", "download", "--only-binary=:all:", *target]
-    run([*download, f"--dest={controller.home}/ansible-wheels", "pip", f"ansible-core{request.param}"])
+    shutil.copytree(downloads.require(f"ansible-{request.param}"), controller.home / "ansible-wheels")
 
 
 @on_debian_13

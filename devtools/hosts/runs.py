@@ -6,15 +6,29 @@ from __future__ import annotations
 
 import json
 import random
+import shutil
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from devtools.hosts.calls import calling
+from devtools.hosts.hosts import ROOT
 from devtools.hosts.shell import wait_for
 from devtools.hosts.swarm import Play, Swarm, cut, play, tasks
 
 LEAST_MANAGERS = 3
 LEAST_HOSTS = 4
+
+
+def copy_checkout(directory: Path, added: str, file: str) -> Path:
+    """A checkout with something added to a file of the program, which makes it another version."""
+    for name in ("pyproject.toml", "README.md", "LICENSE", "requirements.lock"):
+        shutil.copy(ROOT / name, directory / name)
+    shutil.copytree(
+        ROOT / "swarm_agent", directory / "swarm_agent", ignore=shutil.ignore_patterns("__pycache__")
+    )
+    with (directory / "swarm_agent" / file).open("a") as out:
+        out.write(added)
+    return directory
 
 
 @dataclass

@@ -18,6 +18,7 @@ def test_the_playbook_declares_it_and_declaring_it_again_changes_nothing(
     swarm: Swarm, inventory: Path
 ) -> None:
     playbook = str(Path(__file__).with_name("service.yml"))
+    swarm.docker(1, "service", "rm", "echo")
     foretold = play(inventory, "--check", playbook=playbook)
     first = play(inventory, playbook=playbook)
     second = play(inventory, playbook=playbook)
@@ -26,7 +27,7 @@ def test_the_playbook_declares_it_and_declaring_it_again_changes_nothing(
     assert second.changed == set()
 
 
-def test_two_tasks_run_on_each_host(swarm: Swarm) -> None:
+def test_two_tasks_run_on_each_host(swarm: Swarm, spread_echo: None) -> None:
     spread = {name: len(tasks) for name, tasks in swarm.running(1, "echo").items()}
     assert spread == {swarm.hosts.name(number): 2 for number in NUMBERS}
 

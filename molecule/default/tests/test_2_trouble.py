@@ -23,7 +23,7 @@ def _ready(swarm: Swarm, via: int, number: int) -> bool:
     return ready
 
 
-def test_a_lost_worker_s_tasks_come_up_elsewhere(swarm: Swarm) -> None:
+def test_a_lost_worker_s_tasks_come_up_elsewhere_and_it_rejoins(swarm: Swarm, spread_echo: None) -> None:
     before = swarm.running(1, "echo")
     assert before[swarm.hosts.name(WORKER)]
     swarm.hosts.kill(WORKER)
@@ -37,15 +37,13 @@ def test_a_lost_worker_s_tasks_come_up_elsewhere(swarm: Swarm) -> None:
     after = {task for tasks in swarm.running(1, "echo").values() for task in tasks}
     assert stayed <= after, "tasks of other hosts were disturbed"
 
-
-def test_the_worker_comes_back(swarm: Swarm) -> None:
     swarm.hosts.start(WORKER)
     took = seconds_until("the worker to be ready", lambda: _ready(swarm, 1, WORKER), timeout=90)
     print(f"worker back: ready after {took:.1f} s")
     seconds_until("an answer of the worker", lambda: swarm.answer(WORKER, 8080), timeout=30)
 
 
-def test_without_its_leader_the_swarm_goes_on_accepting_writes(swarm: Swarm) -> None:
+def test_without_its_leader_the_swarm_goes_on_accepting_writes(swarm: Swarm, spread_echo: None) -> None:
     leader = swarm.leader(1)
     other = next(number for number in (1, 2, 3) if number != leader)
     swarm.hosts.kill(leader)
@@ -79,3 +77,4 @@ def test_without_its_leader_the_swarm_goes_on_accepting_writes(swarm: Swarm) -> 
     )
     print(f"leader's host back: a manager again after {back:.1f} s")
     assert swarm.get(leader, "/services/echo")["Spec"]["Labels"] == labels
+    swarm.docker(other, "service", "update", "--detach", "--label-rm", "try", "echo")

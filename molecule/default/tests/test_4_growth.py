@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from pathlib import Path
+
+import pytest
 
 from devtools.hosts.shell import wait_for
 from devtools.hosts.swarm import Swarm, play
@@ -10,10 +13,22 @@ from devtools.hosts.swarm import Swarm, play
 NEW = 5
 
 
-def test_a_new_host_joins_in_a_run_for_it_alone_and_gets_tasks(swarm: Swarm, inventory: Path) -> None:
+@pytest.fixture
+def name(swarm: Swarm, inventory: Path) -> Iterator[str]:
+    """A fresh host in the inventory. It is removed afterwards."""
     swarm.hosts.up([NEW])
     swarm.hosts.write_inventory([1, 2, 3], [4, NEW])
-    name = swarm.hosts.name(NEW)
+    yield swarm.hosts.name(NEW)
+    left = play(inventory, "--limit", swarm.hosts.name(NEW), playbook="playbooks/reset.yml")
+    swarm.hosts.remove(NEW)
+    swarm.hosts.write_inventory([1, 2, 3], [4])
+    swarm.docker(1, "service", "scale", "--detach", "echo=8")
+    assert left.code == 0, left.said
+
+
+def test_a_new_host_joins_in_a_run_for_it_alone_and_gets_tasks(
+    swarm: Swarm, inventory: Path, name: str
+) -> None:
     joined = play(inventory, "--limit", name)
     assert joined.code == 0, joined.said
     assert {host for _task, host in joined.changed} == {name}

@@ -19,7 +19,7 @@ def _play(inventory: Path, name: str, *words: str) -> Play:
     return done
 
 
-def test_a_host_is_emptied_and_takes_tasks_again(swarm: Swarm, inventory: Path) -> None:
+def test_a_host_is_emptied_and_takes_tasks_again(swarm: Swarm, inventory: Path, spread_echo: None) -> None:
     name = swarm.hosts.name(WORKER)
     refused = play(inventory, playbook="playbooks/drain.yml")
     assert "name the hosts with --limit" in " ".join(refused.said.split())
@@ -29,7 +29,7 @@ def test_a_host_is_emptied_and_takes_tasks_again(swarm: Swarm, inventory: Path) 
     assert len(_play(inventory, "drain", *back).changed) == 1
 
 
-def test_a_host_is_rebooted_without_its_tasks(swarm: Swarm, inventory: Path) -> None:
+def test_a_host_is_rebooted_without_its_tasks(swarm: Swarm, inventory: Path, spread_echo: None) -> None:
     name = swarm.hosts.name(WORKER)
 
     def power_on() -> None:

@@ -11,6 +11,7 @@ HOSTS = f"{ENGINE} mmdebstrap ssh"
 MACHINES = "root qemu-system-x86_64 mmdebstrap mkfs.ext4 ip ssh gcc busybox"
 BROWSER = "chromium-headless-shell"
 PREPARE = "devtools.hosts prepare"
+PACKAGES = "tests.install.downloads"
 UNPACK = "tests.cluster.programs"
 
 
@@ -67,7 +68,7 @@ _PARTS = (
     Part(
         "volume-backups", "long", 20, f"{HOSTS} restic rsync", "tests.cluster.backup_programs", timeout=1200
     ),
-    Part("install", "long", 30, HOSTS, "tests.install.downloads"),
+    Part("install", "long", 30, HOSTS, PACKAGES),
     Part("upgrade-format-1", "long", 30, HOSTS, PREPARE, timeout=3600),
     Part("upgrade-format-2", "long", 30, HOSTS, PREPARE, timeout=3600),
     Part("takeover-move-20", "long", 30, HOSTS, PREPARE, timeout=3600),
@@ -80,7 +81,7 @@ _PARTS = (
     _bare("cuts-odd", env=f"SWARM_CUT_ALL=odd {_ONLY_CUTS}"),
     _bare("cuts-even", env=f"SWARM_CUT_ALL=even {_ONLY_CUTS}"),
     _molecule("reset", images="trixie"),
-    _molecule("edges"),
+    _molecule("edges")._replace(setup=PACKAGES),
     _molecule("maintenance"),
     Part(
         "sanity",

@@ -1,4 +1,4 @@
-"""The Python packages that the install tests use. Run this module to download them."""
+"""The packages that the install tests and the `edges` scenario use. Run this module to download them."""
 
 import shutil
 import sys
@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from devtools.hosts import image
+from devtools.hosts.packages import download_debian, list_sources
 from devtools.hosts.prepare import prepare
 from devtools.hosts.shell import run
 from tests.lib.distribution import ROOT, UserShell
@@ -19,7 +20,7 @@ DEBIAN_13 = ["--python-version=3.13", "--platform=manylinux_2_28_x86_64", "--pla
 
 
 def require(name):
-    """Return a directory of downloaded wheels, or skip the test."""
+    """Return a directory of downloaded packages, or skip the test."""
     if not (DIRECTORY / name).exists():
         pytest.skip(f"needs {name}: run python -m tests.install.downloads")
     return DIRECTORY / name
@@ -52,6 +53,7 @@ def download_all():
         download(partial / "ansible-2.19", "ansible-core==2.19.*")
         for name, versions in DEBIAN_13_ANSIBLE.items():
             download(partial / f"ansible-{name}", *DEBIAN_13, "pip", f"ansible-core{versions}")
+        download_debian(list_sources("bookworm"), ["docker.io"], partial / "debian")
         shutil.rmtree(DIRECTORY, ignore_errors=True)
         partial.rename(DIRECTORY)
 

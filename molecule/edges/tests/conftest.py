@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 import pytest
 
 from devtools.hosts.hosts import REGISTRY_NAME
@@ -17,3 +19,9 @@ def echo(swarm: Swarm) -> None:
         f"{REGISTRY_NAME}:{OPEN_PORT}/echo:latest",
     )  # fmt: skip
     wait_for("ten tasks", lambda: sum(map(len, swarm.running(1, "echo").values())) == 10, timeout=60)
+
+
+@pytest.fixture(autouse=True)
+def restore_inventory(swarm: Swarm) -> Iterator[None]:
+    yield
+    swarm.hosts.write_inventory([1, 2, 3], [4, 5])

@@ -21,6 +21,7 @@ def _state(swarm: Swarm, socket: str) -> str:
 def test_there_and_back(swarm: Swarm, inventory: Path) -> None:
     limited = ("--limit", swarm.hosts.name(HOST))
     replace = (*limited, "--extra-vars", "swarm_agent_socket=replace")
+    swarm.docker(1, "service", "update", "--force", "--update-parallelism", "0", "echo")  # spreads the tasks
     before = _containers(swarm, "/var/run/docker.sock")
     assert before
 

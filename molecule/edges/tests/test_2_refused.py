@@ -25,7 +25,7 @@ socketserver.UnixStreamServer("/run/docker.sock", Handler).serve_forever()
 """
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def stranger(swarm: Swarm) -> str:
     """A host that the inventory names and that is in no swarm yet."""
     swarm.hosts.up([STRANGER])
@@ -171,35 +171,30 @@ def test_a_service_that_fits_nowhere(swarm: Swarm, inventory: Path, tmp_path: Pa
     swarm.docker(1, "service", "rm", "bad")
 
 
-@pytest.fixture(scope="module")
-def outsider(swarm: Swarm, inventory: Path, stranger: str) -> str:
+@pytest.fixture
+def outsider(swarm: Swarm, inventory: Path, stranger: str) -> Iterator[str]:
     """A host with an agent that is in no swarm any more."""
     joined = play(inventory, "--limit", stranger)
     assert joined.code == 0, joined.said
     node = swarm.nodes(1)[stranger]["ID"]
     swarm.docker(STRANGER, "swarm", "leave")
     swarm.docker(1, "node", "rm", "--force", node)
-    return stranger
+    yield stranger
+    swarm.hosts.remove(STRANGER)
 
 
-@pytest.mark.parametrize(
-    ("host", "token"),
-    [(1, "SWMTKN-1-" + "0" * 50 + "-" + "0" * 25), (1, "not a token"), (99, "SWMTKN-1-" + "0" * 50 + "-" + "0" * 25)],
-    ids=["wrong token", "no token", "no manager"],
-)  # fmt: skip
-def test_a_join_that_cannot_be(
-    swarm: Swarm, inventory: Path, tmp_path: Path, outsider: str, host: int, token: str
+def test_host_joins_and_leaves_after_failed_joins(
+    swarm: Swarm, inventory: Path, tmp_path: Path, outsider: str
 ) -> None:
-    options = {"remote_addrs": [f"{swarm.hosts.address(host)}:2377"], "join_token": token}
-    refused = _try(inventory, tmp_path, outsider, "swarm_member", dict(options))
-    print(refused.said)
-    assert refused.code == 2, refused.said
-    assert f"could not join through {swarm.hosts.address(host)}:2377: " in refused.said, refused.said
-    assert swarm.docker(STRANGER, "info", "--format", "{{.Swarm.LocalNodeState}}") == "inactive"
-    assert outsider not in swarm.nodes(1)
+    wrong_token, no_manager = "SWMTKN-1-" + "0" * 50 + "-" + "0" * 25, 99
+    for host, token in ((1, wrong_token), (1, "not a token"), (no_manager, wrong_token)):
+        options = {"remote_addrs": [f"{swarm.hosts.address(host)}:2377"], "join_token": token}
+        refused = _try(inventory, tmp_path, outsider, "swarm_member", dict(options))
+        assert refused.code == 2, refused.said
+        assert f"could not join through {swarm.hosts.address(host)}:2377: " in refused.said, refused.said
+        assert swarm.docker(STRANGER, "info", "--format", "{{.Swarm.LocalNodeState}}") == "inactive"
+        assert outsider not in swarm.nodes(1)
 
-
-def test_after_all_that_it_joins_and_leaves(swarm: Swarm, inventory: Path, outsider: str) -> None:
     joined = play(inventory, "--limit", outsider)
     assert joined.code == 0, joined.said
     left = play(inventory, "--limit", outsider, playbook="playbooks/reset.yml")

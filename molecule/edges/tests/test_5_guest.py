@@ -41,7 +41,6 @@ def alone(swarm: Swarm) -> Iterator[Path]:
     wait_for("the other swarm's tasks", lambda: len(_engine(swarm)["containers"]) == 2, timeout=60)
     yield swarm.hosts.write_inventory([HOST], [])
     swarm.hosts.remove(HOST)
-    swarm.hosts.write_inventory([1, 2, 3], [4, 5])
 
 
 def _engine(swarm: Swarm) -> dict[str, list[str]]:

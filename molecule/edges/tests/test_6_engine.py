@@ -7,10 +7,11 @@ from pathlib import Path
 
 from devtools.hosts.calls import calling
 from devtools.hosts.swarm import Swarm, play
+from tests.install import downloads
 
 PORT = 8080
 _REPACK = """
-apt-get download --quiet=2 docker.io && dpkg-deb --raw-extract docker.io_*.deb new && rm docker.io_*.deb &&
+dpkg-deb --raw-extract "$1"/docker.io_*.deb new &&
 sed --in-place 's/^Version: .*/&.planted1/' new/DEBIAN/control && dpkg-deb -Znone --build new . && rm --recursive new
 """
 
@@ -18,7 +19,7 @@ sed --in-place 's/^Version: .*/&.planted1/' new/DEBIAN/control && dpkg-deb -Znon
 def test_a_newer_engine_costs_no_request(swarm: Swarm, inventory: Path, tmp_path: Path) -> None:
     """The same engine, in a package with a higher version. It is made here, as the hosts reach no mirror."""
     hosts = [1, 2, 3, 4, 5]
-    subprocess.run(["sh", "-c", _REPACK], cwd=tmp_path, check=True)
+    subprocess.run(["sh", "-c", _REPACK, "sh", downloads.require("debian")], cwd=tmp_path, check=True)
 
     def versions() -> list[bool]:
         return ["planted" in swarm.hosts.ssh(n, "dpkg-query --show docker.io") for n in hosts]

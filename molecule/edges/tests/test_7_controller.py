@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import platform
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -11,11 +11,11 @@ from devtools.hosts import image
 from devtools.hosts.hosts import ROOT
 from devtools.hosts.shell import run
 from devtools.hosts.swarm import Swarm
+from tests.install import downloads
 
 HOST = 8
 PLACE = "/root/controller"
 BUILD = ROOT / "collections/ansible_collections/swarm/cluster/tools/build.py"
-PYTHON = "3.13"
 _SET_UP = f"""
 cd {PLACE} && python3 -m venv --without-pip env &&
 PYTHONPATH=$(ls wheels/pip-*.whl) env/bin/python3 -m pip install --quiet --no-index --find-links wheels pip ansible-core >&2 &&
@@ -24,18 +24,6 @@ env/bin/ansible-galaxy collection install --offline swarm-cluster-*.tar.gz >&2 &
 _PLAY = f"""
 cd {PLACE} && PATH=$PWD/env/bin:$PATH ANSIBLE_NOCOLOR=1 ansible-playbook swarm.cluster.site --inventory inventory/hosts.yml \
     --extra-vars swarm_agent_wheels={PLACE}/agent --limit"""
-
-
-def _download(directory: Path, *what: str) -> None:
-    """Wheels for the controller's Python, not for the one that runs this."""
-    choice = [f"--python-version={PYTHON}", "--only-binary=:all:", "--implementation=cp"]
-    choice += [
-        f"--platform=manylinux{name}_{platform.machine()}" for name in ("_2_34", "_2_28", "_2_17", "2014")
-    ]
-    run(
-        [sys.executable, "-m", "pip", "download", "--quiet", *choice, "--dest", str(directory), *what],
-        timeout=300,
-    )
 
 
 def _copy(swarm: Swarm, directory: Path) -> None:
@@ -50,8 +38,8 @@ def _copy(swarm: Swarm, directory: Path) -> None:
 def test_it_joins_itself(swarm: Swarm, tmp_path: Path) -> None:
     swarm.hosts.up([HOST], kinds={HOST: image.Kind("trixie")})
     name = swarm.hosts.name(HOST)
-    _download(tmp_path / "wheels", "ansible-core", "pip")
-    _download(tmp_path / "agent", "--no-deps", "--require-hashes", "-r", str(ROOT / "requirements.lock"))
+    shutil.copytree(downloads.require("ansible-newest"), tmp_path / "wheels")
+    shutil.copytree(downloads.require("wheels"), tmp_path / "agent")
     run([sys.executable, str(BUILD), str(tmp_path)])
     inventory = swarm.hosts.write_inventory([1, 2, 3], [4, 5, HOST])
     (tmp_path / "inventory").mkdir()
@@ -65,4 +53,5 @@ def test_it_joins_itself(swarm: Swarm, tmp_path: Path) -> None:
     said = swarm.hosts.ssh(HOST, f"export LC_ALL=C.UTF-8; {_PLAY} {name} 2>&1", timeout=600)
     assert "WARNING" not in said, said
     assert swarm.nodes(1)[name]["Status"]["State"] == "ready"
-    swarm.hosts.write_inventory([1, 2, 3], [4, 5])
+    swarm.hosts.remove(HOST)
+    swarm.docker(1, "node", "rm", "--force", name)

@@ -76,7 +76,7 @@ _PARTS = (
     Part("takeover-kills-20", "long", 30, HOSTS, PREPARE, timeout=3600),
     Part("takeover-kills-28", "long", 30, HOSTS, PREPARE, timeout=3600),
     _molecule("default", images="trixie"),
-    _molecule("inventory", images="trixie", env="SWARM_RUNS=25"),
+    _molecule("inventory", minutes=45, images="trixie", env="SWARM_RUNS=25"),
     _bare("bare"),
     _bare("cuts-odd", env=f"SWARM_CUT_ALL=odd {_ONLY_CUTS}"),
     _bare("cuts-even", env=f"SWARM_CUT_ALL=even {_ONLY_CUTS}"),

@@ -64,7 +64,7 @@ class Runs:
         staying = sorted(before & {*self.managers, *self.workers})
         how = self._rng.choice(["", "", "cut", "down"])
         if how == "down":
-            done += self._with_a_host_down(inventory, self._rng.choice(staying))
+            done += self._with_a_host_down(inventory, self._rng.choice(staying), port)
         with calling(self.swarm, staying, port) as calls:
             if how == "cut":
                 done += self._cut(inventory)
@@ -125,13 +125,15 @@ class Runs:
         cut(inventory, *self._words(), at=at)
         return f", cut at {at!r}"
 
-    def _with_a_host_down(self, inventory: Path, host: int) -> str:
+    def _with_a_host_down(self, inventory: Path, host: int, port: int) -> str:
         """The others are configured; this one when it is back. Connections to its tasks break, so nobody calls meanwhile."""
         self.swarm.hosts.kill(host)
         ran = play(inventory, *self._words())
         assert ran.code != 0, ran.said
         self.swarm.hosts.start(host)
         wait_for(f"host {host} to be back", lambda: self._is_ready(host), timeout=120)
+        # A node is ready once it has a session, and forwards ports only when the network view has followed.
+        wait_for(f"port {port} on host {host}", lambda: self.swarm.answer(host, port), timeout=30)
         return f", host {host} down at first"
 
     def _is_ready(self, host: int) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 from typing import Any
 
@@ -32,8 +33,11 @@ def test_an_image_that_is_not_there(swarm: Swarm, inventory: Path, tmp_path: Pat
     swarm.docker(1, "service", "rm", "lost")
     assert done.code == 2, done.said
     assert "new tasks would be rejected again" in words(done), done.said
-    # Once in the line that Ansible shows as the error, once in the result's own "msg".
-    assert words(done).count("No such image") <= 2, done.said
+    # Each reason once. The hosts' image stores word it in two ways.
+    reasons = re.findall(
+        r"is rejected: (No such image.*?)(?: \(and so|;|')", words(done).partition("msg: ")[2]
+    )
+    assert 1 <= len(reasons) == len(set(reasons)) <= 2, done.said
     assert "(wait_timeout)" not in words(done), done.said
 
 

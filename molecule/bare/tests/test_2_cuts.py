@@ -5,13 +5,11 @@ from __future__ import annotations
 import dataclasses
 import json
 import os
-import shutil
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from devtools.hosts.hosts import ROOT
 from devtools.hosts.shell import wait_for
 from devtools.hosts.swarm import Swarm, cut, play, tasks
 
@@ -19,18 +17,6 @@ MANAGER, WORKER = 1, 2
 AGENT = "swarm-agent.service"
 _OTHER = "the other source"  # a path that is not known yet
 _USUAL_METRICS, _OTHER_METRICS = "127.0.0.1:9323", "127.0.0.1:9324"
-
-
-@pytest.fixture(scope="module")
-def other_source(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A checkout of another version."""
-    copy = tmp_path_factory.mktemp("other")
-    for name in ("pyproject.toml", "README.md", "LICENSE", "requirements.lock"):
-        shutil.copy(ROOT / name, copy / name)
-    shutil.copytree(ROOT / "swarm_agent", copy / "swarm_agent", ignore=shutil.ignore_patterns("__pycache__"))
-    with (copy / "swarm_agent" / "py.typed").open("a") as file:
-        file.write("another version\n")
-    return copy
 
 
 @dataclasses.dataclass(frozen=True)
@@ -75,8 +61,8 @@ class World:
 
 
 @pytest.fixture(scope="module")
-def world(swarm: Swarm, inventory: Path, other_source: Path) -> World:
-    return World(swarm, inventory, other_source)
+def world(swarm: Swarm, inventory: Path, other_version: Path) -> World:
+    return World(swarm, inventory, other_version)
 
 
 def _nothing(_world: World) -> None:

@@ -132,7 +132,7 @@ class Runs:
         assert ran.code != 0, ran.said
         self.swarm.hosts.start(host)
         wait_for(f"host {host} to be back", lambda: self._is_ready(host), timeout=120)
-        # A node is ready once it has a session, and forwards ports only when the network view has followed.
+        # A rebooted node can be ready a moment before it forwards published ports.
         wait_for(f"port {port} on host {host}", lambda: self.swarm.answer(host, port), timeout=30)
         return f", host {host} down at first"
 

@@ -14,7 +14,7 @@ import msgspec
 
 from swarm_agent.api.template_view import render_template
 from swarm_agent.ca.ca import Issuer, as_issuer
-from swarm_agent.objects import defaults, encryption, features, go_types
+from swarm_agent.objects import conditions, defaults, encryption, features, go_types
 from swarm_agent.objects.driver_options import VNI_OPTION
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.local_networks import config_of, is_local
@@ -163,19 +163,27 @@ def node(record: Node, roots: Mapping[str, bytes], health: ManagerHealth | None)
         out["Description"]["PortHandover"] = {
             id_: {"State": one.state, "Draining": one.draining} for id_, one in about.port_handover.items()
         }
-    message = record.status.message or about.trouble or about.manager_trouble
+    if record.conditions:
+        out["Status"]["Conditions"] = [_render_condition(one) for one in record.conditions]
+    message = record.status.message or next((one.message for one in record.conditions), "")
     if message:
         out["Status"]["Message"] = message
     if record.role == "manager" and record.manager_addr:
         reachability = "reachable" if health is not None and health.reachable else "unreachable"
-        if about.manager_trouble and record.status.state == NodeState.READY:
+        failed = record.get_condition(conditions.MANAGER_FAILED)
+        if failed is not None and record.status.state == NodeState.READY:
             # short enough for ``node ls``
-            reachability = f"unreachable ({about.manager_trouble.partition(':')[0]})"
+            reachability = f"unreachable ({failed.message.partition(':')[0]})"
         status: Json = {"Reachability": reachability, "Addr": record.manager_addr}
         if health is not None and health.leader:
             status["Leader"] = True
         out["ManagerStatus"] = status
     return out
+
+
+def _render_condition(condition: conditions.NodeCondition) -> Json:
+    since = {"Since": time_text(condition.since)} if condition.since else {}
+    return {"Type": condition.type, "Message": condition.message, **since}
 
 
 def _held_ports(held: tuple[HeldPort, ...]) -> Json:

@@ -27,6 +27,7 @@ from swarm_agent.manager.overview import (
     task_fact,
 )
 from swarm_agent.objects import encryption
+from swarm_agent.objects.conditions import get_effect
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.records import Node, Service, Task
@@ -202,8 +203,9 @@ def managers(store: Store, health: Mapping[str, ManagerHealth]) -> tuple[Manager
         if node.role == "manager":
             known = health.get(node.id, ManagerHealth(leader=False, reachable=False))
             about = node.description
+            failed = (one.message for one in node.conditions if get_effect(one).blocks_manager)
             found.append(
-                ManagerFact(node_name(node), node.manager_addr, known.leader, known.reachable, known.behind, about.manager_trouble, about.agent_version, known.latencies)
+                ManagerFact(node_name(node), node.manager_addr, known.leader, known.reachable, known.behind, next(failed, ""), about.agent_version, known.latencies)
             )  # fmt: skip
     return tuple(found)
 

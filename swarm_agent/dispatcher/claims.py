@@ -14,6 +14,7 @@ from typing import Any
 
 import msgspec
 
+from swarm_agent.objects.conditions import NodeCondition
 from swarm_agent.objects.examination import Examination, Trouble
 from swarm_agent.objects.limits import (
     ADDRESSES,
@@ -38,6 +39,7 @@ from swarm_agent.rpc.messages import (
 
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")  # a terminal would obey some of them
 _MOST: dict[str, int] = dict.fromkeys(("addresses", "subnets", "held_ports"), ADDRESSES)
+_MAX_CONDITIONS = 16
 _MOST_NUMBER = 1 << 62
 _KEY_BYTES = 32  # of WireGuard
 _BROADCAST = ipaddress.IPv4Address("255.255.255.255")
@@ -61,6 +63,11 @@ def description(said: NodeDescription, node: Node, others: Iterable[Node]) -> No
         kept = _kept(name, value)
         if kept is not value:
             changes[name] = kept
+    if said.conditions:
+        changes["conditions"] = tuple(
+            NodeCondition(type=line(one.type), message=line(one.message))
+            for one in said.conditions[:_MAX_CONDITIONS]
+        )
     key, port = said.tunnel_key, said.tunnel_port
     stolen = key != node.description.tunnel_key and _is_taken(
         key, node.id, others

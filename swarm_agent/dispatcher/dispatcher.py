@@ -19,7 +19,7 @@ from swarm_agent.dispatcher.fencing import Fence
 from swarm_agent.dispatcher.liveness import Liveness
 from swarm_agent.dispatcher.network_feed import NetworkFeeds
 from swarm_agent.dispatcher.node_session import NodeSession
-from swarm_agent.dispatcher.node_status import mark_left, with_pause, with_state
+from swarm_agent.dispatcher.node_status import mark_left, with_description, with_pause, with_state
 from swarm_agent.dispatcher.send_pacer import SendPacer
 from swarm_agent.dispatcher.session_timing import compute_timing
 from swarm_agent.dispatcher.status_writer import StatusWriter
@@ -225,7 +225,7 @@ class Dispatcher:
                 session.slowness = message.slowness
             if not session.leaving:
                 self._beat(session, session.period_s)
-            if self._lacks_volume_details(session):
+            if self._lacks_details(session):
                 await self._change_node(node_id, functools.partial(self._described, session.description))
             await self._keep_pace(node_id, claims.units(message))
             match message:
@@ -551,16 +551,14 @@ class Dispatcher:
         self._fence.registered(node_id)
 
     def _described(self, description: NodeDescription, node: Node) -> Node:
-        taken = claims.description(description, node, self._store.nodes.all())
-        if self._store.feature_level < features.LEVEL_4:
-            taken = msgspec.structs.replace(taken, volume_details=None)
-        if self._store.feature_level < features.LEVEL_5:
-            taken = msgspec.structs.replace(taken, volume_tools=(), volume_port=0)
-        return msgspec.structs.replace(node, description=taken)
+        return with_description(self._store, description, node)
 
-    def _lacks_volume_details(self, session: NodeSession) -> bool:
-        """Whether the node reported them before the feature level allowed storing them."""
+    def _lacks_details(self, session: NodeSession) -> bool:
+        """Whether the node reported conditions or volumes before the feature level allowed storing them."""
         node = self._store.nodes.get(session.node_id)
+        legacy = node is not None and node.conditions and not node.description.conditions
+        if legacy and self._store.feature_level >= features.LEVEL_6:
+            return True
         if (
             node is not None
             and self._store.feature_level >= features.LEVEL_5

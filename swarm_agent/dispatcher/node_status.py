@@ -1,13 +1,14 @@
-"""Changes of a node's status, for the dispatcher to write."""
+"""Changes of a node's status and description, for the dispatcher to write."""
 
 from __future__ import annotations
 
 import msgspec
 
 from swarm_agent.dispatcher import claims
-from swarm_agent.objects import defaults, features
+from swarm_agent.objects import conditions, defaults, features
+from swarm_agent.objects.conditions import NodeCondition
 from swarm_agent.objects.enums import NodeState
-from swarm_agent.objects.records import Node
+from swarm_agent.objects.records import Node, NodeDescription
 from swarm_agent.store import Store
 
 
@@ -32,3 +33,38 @@ def mark_left(store: Store, node: Node) -> Node:
     spec = msgspec.structs.replace(node.spec, role="worker")
     gone = with_state(store, node, NodeState.DOWN, "the node left the swarm")
     return msgspec.structs.replace(gone, spec=spec)
+
+
+def with_description(store: Store, description: NodeDescription, node: Node) -> Node:
+    """Take over what a node reports, as far as the limits and the feature level allow."""
+    taken = claims.description(description, node, store.nodes.all())
+    if store.feature_level < features.LEVEL_4:
+        taken = msgspec.structs.replace(taken, volume_details=None)
+    if store.feature_level < features.LEVEL_5:
+        taken = msgspec.structs.replace(taken, volume_tools=(), volume_port=0)
+    described = msgspec.structs.replace(node, description=taken)
+    reported = [one for one in described.conditions if not conditions.get_effect(one).by_leader]
+    kept = [one for one in node.conditions if conditions.get_effect(one).by_leader]
+    return _with_conditions(store, described, [*reported, *kept], node.conditions)
+
+
+def with_condition(store: Store, type_: str, message: str, node: Node) -> Node:
+    """Set a condition that the leader observes; an empty message clears it. Needs feature level 6."""
+    wanted = [one for one in node.conditions if one.type != type_]
+    if message:
+        wanted.append(NodeCondition(type=type_, message=message))
+    return _with_conditions(store, node, wanted, node.conditions)
+
+
+def _with_conditions(
+    store: Store, node: Node, wanted: list[NodeCondition], before: tuple[NodeCondition, ...]
+) -> Node:
+    since = {one.type: one.since for one in before}
+    stored = conditions.sort(msgspec.structs.replace(one, since=since.get(one.type, 0)) for one in wanted)
+    tasks = manager = ""
+    if store.feature_level < features.LEVEL_6:
+        (tasks, manager), stored = conditions.encode_legacy(stored), ()
+    about = msgspec.structs.replace(
+        node.description, conditions=stored, trouble=tasks, manager_trouble=manager
+    )
+    return msgspec.structs.replace(node, description=about)

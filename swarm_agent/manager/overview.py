@@ -27,7 +27,13 @@ WORST: Final = (
     "UPDATE_PAUSED",
     "NO_SPARE_MANAGER",
     "MANAGER_BROKEN",
+    "MANAGER_UNREACHABLE",
     "NODE_FULL",
+    "ENGINE_AWAY",
+    "ENGINE_FAILING",
+    "ENGINE_DISK_FULL",
+    "ADDRESS_LOST",
+    "NODE_DUPLICATED",
 )
 """Codes of findings that come first, in this order."""
 CRASH_LOOP_FAILURES: Final = 2
@@ -274,7 +280,7 @@ def _node(node: Node, usage: ClusterUsage, tasks: list[TaskFact]) -> NodeFact:
         memory=used.memory,
         memory_of=node.description.memory_bytes,
         tasks=tuple(sorted(tasks, key=lambda task: (task.service, task.slot, task.id))),
-        trouble="; ".join(filter(None, (node.description.trouble, node.description.manager_trouble))),
+        trouble="; ".join(one.message for one in node.conditions),
     )
 
 

@@ -17,6 +17,7 @@ from swarm_agent.agent.assigned import Assigned
 from swarm_agent.agent.attachment_client import AttachmentClient
 from swarm_agent.agent.attachment_watcher import AttachmentWatcher
 from swarm_agent.agent.attachments import Attachments
+from swarm_agent.agent.conditions import LocalConditions
 from swarm_agent.agent.describe import Certified, describe, volume_events
 from swarm_agent.agent.engine_client import Engine
 from swarm_agent.agent.engine_tunnel import open_tunnel
@@ -43,7 +44,7 @@ from swarm_agent.node.lifecycle import Event
 from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.node.membership import MembershipRecord
 from swarm_agent.node.state import NodeStateFiles
-from swarm_agent.objects import features
+from swarm_agent.objects import conditions, features
 from swarm_agent.objects.commands import AttachContainer, DetachContainer
 from swarm_agent.objects.errors import SwarmError, Unavailable
 from swarm_agent.objects.examination import Trouble, abridged
@@ -115,6 +116,7 @@ class LocalMember:
         self._describe_now = asyncio.Event()
         self._describing = asyncio.Lock()  # an older description must not overtake a newer one
         self._room = environment.room(node_files.state_dir)
+        self.conditions = LocalConditions(self._tell)
         self._told = NodeDescription()  # the description last sent to a manager
         self._tasks: dict[asyncio.Task[None], None] = {}  # ordered, so that they are cancelled in order
         self.session = SessionAgent(
@@ -318,6 +320,7 @@ class LocalMember:
 
     def _hello(self) -> Hello:
         manager = self.manager
+        self._report_state_conditions()
         self._told = self._whole_description()
         return Hello(
             self._told,
@@ -395,7 +398,7 @@ class LocalMember:
             if self.node_files.hints.hosts or not self.in_session():
                 self.node_files.hints.reload()
             self._look_for_room()
-            self._tell()
+            self._report_state_conditions()
             await asyncio.sleep(ticks.compute_delay(LOOK_EVERY_S))
 
     def _look_for_room(self) -> None:
@@ -410,14 +413,20 @@ class LocalMember:
         found = self._room.failed(err)
         if self._room.trouble != before:
             self.managing.room_changed()
-        self._tell()
+        self._report_state_conditions()
         return found
 
+    def _report_state_conditions(self) -> None:
+        self.conditions.set(conditions.STATE_DISK, self._room.trouble)
+        self.conditions.set(conditions.MANAGER_FAILED, self.managing.trouble)
+
     def _whole_description(self) -> NodeDescription:
+        tasks, manager = conditions.encode_legacy(self.conditions.current)  # for older leaders
         return msgspec.structs.replace(
             self._description,
-            trouble=self._room.trouble,
-            manager_trouble=self.managing.trouble,
+            conditions=self.conditions.current,
+            trouble=tasks,
+            manager_trouble=manager,
             port_handover=self._handover.status,
         )
 

@@ -24,6 +24,7 @@ from swarm_agent.objects.specs import ServiceSpec
 FIRST = 1
 LEVEL_4 = 4
 LEVEL_5 = 5
+LEVEL_6 = 6
 
 
 class Level(NamedTuple):
@@ -68,6 +69,12 @@ LEVELS: dict[int, Level] = {
                 if key.startswith((volume_options.PREFIX, handover.LABEL))
             ),
             "",
+        ),
+    ),
+    LEVEL_6: Level(
+        (
+            "conditions of nodes",
+            "moving tasks off impaired nodes",
         ),
     ),
 }

@@ -18,6 +18,7 @@ from typing import Literal
 import msgspec
 
 from swarm_agent.objects.base import Record
+from swarm_agent.objects.conditions import NodeCondition, decode_legacy, get_effect
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.ipv6 import Subnets6
 from swarm_agent.objects.options import PreStart
@@ -178,8 +179,9 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     trust_root: str = ""  # ``RootCA.digest`` of the root that it trusts
     agent_version: str = ""
     held_ports: tuple[HeldPort, ...] = ()  # sorted by protocol and number
-    trouble: str = ""  # why the node takes no new tasks, for people; "" while it does
-    manager_trouble: str = ""  # why its manager does not work, "<what>: <detail>"
+    conditions: tuple[NodeCondition, ...] = ()  # feature level 6; read ``Node.conditions``
+    trouble: str = ""  # these two stand for the conditions below that level
+    manager_trouble: str = ""
     subnets: tuple[HostSubnet, ...] = ()  # subnets that the host itself uses, sorted
     addresses: tuple[str, ...] = ()  # IPv4 addresses at which others reach the host, sorted
     mtu: int = 0  # of the link that carries traffic between containers; 0: unknown
@@ -216,9 +218,29 @@ class Node(Record, frozen=True, kw_only=True, tag="node"):
     active_since: int = 0  # since when it takes tasks, nanoseconds; 0 while it is down or not active
 
     @property
+    def conditions(self) -> tuple[NodeCondition, ...]:
+        """What impairs the node. Those of a node that is down are the last ones known."""
+        about = self.description
+        if about.conditions or not (about.trouble or about.manager_trouble):
+            return about.conditions
+        return decode_legacy(about.trouble, about.manager_trouble)
+
+    def get_condition(self, type_: str) -> NodeCondition | None:
+        return next((one for one in self.conditions if one.type == type_), None)
+
+    @property
+    def blocking_condition(self) -> NodeCondition | None:
+        """The first condition that keeps new tasks off the node."""
+        for one in self.conditions:
+            if get_effect(one).blocks_tasks:
+                return one
+        return None
+
+    @property
     def is_working_manager(self) -> bool:
         down = self.status.state == NodeState.DOWN
-        return self.role == "manager" and not down and not self.description.manager_trouble
+        blocked = any(get_effect(one).blocks_manager for one in self.conditions)
+        return self.role == "manager" and not down and not blocked
 
 
 # --- services ----------------------------------------------------------------------------------------------------
@@ -292,6 +314,9 @@ class ContainerStatus(Part, frozen=True, kw_only=True):
 
 ENFORCED = "task rejected by constraint enforcer"
 """Status message of a task that was rejected because its node changed. Such an end counts neither against the revision nor against the node."""
+
+NODE_FAULT = "the node cannot run tasks"
+"""Status message of a task that ended because of a condition of its node. It is no failure of the revision."""
 
 UNFIT = "the node lacks what the task needs"
 """Status message of a task that its node rejected for a reason that lasts. One such end is enough for the scheduler to prefer other nodes."""

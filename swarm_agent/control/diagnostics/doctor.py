@@ -15,7 +15,7 @@ from swarm_agent.control.diagnostics import managed_volumes, volumes
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.objects import defaults, encryption, ports
+from swarm_agent.objects import conditions, defaults, encryption, ports
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.examination import Examination
 from swarm_agent.objects.records import Network, Node, Service
@@ -79,13 +79,12 @@ def _node(view: View, node: Node, now: int) -> Iterator[Finding]:
             what = "the root CA rotation needs all managers, and this one is down"
             yield finding("ROTATION_WAITS", host, "root certificate", what)
         return
-    if node.description.trouble:
-        yield finding("NODE_FULL", host, "state directory", node.description.trouble)
+    for condition in node.conditions:
+        effect = conditions.get_effect(condition)
+        yield finding(effect.code, host, effect.entry, condition.message)
     if node.description.other_swarm:
         what = f"the engine's built-in swarm mode is {node.description.other_swarm}"
         yield finding("ENGINE_SHARED", host, "engine", what)
-    if node.description.manager_trouble:
-        yield finding("MANAGER_BROKEN", host, "manager", node.description.manager_trouble)
 
 
 def _certificate(view: View, node: Node, now: int) -> Iterator[Finding]:

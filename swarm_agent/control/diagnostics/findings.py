@@ -53,9 +53,32 @@ CODES: Final[dict[str, Code]] = {
         "the node is unschedulable until this is fixed", "on {node}: df -h /var/lib/swarm-agent; dmesg"
     ),
     "ENGINE_AWAY": Code(
-        "the node cannot start or stop tasks",
-        "on {node}: systemctl status docker; on an overloaded host the engine may just be slow",
-        examined=True,
+        "the node gets no new tasks; if this lasts, its tasks without local data move to other nodes",
+        "on {node}: systemctl status docker containerd; on an overloaded host the engine may just be slow",
+    ),
+    "ENGINE_FAILING": Code(
+        "the node gets no new tasks; its running tasks are not affected",
+        "on {node}: journalctl -u docker -u containerd -u swarm-agent-net; dmesg",
+    ),
+    "ENGINE_DISK_FULL": Code(
+        "the node gets no new tasks, and its running tasks may be unable to write",
+        "on {node}: df -h; df -i; dmesg; docker image prune --all frees the space of unused images",
+    ),
+    "ADDRESS_LOST": Code(
+        "other nodes cannot reach its tasks, so those without local data move to other nodes",
+        "give the host its address back, or put the new one into the inventory and run the playbook "
+        "readdress.yml",
+    ),
+    "NODE_SHUTTING_DOWN": Code(
+        "its tasks are stopped and replaced on other nodes", "no action needed if the shutdown is intended"
+    ),
+    "NODE_DUPLICATED": Code(
+        "the second host is refused while the first one is connected",
+        "keep one of the two hosts, and reset the other: see docs/recovery.md",
+    ),
+    "NODE_CONDITION": Code(
+        "the node gets no new tasks, because it reports a condition of a newer release",
+        "upgrade the managers; docker node inspect {node} shows the condition",
     ),
     "ENGINE_SHARED": Code(
         "restarting the engine stops the containers of both swarms",
@@ -83,6 +106,10 @@ CODES: Final[dict[str, Code]] = {
     ),
     "MANAGER_BROKEN": Code(
         "this manager is unavailable; the node's tasks keep running", "on {node}: journalctl -u swarm-agent"
+    ),
+    "MANAGER_UNREACHABLE": Code(
+        "this manager does not count towards the quorum; the node's tasks keep running",
+        "allow the Raft port between all managers, in host and cloud firewalls",
     ),
     "NO_SPARE_MANAGER": Code(
         "one more manager failure loses quorum; running tasks are not affected",

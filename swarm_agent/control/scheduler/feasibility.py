@@ -366,4 +366,5 @@ def state_of(node: Node) -> str:
         return node.status.state.word
     if node.spec.availability != "active":
         return {"drain": "drained", "pause": "paused"}.get(node.spec.availability, "")
-    return f"unschedulable ({node.description.trouble})" if node.description.trouble else ""
+    condition = node.blocking_condition
+    return f"unschedulable ({condition.message})" if condition is not None else ""

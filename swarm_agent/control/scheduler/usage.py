@@ -14,7 +14,17 @@ from typing import Any, NamedTuple, TypeVar
 from swarm_agent.objects import defaults, ports
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.enums import NodeState, TaskState
-from swarm_agent.objects.records import ENFORCED, UNFIT, Attachment, Network, Node, Revision, Service, Task
+from swarm_agent.objects.records import (
+    ENFORCED,
+    NODE_FAULT,
+    UNFIT,
+    Attachment,
+    Network,
+    Node,
+    Revision,
+    Service,
+    Task,
+)
 from swarm_agent.store import Change, Store
 from swarm_agent.store.uniqueness import subnets_of
 
@@ -205,7 +215,7 @@ class ClusterUsage:
         """Record a failure of a task's revision on its node. For committed changes only, as this cannot be reverted."""
         if new is None or not new.node_id or new.status.state not in (TaskState.FAILED, TaskState.REJECTED):
             return
-        if new.status.message == ENFORCED:
+        if new.status.message in (ENFORCED, NODE_FAULT):
             return
         if old is None or old.status.state != new.status.state:
             times = self.nodes[new.node_id].failures[new.revision_id]
@@ -295,11 +305,11 @@ class ClusterUsage:
 
 
 def takes_tasks(node: Node) -> bool:
-    """Whether the node is ready, active and without trouble: the first filter of the scheduler."""
+    """Whether the node is ready, active and without a blocking condition: the first filter of the scheduler."""
     return (
         node.status.state == NodeState.READY
         and node.spec.availability == "active"
-        and not node.description.trouble
+        and node.blocking_condition is None
     )
 
 

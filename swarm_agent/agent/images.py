@@ -1,84 +1,201 @@
-"""Pulls images. Tasks that need the same image share one pull."""
+"""Pulls images, and falls back to local ones. Tasks that need the same image share one pull."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Sequence
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any, NamedTuple
 
 from swarm_agent.agent.engine_client import Engine, EngineError, json_lines
+from swarm_agent.objects.handover import MIGRATION
 from swarm_agent.objects.images import is_image_id, parse_image
+from swarm_agent.objects.records import Task
 
 log = logging.getLogger(__name__)
 
 PULL_SILENCE_S = 600.0  # a pull without any progress for this long hangs
 FAILED_PULL_REST_S = 30.0  # how long a local image is used after a failed pull before the next attempt
+REPORT_AFTER_S = 1.0  # a shorter pull is not worth a status update
+CRASH_LOOP = 3  # consecutive failures after which the previous image is no longer preferred
+MAX_REMEMBERED = 4096
+
+# In order: the containerd store mentions a missing repository in authorization errors too.
+_CAUSES = (
+    ("no space left|read-only file system", "cannot store the image"),
+    ("toomanyrequests|too many requests", "registry rate limit reached"),
+    ("no basic auth|unauthorized|authorization failed", "registry login failed"),
+    ("x509|tls: |HTTP response to HTTPS", "registry TLS error"),
+    ("dial tcp|no such host|timeout|deadline exceeded|connection re", "registry is unreachable"),
+    ("not found|manifest unknown|does not exist|pull access denied", ""),
+    ("denied|forbidden", "registry denied access"),
+)
+
+
+class PullLimits(NamedTuple):
+    """How long a task waits for a pull if it could use a local image instead."""
+
+    response_s: float  # until the registry's first response
+    total_s: float | None
+
+
+FRESH = PullLimits(30.0, None)  # the user asked for a change, which should get the current tag
+MOVED = PullLimits(3.0, 30.0)  # a replacement on another node, whose local tag may be outdated
+RESTART = PullLimits(2.0, 2.0)  # the revision has run on this node
+
+
+@dataclass
+class _Pull:
+    task: asyncio.Task[None]
+    responded: asyncio.Event
+    waiters: int = 0
+
+
+def choose_limits(task: Task | None, *, ran_here: bool) -> PullLimits:
+    """Return the limits for a task's pull. ``ran_here``: its revision has had a container on this node."""
+    if task is None or task.cause in ("update", "run"):
+        return FRESH
+    if ran_here:
+        return RESTART
+    is_new = task.cause in ("", "create", "scale") or (task.cause == "restart" and not task.attempt)
+    return FRESH if is_new else MOVED
 
 
 class Images:
-    """Makes images available. A tag is always looked up at its registry; an id or digest that is present is not."""
+    """Makes images available. A tag is looked up at its registry; an id or digest that is present is not."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self._pulls: dict[tuple[str, str], asyncio.Task[None]] = {}
-        self._rest: dict[str, float] = {}
+        self._pulls: dict[tuple[str, str], _Pull] = {}
+        self._failures: dict[tuple[object, ...], tuple[float, EngineError]] = {}  # with the end of the pause
+        self._used: dict[tuple[str, str], tuple[str, str]] = {}  # (revision, name) -> (created, image id)
 
-    async def ensure(self, image: str, logins: Sequence[str] = (), *, refresh: bool = True) -> None:
-        """Make the image available. ``logins``: headers X-Registry-Auth; the next one is tried where a pull fails with the one before.
+    def remember(self, task: Task, image: str, container: dict[str, Any]) -> None:
+        """Record the image of a task's inspected container, so that a restart does not depend on its name."""
+        key, used = (task.revision_id, image), (container.get("Created", ""), container.get("Image", ""))
+        self._used[key] = max(self._used.pop(key, used), used)
+        if len(self._used) > MAX_REMEMBERED:
+            del self._used[next(iter(self._used))]
 
-        Without ``refresh``, a tag that is present is not looked up either.
+    async def ensure(
+        self,
+        image: str,
+        logins: Sequence[str] = (),
+        *,
+        refresh: bool = True,
+        task: Task | None = None,
+        report: Callable[[str], None] = lambda _detail: None,
+    ) -> str:
+        """Make the image available, and return the name or id to create a container from.
+
+        ``logins``: values of X-Registry-Auth, tried in order. Without ``refresh``, or for a task that is
+        migrating, a tag that is present is not looked up. ``report`` receives a description of a slow pull
+        or of a fallback, and "" when a pull has ended.
 
         Raises:
-            EngineError: the image is not present and cannot be pulled.
+            EngineError: there is no local image, and the pull failed.
         """
-        here = await self._present(image)
+        named = await self._inspect(image)
         reference = parse_image(image)
-        if here and (not refresh or is_image_id(image) or (reference is not None and reference.digest)):
-            return
-        now = asyncio.get_running_loop().time()
-        if here and self._rest.get(image, 0.0) > now:
-            return
-        try:
-            await self._pull_with(image, logins or ("",))
-        except EngineError as err:
-            if not here:
-                raise EngineError(404, f"No such image: {_with_tag(image)}: {err}") from err
-            self._rest = {i: until for i, until in self._rest.items() if until > now}
-            self._rest[image] = now + FAILED_PULL_REST_S
-            log.warning("pulling %s failed, using the local image: %s", image, err)
-
-    async def _pull_with(self, image: str, logins: Sequence[str]) -> None:
-        for login in logins[:-1]:
+        pinned = is_image_id(image) or (reference is not None and reference.digest)
+        if named is not None and (pinned or not refresh or (task and MIGRATION in task.service_labels)):
+            return image
+        revision_id = task.revision_id if task else ""
+        used = self._used.get((revision_id, image))
+        limits = choose_limits(task, ran_here=used is not None)
+        # A crash loop follows the name, because someone may have tagged a repaired image.
+        keeps_image = task is not None and limits is RESTART and task.failures < CRASH_LOOP
+        local = image if named is not None else ""
+        if used and used[1] and (named is None or (keeps_image and named["Id"] != used[1])):
+            local = used[1] if await self._inspect(used[1]) is not None else local
+        if not local:
             try:
-                return await self._shared_pull(image, login)
+                await self._wait(image, logins, None, report)
             except EngineError as err:
-                log.info("pulling %s failed, trying the next login: %s", image, err)
-        return await self._shared_pull(image, logins[-1])
+                raise EngineError(404, _describe_missing(image, err)) from err
+            return image
+        error = await self._refresh(image, logins, revision_id, limits, report)
+        if error is None:
+            return image
+        if local != image:
+            report(f"using the previous task's image {_shorten(local)}: {_describe(error)}")
+        elif error.status == 504 or (named or {}).get("RepoDigests"):  # others never came from a registry
+            report(f"using the local image: {_describe(error)}")
+        return local
 
-    async def _present(self, image: str) -> bool:
+    async def _refresh(
+        self,
+        image: str,
+        logins: Sequence[str],
+        revision_id: str,
+        limits: PullLimits,
+        report: Callable[[str], None],
+    ) -> EngineError | None:
+        """Pull unless the same attempt has just failed, and return the error if there is one."""
+        now = asyncio.get_running_loop().time
+        key = (image, tuple(logins), revision_id, limits)
+        self._failures = {k: failure for k, failure in self._failures.items() if failure[0] > now()}
+        if key in self._failures:
+            return self._failures[key][1]
         try:
-            await self._engine.call("GET", f"/images/{image}/json")
+            await self._wait(image, logins, limits, report)
         except EngineError as err:
-            if err.status == 404:
-                return False
-            raise
-        return True
+            log.warning("pulling %s failed, using the local image: %s", image, err)
+            self._failures[key] = (now() + FAILED_PULL_REST_S, err)
+            return err
+        return None
 
-    async def _shared_pull(self, image: str, registry_auth: str) -> None:
-        key = (image, registry_auth)
+    async def _wait(
+        self, image: str, logins: Sequence[str], limits: PullLimits | None, report: Callable[[str], None]
+    ) -> None:
+        """Pull with each login until one succeeds."""
+        response_s, total_s = limits or (None, None)
+        *others, last = logins or ("",)
+        timer = asyncio.get_running_loop().call_later(REPORT_AFTER_S, report, f"pulling {_with_tag(image)}")
+        try:
+            async with asyncio.timeout(total_s):
+                for login in others:
+                    try:
+                        return await self._join(image, login, response_s)
+                    except EngineError as err:
+                        log.info("pulling %s failed, trying the next login: %s", image, err)
+                return await self._join(image, last, response_s)
+        except TimeoutError as err:
+            raise EngineError(504, "the registry did not deliver the image in time") from err
+        finally:
+            timer.cancel()
+            report("")
+
+    async def _join(self, image: str, login: str, response_s: float | None) -> None:
+        """Wait for the shared pull. The last waiter cancels it, so that no later task joins a hung one."""
+        key = (image, login)
         pull = self._pulls.get(key)
         if pull is None:
-            pull = asyncio.create_task(self._pull(image, registry_auth))
-            self._pulls[key] = pull
-            pull.add_done_callback(lambda done: self._pulled(key, done))
-        await asyncio.shield(pull)  # a task that is cancelled must not cancel the pull for the others
+            responded = asyncio.Event()
+            pull = self._pulls[key] = _Pull(asyncio.create_task(self._pull(*key, responded)), responded)
+            pull.task.add_done_callback(lambda done: done.cancelled() or done.exception())  # retrieved
+        pull.waiters += 1
+        try:
+            async with asyncio.timeout(response_s):
+                await pull.responded.wait()
+            await asyncio.shield(pull.task)
+        finally:
+            pull.waiters -= 1
+            if not pull.waiters:
+                del self._pulls[key]
+                pull.task.cancel()
 
-    def _pulled(self, key: tuple[str, str], pull: asyncio.Task[None]) -> None:
-        del self._pulls[key]
-        if not pull.cancelled():
-            pull.exception()  # mark it as retrieved: all waiting tasks may have been cancelled
+    async def _inspect(self, image: str) -> dict[str, Any] | None:
+        try:
+            return await self._engine.call("GET", f"/images/{image}/json") or {}
+        except EngineError as err:
+            if err.status == 404:
+                return None
+            raise
 
-    async def _pull(self, image: str, registry_auth: str) -> None:
+    async def _pull(self, image: str, registry_auth: str, responded: asyncio.Event) -> None:
         headers = {"X-Registry-Auth": registry_auth} if registry_auth else {}
         query = {"fromImage": _with_tag(image)}
         loop = asyncio.get_running_loop()
@@ -88,6 +205,7 @@ class Images:
                 self._engine.stream("POST", "/images/create", query=query, headers=headers) as pieces,
             ):
                 async for line in json_lines(pieces):
+                    responded.set()
                     limit.reschedule(loop.time() + PULL_SILENCE_S)
                     if error := (line.get("errorDetail") or {}).get("message") or line.get("error"):
                         raise EngineError(500, str(error))
@@ -95,6 +213,28 @@ class Images:
             raise EngineError(
                 504, f"the pull made no progress for {PULL_SILENCE_S / 60:g} minutes and was cancelled"
             ) from err
+        finally:
+            responded.set()
+
+
+def _find_cause(error: EngineError) -> str:
+    """Summarize a pull error; "" if the registry lacks the image."""
+    found = (cause for pattern, cause in _CAUSES if re.search(pattern, str(error), re.IGNORECASE))
+    return next(found, "image pull failed")
+
+
+def _describe(error: EngineError) -> str:
+    return f"{_find_cause(error) or 'image pull failed'}: {error}"
+
+
+def _describe_missing(image: str, error: EngineError) -> str:
+    """Lead with the cause, because `docker service ps` shows 30 characters. Docker's text stays in it."""
+    missing = f"No such image: {_with_tag(image)}"
+    return f"{_describe(error)} ({missing})" if _find_cause(error) else f"{missing}: {error}"
+
+
+def _shorten(image_id: str) -> str:
+    return image_id.removeprefix("sha256:")[:12]
 
 
 def _with_tag(image: str) -> str:

@@ -48,6 +48,9 @@ class PreStartStep:
         self._news = news
         self.name = container_name(task) + SUFFIX
         self.container_id = ""  # of the container, as last seen
+        self.inspected: Body = {}
+        self.image = step.image  # "": that of the task
+        self.local_image = ""  # the name or id that stands for it on this node
 
     @property
     def _path(self) -> str:
@@ -105,8 +108,7 @@ class PreStartStep:
         shaped["Labels"] = {**body["Labels"], LABEL: ""}
         shaped["Entrypoint"] = list(self._step.command)
         shaped["Healthcheck"] = {"Test": ["NONE"]}
-        if self._step.image:
-            shaped["Image"] = self._step.image
+        shaped["Image"] = self.local_image or self.image or body["Image"]
         return shaped
 
     async def stop(self, grace_s: int) -> None:
@@ -140,7 +142,7 @@ class PreStartStep:
             raise EngineUnreachable(
                 f"the engine cannot report the state of the pre-start step: {err}"
             ) from err
-        self.container_id = found["Id"]
+        self.container_id, self.inspected = found["Id"], found
         return found
 
     async def _last_words(self) -> str:

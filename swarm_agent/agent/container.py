@@ -52,6 +52,7 @@ def create_body(
         "HostConfig": _host_config(task, spec, revision, network, nano_cpus),
         "Tty": bool(spec.tty),
         "OpenStdin": bool(spec.open_stdin),
+        "StopTimeout": defaults.stop_grace(spec) // defaults.SECOND,
     }
     optional = {
         "Cmd": spec.args,

@@ -54,6 +54,7 @@ def test_the_least_a_container_gets() -> None:
         },
         "Tty": False,
         "OpenStdin": False,
+        "StopTimeout": 10,
     }
 
 
@@ -67,6 +68,7 @@ def test_the_least_a_container_gets() -> None:
         ("Dir", "/w", "WorkingDir", "/w"),
         ("User", "1:2", "User", "1:2"),
         ("StopSignal", "SIGINT", "StopSignal", "SIGINT"),
+        ("StopGracePeriod", 90 * 10**9, "StopTimeout", 90),
         ("TTY", True, "Tty", True),
         ("OpenStdin", True, "OpenStdin", True),
         (

@@ -29,7 +29,6 @@ from swarm_agent.network.model.contract import NODE_NETWORK_ID, ContainerNetwork
 from swarm_agent.objects import defaults, ports
 from swarm_agent.objects.driver_options import get_sysctls
 from swarm_agent.objects.errors import FailedPrecondition, SwarmError, Unavailable
-from swarm_agent.objects.handover import MIGRATION
 from swarm_agent.objects.records import ContainerStatus, Revision, Task
 
 log = logging.getLogger(__name__)
@@ -102,6 +101,9 @@ class ContainerController:
         self.task = task
         self.revision = revision
         self._logins = logins
+        self._image = defaults.container(revision.template).image or ""
+        self._image_id = ""  # of the container, as last seen
+        self.report_detail: Callable[[str], None] = lambda _detail: None  # for the status message
         self._news = asyncio.Event()
         self.container = task.status.container or ContainerStatus()
         self.addresses = task.status.addresses  # on local networks
@@ -148,13 +150,15 @@ class ContainerController:
         if await self._inspect() is not None:
             return
         await self._must_have_its_ports()
-        spec = defaults.container(self.revision.template)
-        pre_start = self.revision.pre_start.image if self.revision.pre_start is not None else ""
-        refresh = MIGRATION not in self.task.service_labels  # a migrating task keeps the image that it ran
-        for image in filter(None, (spec.image, pre_start)):
-            await self._images.ensure(image, self._logins.get(image, ()), refresh=refresh)
-        await self._make(container_name(self.task), lambda body: body)
+        if self._step is not None and self._step.image:
+            self._step.local_image = await self._ensure(self._step.image)
+        image = await self._ensure(self._image)
+        await self._make(container_name(self.task), lambda body: {**body, "Image": image})
         await self._inspect()
+
+    async def _ensure(self, image: str) -> str:
+        logins = self._logins.get(image, ())
+        return await self._images.ensure(image, logins, task=self.task, report=self.report_detail)
 
     async def _must_have_its_ports(self) -> None:
         """Raises TaskFailed if a program of this host holds one of the task's host-mode ports: clients would reach that program."""
@@ -277,8 +281,12 @@ class ContainerController:
         return True
 
     async def _run_step(self, step: PreStartStep) -> None:
+        if not step.image:
+            step.local_image = self._image_id  # the name may be gone
         try:
             await step.run(self._make, self._start)
+            if step.image:
+                self._images.remember(self.task, step.image, step.inspected)
         except StepFailed as err:
             self.container = msgspec.structs.replace(self.container, exit_code=err.exit_code)
             lost = self._lease is not None and self._lease.ended(step.container_id)
@@ -388,6 +396,8 @@ class ContainerController:
             container_id=found["Id"], pid=state.get("Pid", 0), exit_code=state.get("ExitCode", 0)
         )
         self.addresses = local_addresses(self.task, found) or self.addresses
+        self._image_id = found.get("Image", "")
+        self._images.remember(self.task, self._image, found)
         if self._lease is not None:
             if state.get("Running"):
                 self._lease.runs(found["Id"])

@@ -16,7 +16,7 @@ from swarm_agent.network.host.engine_networks import CannotMake
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import SwarmError, Unavailable
-from swarm_agent.objects.records import UNFIT, Task, TaskStatus
+from swarm_agent.objects.records import NODE_FAULT, UNFIT, Task, TaskStatus
 
 log = logging.getLogger(__name__)
 
@@ -58,6 +58,9 @@ class Runner:
         self._drain = drain
         self._interfered = interfered
         self.stuck: Stuck | None = None
+        self.halted = False
+        self._detail = ""  # about its image
+        controller.report_detail = self._set_detail
         self._changed = asyncio.Event()
         self._loop_task = asyncio.create_task(self._run(), name=f"task {controller.task.id}")
 
@@ -76,6 +79,12 @@ class Runner:
         if desired > self.desired:
             self.desired, self._drain = desired, drain
             self._changed.set()
+
+    def halt(self) -> None:
+        """Stop the task without the leader's order, because the host shuts down."""
+        if self.desired < TaskState.SHUTDOWN and not self.status.state.terminal:
+            self.halted = True
+            self.aim(TaskState.SHUTDOWN)
 
     async def close(self) -> None:
         """Stop and remove the container, retrying until nothing of the task is left."""
@@ -247,7 +256,16 @@ class Runner:
         await self.controller.shutdown()
 
     # --- status --------------------------------------------------------------------------------------------------
+    def _set_detail(self, detail: str) -> None:
+        if detail != self._detail:
+            self._detail = detail
+            self._move(self.status.state, self.status.message.partition("; ")[0], self.status.err)
+
     def _move(self, state: TaskState, message: str, err: str = "") -> None:
+        if self.halted and state.terminal:
+            message = NODE_FAULT
+        elif self._detail and not state.terminal:
+            message = f"{message}; {self._detail}"
         now = self._now()
         container = self.controller.container if self.controller.container.container_id else None
         self.status = msgspec.structs.replace(

@@ -90,6 +90,7 @@ class Worker:
             prepare_volume,
         )
         self.lease = lease
+        self.must_halt: Callable[[str], bool] = lambda _task_id: False  # see ``node.shutdown``
         self.runners: dict[str, Runner] = {}
         self._closing: dict[str, asyncio.Task[None]] = {}
         self._ending: dict[str, Runner] = {}  # those of them
@@ -169,6 +170,8 @@ class Worker:
         self.runners[task.id] = Runner(
             controller, self._report, self._now, self._cannot_write, assignment.drain, self._interfered
         )
+        if self.must_halt(task.id):
+            self.runners[task.id].halt()
 
     def _unassign(self, task_id: str) -> None:
         self._again.pop(task_id, None)
@@ -230,21 +233,21 @@ class Worker:
 
     async def _stray_gone(self, container: str, task_id: str) -> None:
         self.lease.ended(container)
-        if not self._owns(task_id):
+        if not self.owns(task_id):
             await self._shared.network.detach(task_id)
 
     async def _wipe_strays(self) -> bool:
         """Remove secrets and configs of tasks that are not assigned to this node. Returns False if that failed."""
         try:
             for task_id in await self._contents.tasks():
-                if not self._owns(task_id):
+                if not self.owns(task_id):
                     await self._contents.wipe(task_id)
         except (SwarmError, OSError) as err:
             log.warning("%s", err)
             return False
         return True
 
-    def _owns(self, task_id: str) -> bool:
+    def owns(self, task_id: str) -> bool:
         return task_id in self.runners or task_id in self._closing or task_id in self._again
 
     # --- the doctor's questions --------------------------------------------------------------------------------------
@@ -328,7 +331,7 @@ class Worker:
     # --- events of the engine and the network ----------------------------------------------------------------------
     async def _listen(self) -> None:
         async for task_id in container_events(self._engine):
-            if task_id is None or not self._owns(task_id):
+            if task_id is None or not self.owns(task_id):
                 self._look.set()
             runners = self.runners.values() if task_id is None else filter(None, (self.runners.get(task_id),))
             for runner in list(runners):

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import functools
+import hashlib
 import json
 import socket
 import subprocess
+from pathlib import Path
 
 from swarm_agent.objects.errors import UserError
 
@@ -60,6 +63,17 @@ def choose_address(wanted: str, word: str) -> str:
     except OSError as err:
         raise BadAddress(f"{word} must be a valid IP or interface name: {wanted!r} is neither") from err
     return wanted
+
+
+@functools.cache
+def read_boot_id() -> str:
+    """Return an id of this host that lasts until it reboots. Hosts in containers share the kernel's own."""
+    try:
+        kernel = Path("/proc/sys/kernel/random/boot_id").read_text()
+        namespace = Path("/proc/self/ns/net").stat().st_ino
+    except OSError:  # the address still tells most hosts apart
+        return "unknown"
+    return hashlib.sha256(f"{kernel} {namespace}".encode()).hexdigest()[:16]
 
 
 def host_addresses() -> list[tuple[str, str]]:

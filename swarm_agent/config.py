@@ -83,6 +83,10 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """The new IPv4 address at which other nodes reach this host, if it changed since the host joined; takes effect at a restart. The node
     keeps its identity. If most managers move together, see docs/recovery.md. "" for no change."""
 
+    follow_address: bool = True
+    """Whether a worker that loses its address adopts the new one on the same network device. If false, and on
+    managers, the node reports the condition AddressLost instead."""
+
     forward_ipv6: bool = True
     """Whether published ports may be reached at this host's IPv6 addresses, and tasks reach others by IPv6. The host then forwards IPv6 packets, for
     the swarm alone. If false, it forwards none unless it did already."""
@@ -268,11 +272,15 @@ def parse_config(path: Path, text: str) -> AgentConfig:
         raise InvalidSpec(f"{path}: {err}") from err
     for old in RENAMED_KEYS.keys() & raw.keys():
         log.warning("%s: %s is deprecated, use %s", path, old, RENAMED_KEYS[old])
-    # The role sets the variable, because a release that does not know the key would refuse the file.
+    # The role sets the variables, because a release that does not know the keys would refuse the file.
     if value := os.environ.get("SWARM_AGENT_TASK_SOCKET"):
         if value not in ("swarm", "engine"):
             raise InvalidSpec(f"SWARM_AGENT_TASK_SOCKET: {value!r} is neither swarm nor engine")
         raw.setdefault("task_socket", value)
+    if value := os.environ.get("SWARM_AGENT_FOLLOW_ADDRESS"):
+        if value not in ("true", "false"):
+            raise InvalidSpec(f"SWARM_AGENT_FOLLOW_ADDRESS: {value!r} is neither true nor false")
+        raw.setdefault("follow_address", value == "true")
     try:
         return msgspec.convert(rename_keys(raw), AgentConfig)
     except (msgspec.ValidationError, ValueError) as err:

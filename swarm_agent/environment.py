@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from swarm_agent.addresses import own_address
+from swarm_agent.addresses import own_address, read_boot_id
 from swarm_agent.agent.disk_room import Room
 from swarm_agent.agent.draining import LookAt, connections_of
 from swarm_agent.agent.engine_client import Engine
@@ -27,6 +27,7 @@ from swarm_agent.ca.join_server import Https, JoinTransport
 from swarm_agent.netd.lease_watchdog import boottime
 from swarm_agent.network.host.peer_monitor import TrafficReports
 from swarm_agent.network.host.probe import Echoes, EchoSocket
+from swarm_agent.network.kernel.address_events import AddressSource, KernelAddresses
 from swarm_agent.network.kernel.unanswered import watch_unanswered
 from swarm_agent.rpc.grpc import Grpc, Rpc
 from swarm_agent.state_writer import StateWriter
@@ -88,6 +89,10 @@ class Environment:
 
     connect: Connect = connect
     """Finds out whether a task accepts TCP connections; takes its address and port."""
+
+    addresses: Callable[[], AddressSource] = KernelAddresses
+    boot_id: Callable[[], str] = read_boot_id
+    """Tells this host from a copy of its disk."""
 
     certificates: ca.Source = ca.SYSTEM
     address: Callable[[str, str], Awaitable[str]] = own_address

@@ -17,7 +17,7 @@ from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.ca.join_server import ManagerAddress
 from swarm_agent.network.model.contract import NetworkView
 from swarm_agent.network.model.view_parts import ReceivedView
-from swarm_agent.objects.errors import NodeRemoved, NotFound, PermissionDenied, SwarmError
+from swarm_agent.objects.errors import AlreadyExists, NodeRemoved, NotFound, PermissionDenied, SwarmError
 from swarm_agent.objects.leases import RENEW_S
 from swarm_agent.objects.records import Node, NodeDescription, TaskStatus
 from swarm_agent.objects.samples import NodeSample
@@ -42,6 +42,8 @@ from swarm_agent.rpc.messages import (
     NodeChanged,
     Pausing,
     Piece,
+    Probe,
+    ProbeReply,
     Silent,
     Statuses,
     Trust,
@@ -68,6 +70,7 @@ PAUSE_S = 10.0  # time for a restart of the daemon on a busy host
 PAUSE_TIMEOUT_S = 1.0
 SAME_LEADER_S = 3.5  # in a large swarm, a shorter outage does not cost a reconnect window
 BACK_OFF_S = (0.05, 1.0)  # first and longest pause between attempts
+REFUSED_BACK_OFF_S = (1.0, 5.0)  # the same while another host has this node's identity
 SAID = 10_000  # characters of errors already logged that are remembered
 
 
@@ -94,6 +97,8 @@ class Orders(Protocol):
     def lease_beat(self) -> int: ...
     def leased(self, number: int) -> None: ...
     async def removed(self) -> None: ...
+    async def displaced(self) -> None:
+        """Another host has this node's identity, and with it the node's tasks."""
 
 
 class SessionAgent:
@@ -139,6 +144,10 @@ class SessionAgent:
         self._pausing = False  # a pause has to be announced
         self._paused = False  # the pause was announced: open no more sessions
         self._over = asyncio.Event()
+        self._probe = 0  # the number of a probe to reply to
+        self._outdated = ""  # why the open session has to be replaced
+        self._refusals = 0  # in a row
+        self.refusal = ""  # why the leader takes this host for a copy; "" once it has a session
         self.leader: str = ""  # RPC address of the manager that serves us
         self.connected = asyncio.Event()
         self._opened = asyncio.Event()  # set with each session that opens
@@ -158,6 +167,11 @@ class SessionAgent:
 
     def described(self, description: NodeDescription) -> None:
         self._described = description
+        self._news.set()
+
+    def reopen(self, reason: str) -> None:
+        """Replace the open session, because its hello is outdated."""
+        self._outdated = reason
         self._news.set()
 
     async def leave(self) -> None:
@@ -216,6 +230,10 @@ class SessionAgent:
                     log.warning("%s", err)
                     await self._orders.removed()
                     return
+                except AlreadyExists as err:
+                    await self._back_off(str(err))
+                    hint, vain, retry_until = addr, "", None
+                    continue
                 except PermissionDenied as err:
                     log.warning("manager %s: %s", addr, err)
                 except (SwarmError, OSError) as err:
@@ -251,6 +269,15 @@ class SessionAgent:
                 pause = min(BACK_OFF_S[1], pause * 2)
         self._over.set()
 
+    async def _back_off(self, refusal: str) -> None:
+        if refusal != self.refusal:
+            log.error("the leader refuses this host: %s", refusal)
+        self.refusal = refusal
+        if not self._refusals:
+            await self._orders.displaced()
+        self._refusals += 1
+        await asyncio.sleep(min(REFUSED_BACK_OFF_S[0] * self._refusals, REFUSED_BACK_OFF_S[1]))
+
     @property
     def _reconnect_window(self) -> float:
         return 0.0 if self._leasing else self._reconnect_s  # a lease cannot wait
@@ -274,6 +301,7 @@ class SessionAgent:
             self._stretches = bool(welcome.slowness)
             self._record_leader(welcome.slowness)
             self.leader = addr
+            self.refusal, self._refusals, self._probe = "", 0, 0
             self.connected.set()
             self._opened.set()
             self._assigned, self._confirmed_at = False, None
@@ -296,7 +324,13 @@ class SessionAgent:
 
     async def _open(self, call: Call, addr: str, connect_timeout_s: float) -> Welcome:
         self._described = None  # hello contains a newer description
-        hello = msgspec.structs.replace(self._hello(), slowness=slowness.get_own())
+        self._outdated = ""
+        hello = msgspec.structs.replace(
+            self._hello(),
+            slowness=slowness.get_own(),
+            refused=bool(self.refusal),
+            leasing=self._orders.lease_wanted(),
+        )
         self._local = addr == hello.rpc_addr
         try:
             async with slowness.timeout(connect_timeout_s):  # gRPC would try a dead host for 20 s
@@ -332,6 +366,9 @@ class SessionAgent:
             if isinstance(message, Leased):
                 self._confirmed_at = asyncio.get_running_loop().time()
                 self._orders.leased(message.number)
+            elif isinstance(message, Probe):
+                self._probe = message.number
+                self._news.set()
             elif isinstance(message, Heard):
                 if not self._leasing:  # if the leader refuses a lease, the session must time out and reopen
                     self._confirmed_at = asyncio.get_running_loop().time()
@@ -405,7 +442,7 @@ class SessionAgent:
     async def _write(self, call: Call, beat_s: float) -> None:
         loop = asyncio.get_running_loop()
         next_beat = loop.time()
-        while True:
+        while not self._outdated:
             for message in self._outgoing():
                 await call.write(message)
                 if isinstance(message, Leaving):
@@ -440,6 +477,7 @@ class SessionAgent:
                     self._confirmed_at += late  # time this process did not run is not the manager's fault
                 continue
             await asyncio.sleep(REPORT_COALESCE_S)
+        raise SwarmError(self._outdated)
 
     def _compute_confirm_timeout(self, beat_s: float, leasing: bool) -> float:
         factor = slowness.get_factor() if self._stretches else 1
@@ -461,11 +499,14 @@ class SessionAgent:
             raise SwarmError("this manager does not confirm that it is the leader")
 
     def _to_be_said(self) -> bool:
-        said = self._pending or self._leaving or self._pausing or self._ask_networks
-        return bool(said or self._volume_reports) or self._described is not None
+        said = self._pending or self._leaving or self._pausing or self._ask_networks or self._probe
+        return bool(said or self._volume_reports or self._outdated) or self._described is not None
 
     def _outgoing(self) -> list[Up]:
         out: list[Up] = []
+        if self._probe:
+            out.append(ProbeReply(self._probe))
+            self._probe = 0
         if self._ask_networks:
             out.append(NetworksWanted())
             self._ask_networks = False

@@ -16,6 +16,7 @@ import msgspec
 from swarm_agent import slowness
 from swarm_agent.dispatcher import assignments, claims
 from swarm_agent.dispatcher.fencing import Fence
+from swarm_agent.dispatcher.identities import IdentityGuard
 from swarm_agent.dispatcher.liveness import Liveness
 from swarm_agent.dispatcher.network_feed import NetworkFeeds
 from swarm_agent.dispatcher.node_session import NodeSession
@@ -25,7 +26,7 @@ from swarm_agent.dispatcher.session_timing import compute_timing
 from swarm_agent.dispatcher.status_writer import StatusWriter
 from swarm_agent.dispatcher.usage_history import UsageHistory
 from swarm_agent.dispatcher.volume_steps import VolumeDispatcher
-from swarm_agent.objects import defaults, features, limits
+from swarm_agent.objects import conditions, defaults, features, limits
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.errors import NotFound, SwarmError
 from swarm_agent.objects.ports import PortKey
@@ -52,6 +53,7 @@ from swarm_agent.rpc.messages import (
     NetworksWanted,
     NodeChanged,
     Pausing,
+    ProbeReply,
     Silent,
     Statuses,
     Trust,
@@ -111,7 +113,8 @@ class Dispatcher:
         self.networks = NetworkFeeds(store)
         self.volumes = VolumeDispatcher(store, propose, self.sessions)
         self._usage = UsageHistory(store, self._began)
-        self._fence = Fence(store, confirm, self.sessions.get, self._change_node)
+        self._fence = Fence(store, confirm, self.sessions.get, self.change_node)
+        self._identities = IdentityGuard(store, self.sessions, self._liveness, self.change_node)
         self.on_level: Callable[[], None] = lambda: None  # called when a node has reported its feature level
         self._trust: Trust | None = None
         self._trust_changed()
@@ -126,6 +129,7 @@ class Dispatcher:
                 group.create_task(self._watch_silence())
                 group.create_task(self._reports.run())
                 group.create_task(self._fence.run())
+                group.create_task(self._identities.run())
         finally:
             self.close()
 
@@ -155,7 +159,7 @@ class Dispatcher:
 
     async def _mark_unknown(self, node_id: str) -> None:
         try:
-            await self._change_node(node_id, self._unknown)
+            await self.change_node(node_id, self._unknown)
         except SwarmError as err:
             log.info("cannot mark a node unknown: %s", err, extra={"node": node_id})
 
@@ -172,6 +176,7 @@ class Dispatcher:
         hello = await anext(requests, None)
         if not isinstance(hello, Hello):
             raise SwarmError("the first message of a session must be Hello")
+        await self._identities.admit(node_id, hello)  # first: a copy must not use up the node's rate limit
         await self._keep_pace(node_id, claims.units(hello))
         session = NodeSession(self._store, node_id, self._new_id(), hello)
         self._heard.add(node_id)
@@ -226,7 +231,7 @@ class Dispatcher:
             if not session.leaving:
                 self._beat(session, session.period_s)
             if self._lacks_details(session):
-                await self._change_node(node_id, functools.partial(self._described, session.description))
+                await self.change_node(node_id, functools.partial(self._described, session.description))
             await self._keep_pace(node_id, claims.units(message))
             match message:
                 case Beat(number, answer):
@@ -243,22 +248,24 @@ class Dispatcher:
                             self._reports.report(task_id, node_id, claims.status(status))
                 case Described(description):
                     session.description = description
-                    await self._change_node(node_id, functools.partial(self._described, description))
+                    await self.change_node(node_id, functools.partial(self._described, description))
                 case UsageReport(sample):
                     self._usage.record(node_id, sample, asyncio.get_running_loop().time())
                 case VolumeReports(reports):
                     await self.volumes.receive(session, reports)
+                case ProbeReply(number):
+                    session.probe_reply = number
                 case NetworksWanted():
                     if session.networks is not None:
                         session.networks.restart()
                 case Pausing(seconds):
                     until = asyncio.get_running_loop().time() + claims.pause(seconds)
                     self._liveness.excuse(node_id, until)
-                    await self._change_node(node_id, functools.partial(with_pause, self._store, seconds))
+                    await self.change_node(node_id, functools.partial(with_pause, self._store, seconds))
                     return  # the end of the session confirms the announcement to the node
                 case Leaving():
                     session.leaving = True
-                    await self._change_node(node_id, functools.partial(mark_left, self._store))
+                    await self.change_node(node_id, functools.partial(mark_left, self._store))
                     # only now: if the write fails, the node is found to be silent instead
                     self._liveness.forget(node_id)
                 case _:
@@ -424,7 +431,7 @@ class Dispatcher:
         grace = claims.pause(session.period_s * NEW_LEADER_GRACE * factor)
         if node.status.pause != int(grace * defaults.SECOND):
             await self._keep_pace(node.id, limits.DESCRIPTION_UNITS)
-            await self._change_node(node.id, functools.partial(with_pause, self._store, grace))
+            await self.change_node(node.id, functools.partial(with_pause, self._store, grace))
 
     def _period_changed(self, limit: int | None = None) -> None:
         """A node learns its heartbeat period at the start of a session, so end all sessions with another period. Their nodes have as long to
@@ -490,7 +497,8 @@ class Dispatcher:
         unheard = self._liveness.silent(now, after) if settled else frozenset()
         # A node that is still joining has no address to probe, and each list goes to all nodes.
         unheard = frozenset(n for n in unheard if (row := self._store.nodes.get(n)) and row.data_addr)
-        away = (n.id for n in self._store.nodes.all() if n.status.state == NodeState.DOWN)
+        nodes, lost = self._store.nodes.all(), conditions.ADDRESS_LOST
+        away = (n.id for n in nodes if n.status.state == NodeState.DOWN or n.get_condition(lost))
         silent = tuple(sorted({*unheard, *away}))
         if silent != self._silent_nodes:
             self._silent_nodes, self._silent_at = silent, now
@@ -518,7 +526,7 @@ class Dispatcher:
             session.closed = True
             session.touch()
         try:
-            await self._change_node(
+            await self.change_node(
                 node_id,
                 lambda n: (
                     n
@@ -547,7 +555,7 @@ class Dispatcher:
                 status=NodeStatus(state=NodeState.READY, addr=addr),
             )
 
-        await self._change_node(node_id, change)
+        await self.change_node(node_id, change)
         self._fence.registered(node_id)
 
     def _described(self, description: NodeDescription, node: Node) -> Node:
@@ -573,7 +581,7 @@ class Dispatcher:
             and self._store.feature_level >= features.LEVEL_4
         )
 
-    async def _change_node(self, node_id: str, change: Callable[[Node], Node]) -> None:
+    async def change_node(self, node_id: str, change: Callable[[Node], Node]) -> None:
         """Read-modify-write of a node's row, repeated until no other write interferes. Raises NotFound if the node was removed.
 
         Serialised per node, so that a no-op decision never races an in-flight write.

@@ -52,6 +52,9 @@ class Liveness:
         self._factors.pop(node_id, None)
         self._deadline.pop(node_id, None)
 
+    def get_last_heartbeat(self, node_id: str) -> float | None:
+        return self._heard.get(node_id)
+
     def __contains__(self, node_id: str) -> bool:
         return node_id in self._deadline
 

@@ -24,6 +24,8 @@ class NodeSession:
         self.description = hello.description  # as last reported
         self.slowness = hello.slowness  # as last reported
         self.leaving = False
+        self.takes_probes = bool(hello.boot)
+        self.probe_reply = 0  # the number of the last probe that the node has replied to
         self.period_s = 0.0  # the heartbeat period sent in Welcome; the node uses it until its next hello
         self.reconnect_s = 0.0  # likewise
         self.id = session_id

@@ -9,6 +9,7 @@ from swarm_agent.control.loop import ControlLoop
 from swarm_agent.dispatcher.dispatcher import Dispatcher
 from swarm_agent.manager.doctor import Doctor
 from swarm_agent.manager.feature_level import FeatureLevelManager
+from swarm_agent.manager.reachability import ReachabilityMonitor
 from swarm_agent.manager.role_manager import RoleManager
 from swarm_agent.manager.root_rotation import RootRotation
 from swarm_agent.objects.errors import NotLeading
@@ -28,6 +29,7 @@ class Leadership:
         now: Callable[[], int],
         own: str,
         bits: Callable[[int], int],
+        raft_port: int,
     ) -> None:
         """``own``: the id of the node this manager runs on; ``bits``: the source of randomness for join tokens."""
         self._raft, self._term = raft, raft.status().term
@@ -38,6 +40,9 @@ class Leadership:
         self.root = RootRotation(store, propose, bits)
         self.levels = FeatureLevelManager(store, raft, propose, self.dispatcher.levels)
         self.dispatcher.on_level = self.levels.wake
+        self._reachability = ReachabilityMonitor(
+            store, raft.status, self.dispatcher.sessions, self.dispatcher.change_node, raft_port
+        )
         self.task = asyncio.create_task(self._run(), name="leadership")
 
     async def _run(self) -> None:
@@ -47,6 +52,7 @@ class Leadership:
             group.create_task(self.roles.run())
             group.create_task(self.root.run())
             group.create_task(self.levels.run())
+            group.create_task(self._reachability.run())
 
     async def _confirm(self) -> None:
         """Return once it is certain that this manager still led in this term after the call; raise NotLeading otherwise.

@@ -391,6 +391,7 @@ class Manager:
                         self.now,
                         self.settings.node_id,
                         self.environment.certificates.bits,
+                        self.settings.raft_port,
                     )
                     self.leadership.task.add_done_callback(self._leadership_ended)
                     self._tell()

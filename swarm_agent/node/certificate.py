@@ -47,7 +47,7 @@ class Surroundings(Protocol):
         """Whether a manager accepts the certificate at the moment."""
 
     async def reissue_here(self, request: ReissueRequest) -> Issued | None:
-        """A new certificate from this host's own manager, if it leads."""
+        """A new certificate from this host's own manager, if it leads. Raises SwarmError if this host is a copy."""
 
     async def certificate_renewed(self) -> None: ...
     async def removed(self) -> None:

@@ -40,20 +40,19 @@ from swarm_agent.ca.tokens import root_digest
 from swarm_agent.config import AgentConfig
 from swarm_agent.environment import Environment
 from swarm_agent.network.model.contract import NetworkView, NodeNetwork
+from swarm_agent.node.address_tracker import AddressTracker
+from swarm_agent.node.leader_calls import LeaderCalls
 from swarm_agent.node.lifecycle import Event
 from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.node.membership import MembershipRecord
 from swarm_agent.node.state import NodeStateFiles
 from swarm_agent.objects import conditions, features
-from swarm_agent.objects.commands import AttachContainer, DetachContainer
-from swarm_agent.objects.errors import SwarmError, Unavailable
+from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.examination import Trouble, abridged
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.records import HostNet, Node, NodeDescription, TaskStatus
 from swarm_agent.objects.volume_steps import VolumeStep
-from swarm_agent.rpc.grpc import Redirect
 from swarm_agent.rpc.messages import (
-    CommandReply,
     ExaminationWanted,
     Examined,
     Hello,
@@ -74,10 +73,7 @@ DESCRIBE_EVERY_S = 20.0
 LOOK_EVERY_S = 1.0
 HAND_OVER_S = 2.0
 LOOK_AT_PORTS_EVERY_S = 2.0
-REDIRECTS = 3
 LEAVE_TIMEOUT_S = 12.0
-ATTACH_TIMEOUT_S = 20.0
-ATTACH_IDLE_S = 10.0
 EXAMINED_TIMEOUT_S = 10.0
 STATE_DIGEST_S = 2.0  # after everything else was examined
 FORCED_S = 2.0  # time for tasks to stop when the node leaves by force
@@ -117,18 +113,24 @@ class LocalMember:
         self._describing = asyncio.Lock()  # an older description must not overtake a newer one
         self._room = environment.room(node_files.state_dir)
         self.conditions = LocalConditions(self._tell)
+        self._address = AddressTracker(node_files, config, environment, self.conditions, self._readdressed)
         self._told = NodeDescription()  # the description last sent to a manager
         self._tasks: dict[asyncio.Task[None], None] = {}  # ordered, so that they are cancelled in order
         self.session = SessionAgent(
             self, lambda: self.identity, self._known_managers, self._hello, rng, environment.rpc
         )
         self._readers = ManagerClients(lambda addr: environment.rpc.client(addr, self.identity))
-        self._attach_clients = ManagerClients(lambda addr: environment.rpc.client(addr, self.identity))
+        self._leader = LeaderCalls(
+            self.session,
+            self._known_managers,
+            lambda addr: environment.rpc.client(addr, self.identity),
+            self._spawn,
+        )
         self._logs = LogSender(engine, self._readers)
         self.views = NetworkApplier(network, environment.echoes)
         self._handover = HandoverReporter(network, self.views, self._tell)
         attachment_client = AttachmentClient(
-            node_files.membership.node_id, self._ask_about_containers, lambda: self.views.done
+            node_files.membership.node_id, self._leader.attach, lambda: self.views.done
         )
         self.attachments = AttachmentWatcher(Attachments(attachment_client, engine, network), engine)
         self._volume_steps = StepRunner(
@@ -165,7 +167,7 @@ class LocalMember:
             rng,
             environment,
             self._level,
-            self._ask_leader,
+            self._leader.ask,
             self._spawn,
             self._room,
             wake,
@@ -200,6 +202,7 @@ class LocalMember:
         """Start all parts, using ``manager_side`` for the manager side of a manager. Returns the event that says what the host is now."""
         became = Event.STARTED_WORKER
         try:
+            await self._address.start()
             await self._describe()
             self._look_for_room()
             if self.membership.role == "manager":
@@ -212,6 +215,7 @@ class LocalMember:
             await self.stop()
             raise
         self._spawn(self.session.run(), "session")
+        self._spawn(self._address.run(), "address")
         self._spawn(self.views.run(), "network")
         self._spawn(self.views.keep(), "network check")
         self._spawn(self.views.prober.run(), "peer probe")
@@ -229,6 +233,11 @@ class LocalMember:
 
     async def pause(self) -> None:
         """Announce to the leader that this node restarts. If it is the leader itself, transfer leadership first."""
+        await self.hand_over()
+        await self.session.pause()
+
+    async def hand_over(self) -> None:
+        """Transfer leadership, if this node has it and another manager can take it."""
         manager = self.manager
         if manager is not None and manager.is_leader:
             assert manager.raft is not None
@@ -236,13 +245,13 @@ class LocalMember:
                 async with slowness.timeout(HAND_OVER_S):
                     await manager.raft.transfer()
                     await self.session.until_served(lambda leader: leader != manager.settings.rpc_addr)
-        await self.session.pause()
 
     async def stop(self) -> None:
         """Stop all parts. Containers and networks keep running."""
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        self._address.close()
         await self._volume_steps.close()
         await self.worker.stop()
         await self._network.stop()
@@ -266,43 +275,6 @@ class LocalMember:
         self._tasks.pop(task, None)
         if not task.cancelled() and task.exception() is not None:
             log.error("%s failed", task.get_name(), exc_info=task.exception())
-
-    async def _ask_about_containers(self, command: AttachContainer | DetachContainer) -> CommandReply:
-        reply: CommandReply = await self._ask_leader("Attach", command, ATTACH_TIMEOUT_S)
-        return reply
-
-    async def _ask_leader(self, name: str, request: object, timeout_s: float) -> Any:
-        """Send a call to the leader, following redirects from other managers."""
-        addresses = [m.rpc_addr for m in self._known_managers() if m.rpc_addr]
-        if self.session.leader:
-            addresses.insert(0, self.session.leader)
-        error: SwarmError = Unavailable("no manager is known")
-        for addr in dict.fromkeys(addresses):
-            target = addr
-            for _ in range(REDIRECTS):
-                try:
-                    return await self._call_manager(target, name, request, timeout_s)
-                except Redirect as err:
-                    if not err.addr:
-                        break
-                    target = err.addr
-                except SwarmError as err:
-                    error = err
-                    break
-        raise error
-
-    async def _call_manager(self, addr: str, name: str, request: object, timeout_s: float) -> Any:
-        if name == "Attach":  # these come in bursts, and a TLS handshake for each overloads the leader
-            async with self._attach_clients.use(addr) as client:
-                reply = await client.unary(name, request, timeout_s)
-                self._spawn(self._attach_clients.keep_open(addr, ATTACH_IDLE_S), "idle connection")
-                await asyncio.sleep(0)  # lets that task take over the connection
-                return reply
-        client = self._environment.rpc.client(addr, self.identity)
-        try:
-            return await client.unary(name, request, timeout_s)
-        finally:
-            await client.close()
 
     # --- what managers are sent --------------------------------------------------------------------------------------
     def _known_managers(self) -> tuple[ManagerAddress, ...]:
@@ -328,7 +300,13 @@ class LocalMember:
             manager.settings.manager_addr if manager is not None else "",
             manager.settings.rpc_addr if manager is not None else "",
             self._level,
+            boot=self._environment.boot_id(),
+            local_addr=self._address.local_addr,
         )
+
+    def _readdressed(self) -> None:
+        self._describe_now.set()
+        self.session.reopen("the address of this host has changed")
 
     async def _describe(self) -> None:
         """Update the description. Raises errors of the engine; if the host's network cannot be read, its last description is kept."""
@@ -507,7 +485,7 @@ class LocalMember:
             found, troubles=abridged((*differences, *found.troubles)), state=state
         )
         try:
-            await self._ask_leader("Examined", Examined(request_id, found), EXAMINED_TIMEOUT_S)
+            await self._leader.ask("Examined", Examined(request_id, found), EXAMINED_TIMEOUT_S)
         except SwarmError as err:
             log.info("cannot send this node's diagnostics to the leader: %s", err)
 
@@ -528,6 +506,7 @@ class LocalMember:
         return self.session.connected.is_set()
 
     async def reissue_here(self, request: ReissueRequest) -> Issued | None:
+        self._leader.require_identity()
         manager = self.manager
         return await manager.reissue(request) if manager is not None and manager.is_leader else None
 
@@ -540,6 +519,13 @@ class LocalMember:
         self.cast_out = True
         self._wake()
 
+    async def displaced(self) -> None:
+        """Remove the tasks, which would run twice, and the peers, whose encrypted tunnels would lead here."""
+        self._volume_steps.assign(())
+        await self.worker.assign(True, (), ())
+        if self.views.told is not None:
+            self.views.take(msgspec.structs.replace(self.views.told, peers=()))
+
     # --- leaving -----------------------------------------------------------------------------------------------------
     async def leave(self, *, force: bool) -> None:
         """Leave for good: stop the tasks, tell the leader, stop. Succeeds even if no manager answers. With ``force``, tasks have two seconds to
@@ -551,7 +537,7 @@ class LocalMember:
             with contextlib.suppress(SwarmError, TimeoutError):
                 async with asyncio.timeout(FORCED_TELL_S if force else None):
                     if self.manager is not None:
-                        await self._ask_leader("Leave", Leave(), LEAVE_TIMEOUT_S)
+                        await self._leader.ask("Leave", Leave(), LEAVE_TIMEOUT_S)
                     await self.session.leave()
         for task in self._tasks:
             if task.get_name() != "session":

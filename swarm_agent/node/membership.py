@@ -26,6 +26,10 @@ class MembershipRecord(msgspec.Struct, frozen=True, kw_only=True):
     listen_host: str = "0.0.0.0"
     join_port: int = 2377
     data_addr: str
+    address_devices: dict[str, str] = {}
+    """The device on which the host last had each of these addresses. One that it never had is missing."""
+    outdated_addr: str = ""
+    """The ``advertise_addr`` of the configuration, if this host has followed a later change."""
     raft_id: int = 0
     has_log: bool = False
     """Whether the Raft member of that id has taken part. Its log must be there then: without it, it would forget how it has voted."""

@@ -114,7 +114,8 @@ class LocalNode:
         member = self.member
         if member is None:
             return self._error
-        return member.trouble or (member.manager.lost if member.manager is not None else "")
+        lost = member.manager.lost if member.manager is not None else ""
+        return member.session.refusal or member.trouble or lost
 
     @property
     def node_id(self) -> str:
@@ -181,6 +182,10 @@ class LocalNode:
     def _readdressed(self, membership: MembershipRecord) -> MembershipRecord:
         """Apply a changed ``advertise_addr`` of the configuration. The leader learns of it when this node connects."""
         host = self._config.advertise_addr
+        if host != membership.outdated_addr:  # the same address may be configured again later
+            membership = msgspec.structs.replace(membership, outdated_addr="")
+        elif self._config.follow_address:
+            return membership
         if not host or host == membership.advertise_host:
             return membership
         log.warning("the address of this host changes from %s to %s", membership.advertise_host, host)

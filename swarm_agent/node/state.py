@@ -58,12 +58,19 @@ class NodeStateFiles:
             self._saved = changed
         self.membership = changed
 
+    def remember_or_keep(self, **changes: object) -> None:
+        """Like ``remember``, but the change takes effect in memory even if OSError is raised."""
+        try:
+            self.remember(**changes)
+        except OSError:
+            self.membership = msgspec.structs.replace(self.membership, **changes)
+            raise
+
     def hear_of(self, managers: tuple[ManagerAddress, ...]) -> None:
         """Save the managers' addresses. If the disk is full, keep them in memory only: the leader sends them again."""
         try:
-            self.remember(managers=managers)
+            self.remember_or_keep(managers=managers)
         except OSError as err:
-            self.membership = msgspec.structs.replace(self.membership, managers=managers)
             log.error(
                 "cannot save the addresses of the managers, free some space in %s: %s", self.state_dir, err
             )

@@ -52,6 +52,10 @@ class Hello(msgspec.Struct, frozen=True, tag="hello"):
     rpc_addr: str = ""
     feature_level: int = features.FIRST
     slowness: int = 1
+    boot: str = ""  # differs between hosts and between boots; a node that sends it replies to ``Probe``
+    local_addr: str = ""  # one that the host really has, unlike an advertised one behind NAT
+    refused: bool = False  # since its last session, it was refused as a second host with this identity
+    leasing: bool = False  # it runs strict singletons
 
 
 class Beat(msgspec.Struct, frozen=True, tag="beat"):
@@ -98,7 +102,22 @@ class VolumeReports(msgspec.Struct, frozen=True, tag="volume-reports"):
     reports: tuple[VolumeReport, ...]
 
 
-Up = Hello | Beat | Statuses | Described | Leaving | Pausing | NetworksWanted | UsageReport | VolumeReports
+class ProbeReply(msgspec.Struct, frozen=True, tag="probe-reply"):
+    number: int
+
+
+Up = (
+    Hello
+    | Beat
+    | Statuses
+    | Described
+    | Leaving
+    | Pausing
+    | NetworksWanted
+    | UsageReport
+    | VolumeReports
+    | ProbeReply
+)
 
 
 class Welcome(msgspec.Struct, frozen=True, tag="welcome"):
@@ -223,6 +242,12 @@ class VolumeSteps(msgspec.Struct, frozen=True, tag="volume-steps"):
     steps: tuple[VolumeStep, ...]
 
 
+class Probe(msgspec.Struct, frozen=True, tag="probe"):
+    """Reply at once: another host claims to be this node. Only sent if ``Hello.boot`` was set."""
+
+    number: int
+
+
 Down = (
     Welcome
     | Assignments
@@ -238,6 +263,7 @@ Down = (
     | Heard
     | Silent
     | VolumeSteps
+    | Probe
 )
 
 

@@ -2,7 +2,9 @@
 
 import jinja2
 import pytest
+import yaml
 from ansible.module_utils.parsing.convert_bool import boolean
+from ansible.plugins.test.core import match
 
 from tests.ansible.test_agent_toml import ROLE
 
@@ -19,3 +21,26 @@ def test_own_socket_opts_tasks_out_except_on_guests(mode, guest, opts_out):
         swarm_agent_socket=mode, swarm_engine_guest=guest, swarm_agent_volumes=False
     ).splitlines()
     assert ("Environment=SWARM_AGENT_TASK_SOCKET=engine" in lines) is opts_out
+
+
+@pytest.mark.parametrize(
+    ("inventory", "passed", "fixed"),
+    [
+        ({}, {}, False),
+        ({"swarm_advertise_addr": "eth1"}, {}, False),
+        ({"swarm_advertise_addr": "10.0.0.8"}, {}, True),
+        ({"swarm_data_path_addr": "10.0.0.8"}, {}, True),
+        ({"swarm_agent_advertise_addr": "10.0.0.8"}, {}, True),
+        ({}, {"swarm_agent_advertise_addr": "10.0.0.8"}, False),
+    ],
+)
+def test_only_an_address_in_the_inventory_is_fixed(inventory, passed, fixed):
+    environment = jinja2.Environment(trim_blocks=True)
+    environment.filters["bool"] = boolean
+    environment.tests["match"] = match
+    expression = yaml.safe_load((ROLE / "vars/main.yml").read_text())["swarm_agent_fixed_address"]
+    variables = inventory | passed | {"hostvars": {"host": inventory}, "inventory_hostname": "host"}
+    found = environment.from_string(expression).render(variables)
+    template = environment.from_string((ROLE / "templates/swarm-agent.service.j2").read_text())
+    unit = template.render(swarm_agent_fixed_address=found, swarm_agent_volumes=False)
+    assert ("SWARM_AGENT_FOLLOW_ADDRESS=false" in unit) is fixed

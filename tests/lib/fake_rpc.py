@@ -67,7 +67,9 @@ class RpcNet:
         self.servers: dict[str, FakeServer] = {}
         self.doors: dict[str, tuple[NodeIdentity, Answering, RpcEndpoint]] = {}
         self._cut: dict[tuple[str, str], float] = {}  # link -> since when
+        self.blocked: set[str] = set()  # "host:port"
         self._connections: dict[int, Connection] = {}
+        self._gone: set[str] = set()  # addresses that no host has any more
         self._serial = 0
         self.messages = 0
 
@@ -87,13 +89,27 @@ class RpcNet:
                         self.cut(a, b)
                         self.cut(b, a)
 
+    def block(self, addr: str) -> None:
+        """Reject connections to one port, also open ones, as a firewall does."""
+        self.blocked.add(addr)
+        for connection in list(self._connections.values()):
+            if connection._addr == addr:
+                connection.break_("connection reset by peer")
+
+    def move(self, old: str, new: str) -> None:
+        """A host changes its address. Its listeners follow, and its connections go silent."""
+        self.servers = {_moved(addr, old, new): one for addr, one in self.servers.items()}
+        self.doors = {_moved(addr, old, new): one for addr, one in self.doors.items()}
+        self._gone.add(old)
+
     def heal(self) -> None:
         self._cut.clear()
+        self.blocked.clear()
         for connection in list(self._connections.values()):
             connection.healed()
 
     def is_cut(self, source: str, target: str) -> bool:
-        return (source, target) in self._cut
+        return (source, target) in self._cut or source in self._gone or target in self._gone
 
     def reset(self, host: str, other: str = "") -> None:
         """Break the connections of a host (to one other)."""
@@ -126,6 +142,11 @@ class RpcNet:
         self.doors = {a: d for a, d in self.doors.items() if d[2].host != host}
         for connection in list(self._connections.values()):
             connection.lose_end(host)
+
+
+def _moved(addr: str, old: str, new: str) -> str:
+    host, _, port = addr.rpartition(":")
+    return f"{new}:{port}" if host == old else addr
 
 
 class _Pipe:
@@ -218,7 +239,11 @@ class Connection:
         except TimeoutError:
             self._client_ends(self._error("UNAVAILABLE", "failed to connect: timed out"))
             return
-        if server is None or server is not self._net.servers.get(self._addr):
+        if (
+            server is None
+            or server is not self._net.servers.get(self._addr)
+            or self._addr in self._net.blocked
+        ):
             self._client_ends(self._error("UNAVAILABLE", "failed to connect: connection refused"))
             return
         why = server.refuses(self._identity, self._server_name, dated=self._name != FRAMES)

@@ -29,6 +29,7 @@ from swarm_agent.manager.manager import Manager
 from swarm_agent.node.membership import load_membership
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.raft import Disk, SameLoop
+from tests.lib.fake_addresses import FakeAddresses
 from tests.lib.fake_disk import FakeDisk
 from tests.lib.fake_engine import FakeEngine
 from tests.lib.fake_files import FakeFiles
@@ -93,6 +94,8 @@ class SimHost:
     def __init__(self, name: str, addr: str, net: RpcNet, rng: random.Random, directory: Path) -> None:
         self.name = name
         self.addr = addr
+        self.addresses = FakeAddresses({addr: "eth0"})
+        self.boots = 0
         self.net = net
         self.rng = rng
         self.directory = directory
@@ -152,7 +155,16 @@ class SimHost:
         await self.kill()
         self.engine.power_cut()
         self.guard.power_cut()
+        self.boots += 1
         self.files.reboot()
+
+    def readdress(self, addr: str) -> None:
+        """Replace the host's address, as a new DHCP lease does."""
+        self.net.move(self.addr, addr)
+        self.addr = addr
+        self.addresses.set({addr: "eth0"})
+        if self.process is not None:
+            self.process.endpoint.host = addr
 
     async def lose_state(self) -> None:
         """As a reinstalled system: the daemon knows of no swarm, and its containers run on."""
@@ -317,7 +329,7 @@ class Process:
             FakeNodeNetwork()
         )  # what the real one keeps on disk it derives anew from the first view
         random_ = random.Random(host.rng.getrandbits(64))
-        endpoint = RpcEndpoint(host.net, host.addr, host.now, self.spawn)
+        endpoint = self.endpoint = RpcEndpoint(host.net, host.addr, host.now, self.spawn)
         environment = Environment(
             now=host.now,
             boottime=host.boottime,
@@ -340,6 +352,8 @@ class Process:
             connect=host.connect,
             certificates=SimSource(random.Random(host.rng.getrandbits(64)), host.now),
             address=_address,
+            addresses=lambda: host.addresses,
+            boot_id=lambda: f"{host.name}-{host.boots}",
         )
         config = AgentConfig(state_dir=str(host.directory), feature_level=host.feature_level, **host.settings)
         self.daemon = Daemon(config, self.engine, host.network, random_, environment)

@@ -57,6 +57,7 @@ class Rogue:
         host = c[ROGUE]
         self.identity = unwrap(host.daemon.member).identity
         self.node_id, self.victim = host.node_id, c[VICTIM].node_id
+        self.boot = unwrap(host.process).daemon._environment.boot_id()
         self.rpc = unwrap(host.process).daemon._environment.rpc
 
     def client(self) -> Any:
@@ -78,7 +79,10 @@ class Rogue:
         call = client.bidirectional("Session")
         try:
             await call.connected()
-            await call.write(hello or self.hello())
+            hello = hello or self.hello()
+            if isinstance(hello, Hello):  # as the node's own host, or the leader would refuse it as a copy
+                hello = msgspec.structs.replace(hello, boot=self.boot, local_addr=self.c[ROGUE].addr)
+            await call.write(hello)
             yield call
             await asyncio.sleep(0.5)  # of virtual time, for the leader to act on it
         finally:

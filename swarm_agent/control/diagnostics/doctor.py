@@ -39,11 +39,12 @@ def findings(
     """All findings. ``examined``: by node id; a node that is missing did not answer; None: only what the state says. ``now``: nanoseconds since the epoch. None
     marks places where the caller may pause: in a large swarm, this takes long."""
     nodes = sorted(view.nodes.all(), key=lambda n: (n.description.hostname, n.id))
-    away = {node.data_addr for node in nodes if node.status.state == NodeState.DOWN}
+    away = {node.data_addr for node in nodes if not _is_addressable(node)}
     for node in nodes:
         yield from _node(view, node, now)
         if examined is not None and node.status.state != NodeState.DOWN:
-            yield from _examined(name(node), examined.get(node.id), now, away)
+            found = _examined(name(node), examined.get(node.id), now, away)
+            yield from (one for one in found if one.code != "TUNNEL_CLOSED" or _is_addressable(node))
     yield None
     yield from _releases(nodes)
     yield from _managers(nodes)
@@ -67,6 +68,11 @@ def name(node: Node) -> str:
     return node.description.hostname or node.id
 
 
+def _is_addressable(node: Node) -> bool:
+    """Whether packets to the node can arrive at all. If not, no firewall is to blame."""
+    return node.status.state != NodeState.DOWN and not node.get_condition(conditions.ADDRESS_LOST)
+
+
 # --- nodes -----------------------------------------------------------------------------------------------------------
 def _node(view: View, node: Node, now: int) -> Iterator[Finding]:
     host = name(node)
@@ -80,6 +86,8 @@ def _node(view: View, node: Node, now: int) -> Iterator[Finding]:
             yield finding("ROTATION_WAITS", host, "root certificate", what)
         return
     for condition in node.conditions:
+        if condition.type == conditions.MANAGER_UNREACHABLE and not _is_addressable(node):
+            continue
         effect = conditions.get_effect(condition)
         yield finding(effect.code, host, effect.entry, condition.message)
     if node.description.other_swarm:
@@ -190,7 +198,7 @@ def _carrying_port(view: View, nodes: list[Node]) -> int:
 
 def _paths(nodes: list[Node], examined: Mapping[str, Examination], port: int) -> Iterator[Finding]:
     """``port``: of UDP, by which containers' packets travel."""
-    names = {node.id: name(node) for node in nodes if node.status.state != NodeState.DOWN}
+    names = {node.id: name(node) for node in nodes if _is_addressable(node)}
     lost, narrow = _Pairs(names), _Pairs(names)
     for node_id, found in examined.items():
         for path in found.paths:

@@ -30,6 +30,11 @@ swarm_agent_keys:
 swarm_agent_pool_path: /var/lib/swarm-volumes
 swarm_agent_has_pool: "{{ (swarm_agent_volume_pool_device or swarm_agent_volume_pool_size) is truthy }}"
 swarm_agent_toml: "{{ lookup('ansible.builtin.template', 'agent.toml.j2') }}"
+# Whether the inventory states an address, not an interface. hostvars lack the one that readdress.yml passes.
+swarm_agent_fixed_address: >-
+  {{ [swarm_advertise_addr | default(''), swarm_data_path_addr | default(''),
+      hostvars[inventory_hostname].swarm_agent_advertise_addr | default('')]
+     | map('string') | select('match', '([0-9]+[.]){3}[0-9]+') | list | length > 0 }}
 # Whether wireguard-go does what the kernel cannot.
 swarm_agent_wireguard_go: "{{ ansible_facts.cluster_host.kernel.wireguard is false }}"
 # Each unit file passes a digest of itself to the process that it starts.

@@ -8,7 +8,9 @@ argument_specs:
       - The swarm-agent authors
     options:
       swarm_advertise_addr:
-        description: Address advertised to other nodes. Defaults to the address of the default route.
+        description: >-
+          Address advertised to other nodes. Defaults to the address of the default route. A worker follows
+          changes of its address unless this is an IP address.
         type: str
       swarm_allowed_variables:
         description: Your own variables that begin with C(swarm_). The inventory check rejects other unknown names.

@@ -1,0 +1,87 @@
+"""A node's calls to the leader outside its session."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from swarm_agent import slowness
+from swarm_agent.agent.manager_clients import ManagerClients
+from swarm_agent.agent.session import SessionAgent
+from swarm_agent.ca.join_server import ManagerAddress
+from swarm_agent.objects.commands import AttachContainer, DetachContainer
+from swarm_agent.objects.errors import SwarmError, Unavailable
+from swarm_agent.rpc.grpc import Client, Redirect
+from swarm_agent.rpc.messages import CommandReply
+
+REDIRECTS = 3
+ATTACH_TIMEOUT_S = 20.0
+ATTACH_IDLE_S = 10.0
+_NEED_SESSION = ("JoinRaft", "LeaveRaft")  # from a copy of a manager, they would displace the original
+
+
+class LeaderCalls:
+    """``connect`` opens a client for a manager's RPC address."""
+
+    def __init__(
+        self,
+        session: SessionAgent,
+        managers: Callable[[], tuple[ManagerAddress, ...]],
+        connect: Callable[[str], Client],
+        spawn: Callable[[Coroutine[Any, Any, None], str], None],
+    ) -> None:
+        self._session = session
+        self._managers = managers
+        self._connect = connect
+        self._spawn = spawn
+        self._attach_clients = ManagerClients(connect)
+
+    def require_identity(self) -> None:
+        """Raise Unavailable while another host has this node's identity: a call would change its records."""
+        if self._session.refusal:
+            raise Unavailable(self._session.refusal)
+
+    async def attach(self, command: AttachContainer | DetachContainer) -> CommandReply:
+        reply: CommandReply = await self.ask("Attach", command, ATTACH_TIMEOUT_S)
+        return reply
+
+    async def ask(self, name: str, request: object, timeout_s: float) -> Any:
+        """Send a call to the leader, following redirects from other managers."""
+        if name in _NEED_SESSION:
+            try:
+                async with slowness.timeout(timeout_s):
+                    await self._session.connected.wait()
+            except TimeoutError as err:
+                raise Unavailable(self._session.refusal or "this node has no session with a leader") from err
+        self.require_identity()
+        addresses = [m.rpc_addr for m in self._managers() if m.rpc_addr]
+        if self._session.leader:
+            addresses.insert(0, self._session.leader)
+        error: SwarmError = Unavailable("no manager is known")
+        for addr in dict.fromkeys(addresses):
+            target = addr
+            for _ in range(REDIRECTS):
+                try:
+                    return await self._call(target, name, request, timeout_s)
+                except Redirect as err:
+                    if not err.addr:
+                        break
+                    target = err.addr
+                except SwarmError as err:
+                    error = err
+                    break
+        raise error
+
+    async def _call(self, addr: str, name: str, request: object, timeout_s: float) -> Any:
+        if name == "Attach":  # these come in bursts, and a TLS handshake for each overloads the leader
+            async with self._attach_clients.use(addr) as client:
+                reply = await client.unary(name, request, timeout_s)
+                self._spawn(self._attach_clients.keep_open(addr, ATTACH_IDLE_S), "idle connection")
+                await asyncio.sleep(0)  # lets that task take over the connection
+                return reply
+        client = self._connect(addr)
+        try:
+            return await client.unary(name, request, timeout_s)
+        finally:
+            await client.close()

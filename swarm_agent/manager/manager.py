@@ -20,6 +20,7 @@ from swarm_agent.manager.access import AccessControl
 from swarm_agent.manager.audit import AuditLog
 from swarm_agent.manager.backup import Recovery
 from swarm_agent.manager.certificate_issuer import CertificateIssuer
+from swarm_agent.manager.clock import ClusterClock
 from swarm_agent.manager.doctor import Diagnosis
 from swarm_agent.manager.examiner import Examiner
 from swarm_agent.manager.key_manager import KeyManager
@@ -88,6 +89,7 @@ class Manager:
     ) -> None:
         self.settings = settings
         self.environment = environment
+        self._clock = ClusterClock(environment.now, environment.boottime)
         self.store = Store(settings.feature_level, settings.skipped)
         self.state_digests = StateDigests(self.store)
         self.audit = AuditLog(self.store, settings.raft_dir.parent)
@@ -447,7 +449,7 @@ class Manager:
 
     def now(self) -> int:
         """The clock for decisions. Never behind the newest time in the store, which may come from another leader's clock."""
-        return max(self.environment.now(), self.store.now)
+        return self._clock.read(self.store.now)
 
     # --- state -----------------------------------------------------------------------------------------------------
     async def propose(self, groups: tuple[Group, ...], by: str = "", did: str = "") -> ApplyResult:

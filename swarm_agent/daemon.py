@@ -38,6 +38,7 @@ from swarm_agent.log_format import set_up_logging
 from swarm_agent.network.host.reconciler import HostNetwork
 from swarm_agent.network.model.contract import NetworkView, NodeNetwork
 from swarm_agent.network.state_files import StateFiles
+from swarm_agent.node import shutdown
 from swarm_agent.node.member import LocalMember
 from swarm_agent.node.node import LocalNode
 from swarm_agent.objects.errors import (
@@ -54,7 +55,7 @@ from swarm_agent.observe.server import ObserveServer
 from swarm_agent.rpc.grpc import Grpc
 from swarm_agent.rpc.messages import CommandReply, ManagerHealth, Order, UsageQuery, UsageResponse
 from swarm_agent.rpc.poller import start_poller
-from swarm_agent.service_manager import notify
+from swarm_agent.service_manager import extend_timeout, is_host_stopping, notify
 from swarm_agent.store import ApplyResult, CannotApply, Group, Store
 from swarm_agent.version import compute_version
 
@@ -69,6 +70,8 @@ if TYPE_CHECKING:
     from swarm_agent.manager.past import Past
 
 log = logging.getLogger(__name__)
+
+STOP_MARGIN_S = 60.0  # to kill the remaining tasks and to stop the agent itself
 
 MakeNetwork = Callable[[AgentConfig, EngineClient], NodeNetwork]
 
@@ -109,6 +112,11 @@ class Daemon:
     def resume(self) -> None:
         """Start as a member again if this host was one."""
         self.host.resume()
+
+    async def stop_tasks(self) -> None:
+        """Stop this host's tasks, because it shuts down."""
+        state_dir, write = Path(self.config.state_dir), self._environment.write_state
+        await shutdown.HostShutdown(self.member, self.engine, state_dir, write).run()
 
     async def stop(self, *, pausing: bool = False) -> None:
         """``pausing``: the process is expected to start again within seconds."""
@@ -355,28 +363,16 @@ async def run(config: AgentConfig, make_network: MakeNetwork) -> None:
     gc.set_threshold(10_000, 20, 20)
     await ended.wait()
     notify("STOPPING=1")
-    log.info("stopping; containers keep running")
-    watchdog.cancel()
     trimming.cancel()
-    await daemon.stop(pausing=not await _host_is_stopping())
-
-
-async def _host_is_stopping() -> bool:
-    """Whether the whole host is shutting down: then its tasks stop too, and the cluster should replace them at once."""
-    if "NOTIFY_SOCKET" not in os.environ:
-        return False
-    try:
-        asked = await asyncio.create_subprocess_exec(
-            "systemctl",
-            "is-system-running",
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.DEVNULL,
-        )
-        async with slowness.timeout(1):
-            said, _ = await asked.communicate()
-    except (OSError, TimeoutError):
-        return False
-    return said.strip() == b"stopping"
+    host_stops = await is_host_stopping()
+    if host_stops:
+        log.info("the host is shutting down; stopping its tasks")
+        extend_timeout(shutdown.LIMIT_S + STOP_MARGIN_S)
+        await daemon.stop_tasks()
+    else:
+        log.info("stopping; containers keep running")
+    watchdog.cancel()
+    await daemon.stop(pausing=not host_stops)
 
 
 def _report_state(config: AgentConfig) -> None:

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
+import logging
 import os
 import socket
 
+log = logging.getLogger(__name__)
+
+QUERY_S = 10.0  # systemd is busy while it begins a shutdown
 _FIRST_FD = 3
 
 
@@ -19,6 +24,35 @@ def notify(text: str, *sockets: socket.socket) -> None:
     ):
         manager.connect("\0" + path[1:] if path.startswith("@") else path)
         socket.send_fds(manager, [text.encode()], [s.fileno() for s in sockets])
+
+
+def extend_timeout(seconds: float) -> None:
+    """Ask systemd to wait this much longer for the start or stop in progress."""
+    notify(f"EXTEND_TIMEOUT_USEC={int(seconds * 1e6)}")
+
+
+async def is_host_stopping() -> bool:
+    """Whether the whole host is shutting down. False if that is unknown, because it stops the tasks."""
+    if "NOTIFY_SOCKET" not in os.environ:
+        return False
+    try:
+        query = await asyncio.create_subprocess_exec(
+            "systemctl",
+            "is-system-running",
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.DEVNULL,
+        )
+        try:
+            async with asyncio.timeout(QUERY_S):
+                state, _ = await query.communicate()
+        finally:
+            if query.returncode is None:
+                query.kill()
+                await query.wait()
+    except (OSError, TimeoutError) as err:
+        log.warning("cannot ask systemd whether the host is shutting down, assuming it is not: %r", err)
+        return False
+    return state.strip() == b"stopping"
 
 
 def keep(name: str, listener: socket.socket) -> None:

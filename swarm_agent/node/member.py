@@ -45,6 +45,7 @@ from swarm_agent.node.leader_calls import LeaderCalls
 from swarm_agent.node.lifecycle import Event
 from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.node.membership import MembershipRecord
+from swarm_agent.node.shutdown import read_stopped_tasks
 from swarm_agent.node.state import NodeStateFiles
 from swarm_agent.objects import conditions, features
 from swarm_agent.objects.errors import SwarmError
@@ -156,6 +157,7 @@ class LocalMember:
             TaskSocket(config.socket, config.engine_socket, enabled=config.task_socket == "swarm"),
             self._volume_steps.prepare_start,
         )
+        self.worker.must_halt = read_stopped_tasks(node_files.state_dir).__contains__
         self.usage = UsageSampler(
             environment.usage(engine), self.worker.runners.values, self.session.report_usage, environment.now
         )

@@ -23,6 +23,7 @@ from swarm_agent.node.membership import (
     load_membership,
     save_membership,
 )
+from swarm_agent.node.shutdown import STOPPED_TASKS
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.records import UnlockKey
 
@@ -127,6 +128,7 @@ def forget(state_dir: Path) -> None:
         forget_membership(state_dir)
     shutil.rmtree(state_dir / "raft", ignore_errors=True)
     shutil.rmtree(state_dir / AUDIT, ignore_errors=True)
+    (state_dir / STOPPED_TASKS).unlink(missing_ok=True)
     remove_identity(state_dir)
     remove_keys(state_dir)
     forget_membership(state_dir)

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from swarm_agent import service_manager
 from swarm_agent.api_socket import ApiSocket
 
 SERVE = """
@@ -148,3 +149,25 @@ def test_socket_survives_a_plugin_restart_while_the_agent_is_stopped(tmp_path, s
     systemd.kill()
     systemd.start(sys.executable, "-c", PLUGIN, str(tmp_path))
     assert asyncio.run(run_agent()) == first
+
+
+@pytest.mark.parametrize(
+    ("script", "expected"),
+    [
+        ("echo stopping; exit 1", True),
+        ("echo running", False),
+        ("echo degraded; exit 1", False),
+        ("exit 1", False),
+        ("exec /bin/sleep 600", False),
+        (None, False),
+    ],
+)
+def test_host_is_stopping_only_if_systemd_reports_it(tmp_path, monkeypatch, script, expected):
+    if script is not None:
+        (tmp_path / "systemctl").write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / "systemctl").chmod(0o755)
+    if "sleep" in str(script):
+        monkeypatch.setattr(service_manager, "QUERY_S", 0.1)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "notify"))
+    assert asyncio.run(service_manager.is_host_stopping()) is expected

@@ -81,6 +81,8 @@
       - {path: /etc/systemd/system/swarm-agent-net.service, state: absent}
       - {path: /etc/systemd/system/swarm-agent-wireguard.service, state: absent}
       - {path: /etc/systemd/system/docker.socket.d/swarm-agent.conf, state: absent}
+      - {path: /etc/systemd/system/docker-.scope.d/swarm-agent.conf, state: absent}
+      - {path: /etc/systemd/system/docker-.scope.d, state: not_empty}
       - {path: /etc/tmpfiles.d/swarm-agent.conf, state: absent}
       - {path: /etc/needrestart/conf.d/swarm-agent.conf, state: absent}
       - {path: /etc/needrestart/conf.d, state: not_empty}

@@ -39,6 +39,12 @@
       - path: /etc/systemd/system/swarm-agent-wireguard.service
         state: "{{ 'file' if swarm_agent_wireguard_go else 'absent' }}"
         content: "{{ lookup('ansible.builtin.template', 'swarm-agent-wireguard.service.j2') }}"
+      # With the systemd cgroup driver, each container is a unit. Units stop in the reverse of this order.
+      - path: /etc/systemd/system/docker-.scope.d/swarm-agent.conf
+        content: |
+          # Written by the role swarm.cluster.swarm_agent. At a shutdown, the agent stops its tasks first.
+          [Unit]
+          Before=swarm-agent.service
       # needrestart exempts the engine, too. Otherwise a library upgrade may restart all managers at once.
       - path: /etc/needrestart/conf.d/swarm-agent.conf
         content: |

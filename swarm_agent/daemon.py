@@ -57,6 +57,7 @@ from swarm_agent.rpc.messages import CommandReply, ManagerHealth, Order, UsageQu
 from swarm_agent.rpc.poller import start_poller
 from swarm_agent.service_manager import extend_timeout, is_host_stopping, notify
 from swarm_agent.store import ApplyResult, CannotApply, Group, Store
+from swarm_agent.threads import TolerantThreadPool
 from swarm_agent.version import compute_version
 
 if TYPE_CHECKING:
@@ -344,6 +345,7 @@ async def _watchdog() -> None:
 async def run(config: AgentConfig, make_network: MakeNetwork) -> None:
     """Run the daemon until SIGTERM or SIGINT."""
     loop = asyncio.get_running_loop()
+    loop.set_default_executor(TolerantThreadPool(thread_name_prefix="asyncio"))
     ended = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, ended.set)

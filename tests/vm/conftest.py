@@ -10,7 +10,7 @@ from tests.vm.vm_swarm import VmSwarm
 
 
 @pytest.fixture(scope="session")
-def swarm():
+def swarm(request):
     """``SWARM_VM_KEEP=1`` leaves the machines running for the next session."""
     machines = MachineSet()
     try:
@@ -18,7 +18,8 @@ def swarm():
         machines.start(*TEST_SUITES)
         swarm = VmSwarm(machines, ROOT / ".cache" / "logs" / "vm")
         try:
-            swarm.install()
+            migrates = any(item.path.name == "test_mesh_handover.py" for item in request.session.items)
+            swarm.install(guest=migrates)
             yield swarm
         finally:
             swarm.save_journals()

@@ -1,4 +1,4 @@
-"""A manager and a worker, installed by site.yml as guests of a real Docker Swarm."""
+"""A manager and a worker, installed by site.yml, optionally as guests of a real Docker Swarm."""
 
 import contextlib
 import http.client
@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from devtools.hosts import images
 from devtools.hosts.hosts import ROOT
-from devtools.hosts.shell import wait_for
+from devtools.hosts.shell import Failure, wait_for
 from devtools.hosts.swarm import SOCKET
 
 MANAGER, WORKER = NUMBERS = (1, 2)
@@ -34,7 +34,7 @@ class VmSwarm:
         self._logs = logs
         logs.mkdir(parents=True, exist_ok=True)
 
-    def install(self):
+    def install(self, *, guest):
         installed = self.hosts.directory / "installed"
         if installed.exists():
             return
@@ -46,10 +46,11 @@ class VmSwarm:
 
         with ThreadPoolExecutor() as pool:
             list(pool.map(load, NUMBERS))
-        if self.read_docker_state(WORKER) != "active":
+        if guest and self.read_docker_state(WORKER) != "active":
             output = self.ssh(MANAGER, f"{DOCKER} swarm init --advertise-addr {self.hosts.address(MANAGER)}")
             self.ssh(WORKER, next(line for line in output.splitlines() if "--token" in line))
-        self.play("site.yml", swarm_engine_guest=True, swarm_agent_socket="own")
+        mode = {"swarm_engine_guest": True} if guest else {"swarm_agent_smoke_test": False}
+        self.play("site.yml", swarm_agent_socket="own", **mode)
         installed.touch()
 
     def play(self, playbook, *options, **variables):
@@ -79,14 +80,61 @@ class VmSwarm:
         deploy = f"{docker} stack deploy --resolve-image=never --compose-file=- {name}"
         self.ssh(MANAGER, f"echo {shlex.quote(json.dumps({'version': '3.8'} | stack))} | {deploy}")
 
+    def create_service(self, name, options, image=IMAGE, command=""):
+        """The service counts as a stack of the same name."""
+        common = f"--detach --no-resolve-image --container-label com.docker.stack.namespace={name}"
+        self.ssh(MANAGER, f"{OURS} service create --name {name} {common} {options} {image} {command}")
+
+    def remove_services(self, *names):
+        self.ssh(MANAGER, f"{OURS} service rm {' '.join(names)}", check=False)
+
+    def expect(self, what, condition, timeout=180):
+        """Wait for a condition. A failure shows the tasks, the findings and the agents' last lines."""
+        try:
+            wait_for(what, condition, timeout=timeout, every=2)
+        except Failure as failure:
+            raise AssertionError(f"{failure}\n{self.describe()}") from None
+
+    def describe(self):
+        state = f"{OURS} node ls; {OURS} service ps --no-trunc $({OURS} service ls -q); swarmctl doctor"
+        journal = "journalctl --quiet --lines=25 --unit=swarm-agent"
+        commands = [(MANAGER, state), *((number, journal) for number in NUMBERS)]
+        return "\n".join(self.ssh(number, f"({text}) 2>&1", check=False) for number, text in commands)
+
+    def read_boot_id(self, number):
+        """Empty while the machine is down."""
+        return self.ssh(number, "cat /proc/sys/kernel/random/boot_id", check=False)
+
+    def reboot(self, number):
+        before = self.read_boot_id(number)
+        assert before
+        self.ssh(number, "systemctl reboot", check=False)
+        until("the next boot", lambda: self.read_boot_id(number) not in ("", before))
+
+    def list_processes(self, name, number):
+        """The process ids of a service's running tasks on a host, as the manager knows them."""
+        nodes = [
+            n["ID"]
+            for n in self.get("/nodes") or ()
+            if n["Description"]["Hostname"] == self.hosts.name(number)
+        ]
+        return {
+            task["Status"]["ContainerStatus"]["PID"]
+            for task in self._list_running(name)
+            if task["NodeID"] in nodes
+        }
+
     def list_tasks(self, stack):
         """The running tasks' container ids."""
-        return {
-            task["Status"]["ContainerStatus"]["ContainerID"]
+        return {task["Status"]["ContainerStatus"]["ContainerID"] for task in self._list_running(stack)}
+
+    def _list_running(self, stack):
+        return [
+            task
             for task in self.get("/tasks") or ()
             if task["Status"]["State"] == task["DesiredState"] == "running"
             and task["Spec"]["ContainerSpec"].get("Labels", {}).get("com.docker.stack.namespace") == stack
-        }
+        ]
 
     def connect(self, number, port, timeout=30):
         connection = http.client.HTTPConnection(self.hosts.address(number), port, timeout=timeout)

@@ -20,6 +20,7 @@ from swarm_agent.control.orchestrator.content_rollout import (
 from swarm_agent.control.orchestrator.drain import DrainController
 from swarm_agent.control.orchestrator.node import NodeController
 from swarm_agent.control.orchestrator.rebalance import RebalanceController, RebalancePolicyController
+from swarm_agent.control.orchestrator.retry import RetryController
 from swarm_agent.control.orchestrator.service import PreparedTaskController, ServiceController, SlotController
 from swarm_agent.control.scheduler.placement import PlacementController
 from swarm_agent.control.scheduler.usage import ClusterUsage
@@ -44,6 +45,7 @@ CONTROLLERS: tuple[type[Controller], ...] = (
     RebalanceController,
     RebalancePolicyController,
     PreparedTaskController,
+    RetryController,
     NodeController,
     DrainController,
     NetworkController,

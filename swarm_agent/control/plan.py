@@ -19,6 +19,7 @@ from swarm_agent.control.tasks import live
 from swarm_agent.control.transaction import Transaction
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.options import PREFIX
 from swarm_agent.objects.records import Network, Reason, Revision, Service, Task, TaskStatus
 from swarm_agent.objects.specs import UpdateConfig
 from swarm_agent.store import Store
@@ -65,7 +66,8 @@ def _forecast(p: Transaction, service: Service, revision: Revision) -> tuple[Pla
     p.put(_at_once(service))
     _run(p, service.id)
     after: dict[int | str, Task] = {}
-    for task in p.view.tasks.by("service", service.id):
+    # where an old task still runs beside its pending successor, the successor is shown
+    for task in sorted(p.view.tasks.by("service", service.id), key=lambda t: t.revision_id == revision.id):
         if _fills_slot(task):
             after[task.slot_key] = task if task.node_id else _place_with_new_volume(p, service, task)
     slot_keys = sorted({*before, *after}, key=str)
@@ -86,13 +88,14 @@ def _fills_slot(task: Task) -> bool:
 
 
 def _at_once(service: Service) -> Service:
-    """The service with an update config that replaces all slots at once and ignores failures."""
+    """The service with an update config that replaces all slots at once and ignores failures and dependencies."""
     if service.spec.update_config is None and service.job is not None:
         return service
     config = msgspec.structs.replace(
         service.spec.update_config or UpdateConfig(), parallelism=0, delay=0, failure_action="continue"
     )
-    spec = msgspec.structs.replace(service.spec, update_config=config)
+    labels = {key: value for key, value in service.spec.labels.items() if key != f"{PREFIX}depends-on"}
+    spec = msgspec.structs.replace(service.spec, update_config=config, labels=labels)
     return msgspec.structs.replace(service, spec=spec, update_status=None)
 
 

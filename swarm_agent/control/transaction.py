@@ -26,6 +26,7 @@ class KeyKind(StrEnum):
     SERVICE = "service"  # a service
     SLOT = "slot"  # a service; ``slot_key`` is the slot
     PREPARED = "prepared"  # a service with prepared tasks that wait to be started
+    RETRY = "retry"  # a service; ``slot_key`` is the id of a task whose back-off ends early
     REBALANCE = "rebalance"  # a service that is being rebalanced
     EVEN = "even"  # a service whose policy starts rebalancing
     DRAIN = "drain"  # a draining node
@@ -85,7 +86,8 @@ class Transaction:
         self._placing = 0  # approximate additional cost of placing them
         self.health: dict[str, Health] = {}  # by service id, computed once per pass
         self.updating: dict[str, set[int | str]] = {}  # by service id, a cache of ``update_budget``
-        self.unmet: dict[str, str] = {}  # by service id, the unmet dependency, computed once per pass
+        self.unmet: dict[str, str] = {}  # by revision id, the unmet dependency, computed once per pass
+        self.fallbacks: dict[str, str] = {}  # by revision id, the one that runs in its place; likewise
         self.last_join: int | None = None  # the latest ``Node.active_since``, computed once per pass
         self.for_health: list[Key] = []  # keys that wait until more tasks of their service run
         self._written: set[tuple[type[Record], str]] = set()

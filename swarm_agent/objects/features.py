@@ -75,6 +75,7 @@ LEVELS: dict[int, Level] = {
         (
             "conditions of nodes",
             "moving tasks off impaired nodes",
+            "whether a revision that depends on a job has run",
         ),
     ),
 }

@@ -262,6 +262,9 @@ class Revision(Record, frozen=True, kw_only=True, tag="revision"):
     contents: tuple[ContentRef, ...] = ()  # of secrets, then of configs, in the order of the references
     pre_start: PreStart | None = None
     singleton: bool = False  # never two tasks at once, even in a partition: they run under a lease
+    has_run: bool = (
+        False  # set when a task that ran is deleted; the only field that changes (feature level 6)
+    )
 
 
 class VirtualAddress(Part, frozen=True, kw_only=True):

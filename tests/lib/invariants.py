@@ -11,7 +11,7 @@ healthy task when it writes that a task that runs is to stop. So each promise is
 - what moves (a drain, a rebalance) is between in one slot of a service at a time, but where there is no other place for it;
 - ``volume-affinity: require``: no task is given to a node without the volume once somebody has been known for a while to hold it;
 - a slot that writes to a local volume changes its node only with a warning, or by an operator's choice;
-- ``depends-on``: nobody is started that waits for a job whose present run is not complete.
+- ``depends-on``: no revision runs for the first time while the present run of a job that it waits for is not complete.
 
 ``Decisions.watch`` a store, of each manager; ``trouble`` says what was broken first.
 """
@@ -20,6 +20,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from swarm_agent.control.revisions import same_but_placement
 from swarm_agent.objects import defaults, features
 from swarm_agent.objects.constraints import node_matches
 from swarm_agent.objects.enums import NodeState, TaskState
@@ -45,6 +46,7 @@ class Decisions:
             str, dict[SlotKey, Task]
         ] = {}  # service id -> slot -> the healthy task an update ended
         self._down: dict[str, None] = {}  # tasks that were made where nothing ran
+        self._ran: dict[str, dict[str, Revision]] = {}  # service id -> its revisions that have run, by id
         self._away: dict[str, int] = {}  # node id -> when it was last said to be down
         self._holders: dict[
             str, dict[str, int]
@@ -220,6 +222,11 @@ class Decisions:
     # --- what waits for others -----------------------------------------------------------------------------------------------
     def _started(self, store: Store, change: Change) -> None:
         task, before = change.new, change.old
+        ran, revision = self._ran.setdefault(task.service_id, {}), store.revisions.get(task.revision_id)
+        if revision is None:
+            return
+        if task.status.started_at and not task.iteration:
+            ran[revision.id] = revision
         if task.desired_state != TaskState.RUNNING or (
             before is not None and before.desired_state == TaskState.RUNNING
         ):
@@ -229,6 +236,8 @@ class Decisions:
             other = next(iter(store.services.by("name", wanted.service.lower())), None)
             if other is None or other.updated_at > store.now - KNOWN_NS:
                 continue  # it may have been begun anew while this was on its way
+            if any(same_but_placement(revision, one) for one in ran.values()):
+                continue
             if wanted.condition == "completed" and not _complete(store, other):
                 self._fail(f"{task.name} was started, and {wanted.service} is not complete")
 
@@ -242,7 +251,9 @@ def _runs(task: Task) -> bool:
 
 
 def _takes(node: Node | None) -> bool:
-    return node is not None and node.spec.availability == "active" and node.status.state != NodeState.DOWN
+    if node is None or node.blocking_condition is not None:
+        return False
+    return node.spec.availability == "active" and node.status.state != NodeState.DOWN
 
 
 def _ends_a_healthy_one(change: Change) -> bool:

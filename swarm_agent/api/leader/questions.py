@@ -16,6 +16,7 @@ from swarm_agent.control.diagnostics import mutes, resource_pressure, volumes
 from swarm_agent.control.diagnostics import trace as tracing
 from swarm_agent.control.diagnostics.explain import standing
 from swarm_agent.control.diagnostics.findings import Finding
+from swarm_agent.control.diagnostics.update_forecast import list_update_warnings
 from swarm_agent.control.plan import PlanStep, forecast
 from swarm_agent.control.transaction import Key, KeyKind
 from swarm_agent.http.server import HttpError, Response, json_response
@@ -53,7 +54,8 @@ async def plan(backend: Backend, command: PlanService) -> Response:
         after, revision = service_rows.updated(backend, store, now, spec, now.registry_auth)
     found = forecast(store, backend.controllers.memory, backend.now(), backend.new_id, [(after, revision)])
     steps = found[after.id]
-    warnings = volumes.list_warnings(store, after)
+    warnings = list_update_warnings(store, backend.controllers.usage, after, revision)
+    warnings += volumes.list_warnings(store, after)
     changes = service_diff(now.spec if now is not None else None, spec)
     if now is None:
         action = "create"

@@ -9,7 +9,7 @@ from swarm_agent.api.resolve import resolve
 from swarm_agent.control import takeover_guard
 from swarm_agent.control.admission import held, must_be_free, must_not_be_the_swarms
 from swarm_agent.control.diagnostics import volumes
-from swarm_agent.control.diagnostics.explain import updates_without_room
+from swarm_agent.control.diagnostics.update_forecast import list_update_warnings
 from swarm_agent.control.orchestrator import jobs
 from swarm_agent.control.orchestrator.dependencies import cycle
 from swarm_agent.control.orchestrator.update import going, is_unfinished
@@ -186,12 +186,13 @@ def acceptable(backend: Backend, view: View, spec: ServiceSpec, before: ServiceS
 
 def warnings(view: View, usage: ClusterUsage, service: Service) -> list[str]:
     """What the author of a service should know, though it is accepted."""
+    revision = view.revisions.get(service.revision_id)
     return (
         without_effect.in_service(service.spec)
         + name_servers.list_warnings(service.spec)
         + driver_options.list_attachment_warnings(service.spec.task_template, view.nodes.all())
         + held(view, service.spec)
-        + updates_without_room(view, usage, service)
+        + (list_update_warnings(view, usage, service, revision) if revision is not None else [])
         + volumes.list_warnings(view, service)
     )
 

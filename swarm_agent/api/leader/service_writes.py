@@ -16,6 +16,7 @@ from swarm_agent.api.leader.service_rows import (
 )
 from swarm_agent.api.leader.writes import must_be_free, write_spec, write_until
 from swarm_agent.api.resolve import resolve
+from swarm_agent.control.diagnostics.update_forecast import describe_obstacle
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.revisions import previous_of
 from swarm_agent.control.scheduler.usage import ClusterUsage
@@ -83,9 +84,12 @@ async def roll_back(backend: Backend, command: RollBackService) -> Response:
             raise FailedPrecondition(f"service {now.id} does not have a previous spec")
         return back_to(backend, backend.store, now, now.previous_spec, before, "manually requested rollback")
 
+    usage = backend.controllers.usage
     id_ = resolve(backend.store, Service, command.service).id
     await write_spec(backend, Service, id_, command.version, id_, change)
-    return json_response({"Warnings": None})
+    service = backend.store.services.get(id_)
+    obstacle = describe_obstacle(backend.store, usage, service) if service is not None else ""
+    return json_response({"Warnings": [obstacle] if obstacle else None})
 
 
 async def remove(backend: Backend, command: RemoveService) -> Response:

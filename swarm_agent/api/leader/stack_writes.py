@@ -78,6 +78,8 @@ class _Draft:
                 self.view.put(service)
         for given in spec.services:
             self._service(given)
+        for service, _ in self.services:  # only now, because one service may free what another needs
+            self.warnings += service_rows.warnings(self.view, self._backend.controllers.usage, service)
         noted = {(change["Kind"], change["Name"]) for change in self.changes}
         self.changes[:0] = [c for c in self._early if (c["Kind"], c["Name"]) not in noted]
         self._remember(msgspec.structs.replace(spec, services=tuple(self._given)))
@@ -175,7 +177,6 @@ class _Draft:
         if view.revisions.get(revision.id) is None:
             view.put(revision)
         view.put(service)
-        self.warnings += service_rows.warnings(view, backend.controllers.usage, service)
         self.services.append((service, revision))
 
     def _remember(self, spec: StackSpec) -> None:

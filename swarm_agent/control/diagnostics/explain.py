@@ -3,19 +3,24 @@ state of the nodes."""
 
 from __future__ import annotations
 
+from collections import defaultdict
 from typing import NamedTuple
 
 from swarm_agent.control.admission import held_ingress
 from swarm_agent.control.diagnostics import managed_volumes, volumes
+from swarm_agent.control.diagnostics.update_forecast import describe_obstacle
 from swarm_agent.control.orchestrator import dependencies, global_, jobs
 from swarm_agent.control.orchestrator.restart import ended_at, ran_long
-from swarm_agent.control.scheduler.feasibility import demand_of, preferences_of
-from swarm_agent.control.scheduler.rejections import ADDRESS, Explanation, explain, refusal_of
+from swarm_agent.control.orchestrator.retry import has_given_up, is_backing_off
+from swarm_agent.control.orchestrator.update import ROLLED_BACK_BECAUSE, is_unfinished
+from swarm_agent.control.scheduler.feasibility import demand_of, preferences_of, static_refusal
+from swarm_agent.control.scheduler.rejections import ADDRESS, Explanation, explain
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.scheduler.volume_affinity import choose_node
 from swarm_agent.control.tasks import at_work, draining, live, lost_node, moved_from
 from swarm_agent.control.work_queue import Quarantine
 from swarm_agent.objects import defaults
+from swarm_agent.objects.conditions import get_effect
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.options import options
@@ -56,7 +61,7 @@ def standing(
     for task in tasks:
         status = task.status
         settled = status.state == TaskState.RUNNING and not (task.failures and not ran_long(task, now))
-        if not live(task) or (settled and not task.reasons and not status.err):
+        if not live(task) or (settled and not task.reasons and not status.err and "; " not in status.message):
             continue
         if task.status.state == TaskState.COMPLETE:
             continue
@@ -66,6 +71,9 @@ def standing(
             notes.append(f"{found.fits} node{'' if found.fits == 1 else 's'} would accept it now")
         told.append(TaskReport(task, task.reasons if found is None else found.reasons, tuple(notes)))
     notes = _service(view, service, tasks, now)
+    if is_unfinished(service) and (obstacle := describe_obstacle(view, usage, service)):
+        notes.append(obstacle)
+    notes += _list_conditions(view, usage, tasks) + _offer_retry(view, service, tasks, now)
     if quarantine is not None:
         rest = max(0, quarantine.until - now) // defaults.SECOND * defaults.SECOND
         notes.insert(
@@ -108,7 +116,12 @@ def _service(view: View, service: Service, tasks: list[Task], now: int) -> list[
     status = service.update_status
     if status is not None and status.state == "rollback_completed":
         last = _newest([t for t in failed if t.revision_id != service.revision_id])
-        if last is not None:
+        if ROLLED_BACK_BECAUSE in status.message:
+            out.append(
+                f"the last update was rolled back because {status.message.partition(ROLLED_BACK_BECAUSE)[2]}"
+            )
+            last = None
+        elif last is not None:
             out.append("the last update was rolled back")
     elif status is not None and status.state != "completed":
         out.append(f"{status.state}: {status.message}")
@@ -116,6 +129,9 @@ def _service(view: View, service: Service, tasks: list[Task], now: int) -> list[
     waits = dependencies.unmet(view, service)
     if waits:
         out.append(waits)
+        failure = dependencies.describe_failure(view, service)
+        if failure and not any(failure in note for note in out):
+            out.append(failure)
     out += held_ingress(view, service)
     out += volumes.list_warnings(view, service)
     out += managed_volumes.list_notes(view, service, now)
@@ -194,7 +210,9 @@ def _job(service: Service, tasks: list[Task], now: int) -> list[str]:
 
 def _task(view: View, task: Task, now: int) -> list[str]:
     out = []
-    if task.desired_state == TaskState.READY and now < task.start_after:
+    if task.status.state == TaskState.RUNNING and (detail := task.status.message.partition("; ")[2]):
+        out.append(detail)
+    if is_backing_off(task, now):
         rest = (task.start_after - now) // defaults.SECOND * defaults.SECOND
         out.append(f"restart back-off: {duration_text(rest)} left")
     others = [
@@ -224,33 +242,33 @@ def _task(view: View, task: Task, now: int) -> list[str]:
     return out
 
 
-def updates_without_room(view: View, usage: ClusterUsage, service: Service) -> list[str]:
-    """A warning if no node would take the new task of an update: it starts before the old one stops, and both need the same host-mode port."""
-    spec = service.spec
-    ports = [
-        str(p.published_port)
-        for p in (spec.endpoint_spec and spec.endpoint_spec.ports) or ()
-        if defaults.publish_mode(p) == "host" and p.published_port
+def _list_conditions(view: View, usage: ClusterUsage, tasks: list[Task]) -> list[str]:
+    """The conditions of nodes that have a task of the service, or that would accept a pending one."""
+    relevant = {task.node_id for task in tasks if not task.status.state.terminal}
+    impaired = [node for node in usage.rows.values() if node.conditions and not lost_node(node)]
+    pending = {(t.revision_id, t.preset) for t in tasks if at_work(t) and not t.node_id} if impaired else ()
+    for revision_id, preset in pending:
+        if (revision := view.revisions.get(revision_id)) is not None:
+            requirements = demand_of(revision, view)
+            suitable = (n for n in impaired if n.blocking_condition and not static_refusal(requirements, n))
+            relevant.update(node.id for node in suitable if preset in ("", node.id))
+    return [
+        f"node {node.description.hostname or node.id} has the condition {one.type}: {one.message}"
+        for node in sorted(impaired, key=lambda node: node.description.hostname)
+        if node.id in relevant
+        for one in node.conditions
+        if not get_effect(one).blocks_manager
     ]
-    revision = view.revisions.get(service.revision_id)
-    first = defaults.update(spec.update_config).order == "start-first" and not options(spec.labels).singleton
-    if not ports or not first or defaults.is_job(spec) or revision is None:
-        return []
-    requirements = demand_of(revision, view)
-    preferences = preferences_of(revision, service, view, usage)
-    suitable = {t.node_id for t in view.tasks.by("service", service.id) if t.node_id and live(t)}
-    suitable |= {
-        node.id for node in usage.rows.values() if not refusal_of(usage, requirements, preferences, node)
-    }
-    stays = defaults.is_global(spec) or any(view.volume_claims.by("service", spec.name))
-    if not stays and len(suitable) > defaults.replicas(spec):
-        return []
-    which = f"port{'s' if len(ports) > 1 else ''} {' and '.join(ports)}"
-    said = (
-        f"updates will fail: with order start-first, the new task needs a node on which host-mode {which} "
-        "is free while the old one still runs, and there is none. Use order stop-first, or fewer replicas than nodes"
-    )
-    return [said]
+
+
+def _offer_retry(view: View, service: Service, tasks: list[Task], now: int) -> list[str]:
+    slots: defaultdict[int | str, list[Task]] = defaultdict(list)
+    for task in tasks:
+        slots[task.slot_key].append(task)
+    waiting = any(is_backing_off(task, now) for task in tasks)
+    if waiting or any(has_given_up(view, service, slot) for slot in slots.values()):
+        return [f"once the cause is fixed, retry without waiting: swarmctl retry {service.spec.name}"]
+    return []
 
 
 def history(view: View, task: Task) -> tuple[HistoryEntry, ...]:
@@ -272,6 +290,8 @@ _CAUSES = {
     "node down": "created because the previous task's node was lost",
     "node removed": "created because the previous task's node was removed",
     "drain": "created because the previous task's node is being drained",
+    "unplaced": "created by an update, and had to wait for a node",
+    "retry": "created by swarmctl retry",
     "rebalance": "created to rebalance the service",
     "volume": "created to switch to another copy of its volume",
     "volume operation": "created because an operation on its volume stopped the previous task",

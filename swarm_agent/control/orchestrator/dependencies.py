@@ -1,34 +1,52 @@
-"""Dependencies: what a service waits for before its tasks are started (label ``swarm-agent.depends-on``)."""
+"""Dependencies: what a service waits for before its tasks are started (label ``swarm-agent.depends-on``).
+
+``healthy`` and ``started`` apply to every task. ``completed`` applies only to revisions that have never run,
+and to every run of a job. While it holds a revision back, the service is reconciled with the one that serves.
+"""
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
 from swarm_agent.control.names import meant, named_service
-from swarm_agent.control.tasks import live
+from swarm_agent.control.orchestrator.restart import ended_at, restart
+from swarm_agent.control.revisions import same_but_placement
+from swarm_agent.control.tasks import at_work, live
 from swarm_agent.control.transaction import Transaction
-from swarm_agent.objects import defaults
+from swarm_agent.objects import defaults, features
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.options import Dependency, options
-from swarm_agent.objects.records import Service
+from swarm_agent.objects.records import Revision, Service, Task
+from swarm_agent.objects.specs import STACK_LABEL
 from swarm_agent.store import View
 
+SETTLE = 10 * defaults.SECOND  # how long ``docker stack deploy`` may take to update a job after its dependent
 
-def waits(p: Transaction, service: Service) -> str:
-    """As :func:`unmet`, but computed once per pass."""
-    found = p.unmet.get(service.id)
+
+def waits(p: Transaction, service: Service, task: Task) -> str:
+    """As :func:`unmet` for the task's revision, but computed once per pass."""
+    found = p.unmet.get(task.revision_id)
     if found is None:
-        found = p.unmet[service.id] = unmet(p.view, service)
-        for wanted in options(service.spec.labels).depends_on:
-            other = named_service(p.view, service, wanted.service)
-            if other is not None:
-                p.charge(sum(1 for _ in p.view.tasks.by("service", other.id)))
+        found = p.unmet[task.revision_id] = unmet(p.view, service, task.revision_id)
+        _charge(p, service)
     return found
 
 
-def unmet(view: View, service: Service) -> str:
-    """The first condition that is not met, as a message; "" if all are."""
+def _charge(p: Transaction, service: Service) -> None:
+    for wanted in options(service.spec.labels).depends_on:
+        other = named_service(p.view, service, wanted.service)
+        if other is not None:
+            p.charge(p.view.tasks.base.count("service", other.id))
+
+
+def unmet(view: View, service: Service, revision_id: str = "") -> str:
+    """The first condition that a revision, by default the current one, waits for, as a message; "" if none."""
     for wanted in options(service.spec.labels).depends_on:
         why = _unmet(view, service, wanted)
-        if why:
+        if why and (wanted.condition != "completed" or _is_gated(view, service, revision_id)):
             return why
     return ""
 
@@ -39,7 +57,8 @@ def _unmet(view: View, service: Service, wanted: Dependency) -> str:
         return f"waits for service {wanted.service}, which does not exist"
     tasks = view.tasks.by("service", other.id)
     if wanted.condition == "completed":
-        return "" if completed(view, other) else f"waits for service {other.spec.name} to complete"
+        met = completed(view, other) and not _was_rolled_back(other, service)
+        return "" if met else f"waits for service {other.spec.name} to complete"
     if wanted.condition == "healthy":
         met = any(t.status.state == TaskState.RUNNING and live(t) for t in tasks)
         return "" if met else f"waits for service {other.spec.name} to be healthy"
@@ -49,17 +68,152 @@ def _unmet(view: View, service: Service, wanted: Dependency) -> str:
 
 
 def completed(view: View, service: Service) -> bool:
-    """Whether the current run of a job, or every task of a service, has completed."""
-    tasks = list(view.tasks.by("service", service.id))
-    iteration = service.job.iteration if service.job is not None else 0
-    done = {t.slot_key for t in tasks if t.status.state == TaskState.COMPLETE and t.iteration == iteration}
+    """Whether the current run of a job, or every task of a service, has completed with the current spec."""
+    tasks = _list_current(view, service)
+    done = {t.slot_key for t in tasks if t.status.state == TaskState.COMPLETE}
     if service.spec.mode.global_job is not None:
-        return bool(done) and done >= {t.slot_key for t in tasks if t.iteration == iteration}
+        return bool(done) and done >= {t.slot_key for t in tasks}
     if service.spec.mode.replicated_job is not None:
         return len(done) >= defaults.job(service.spec).total
     return bool(tasks) and len(done) >= defaults.replicas(service.spec)
 
 
+def _list_current(view: View, service: Service) -> list[Task]:
+    iteration = service.job.iteration if service.job is not None else 0
+    revisions = {revision.id for revision in _list_equivalent(view, service, service.revision_id)}
+    tasks = view.tasks.by("service", service.id)
+    return [t for t in tasks if t.iteration == iteration and t.revision_id in revisions]
+
+
+def _list_equivalent(view: View, service: Service, revision_id: str) -> list[Revision]:
+    """Return a revision and those that differ from it only in placement."""
+    own = view.revisions.get(revision_id)
+    return [r for r in view.revisions.by("service", service.id) if own and same_but_placement(own, r)]
+
+
+# --- revisions that have never run ---------------------------------------------------------------------------
+def _list_awaited(service: Service) -> list[Dependency]:
+    return [wanted for wanted in options(service.spec.labels).depends_on if wanted.condition == "completed"]
+
+
+def _resolve_awaited(view: View, service: Service) -> Iterator[Service]:
+    return filter(None, (named_service(view, service, one.service) for one in _list_awaited(service)))
+
+
+def _has_run(task: Task) -> bool:
+    return bool(task.status.started_at) or task.status.state in (TaskState.RUNNING, TaskState.COMPLETE)
+
+
+def _is_gated(view: View, service: Service, revision_id: str = "") -> bool:
+    """Return whether the condition ``completed`` applies to a revision."""
+    if defaults.is_job(service.spec):
+        return True
+    revisions = _list_equivalent(view, service, revision_id or service.revision_id)
+    if any(revision.has_run for revision in revisions):
+        return False
+    ids = {revision.id for revision in revisions}
+    return not any(t.revision_id in ids and _has_run(t) for t in view.tasks.by("service", service.id))
+
+
+def record_run(p: Transaction, task: Task) -> None:
+    """Store with its revision that a task has run. Call this before the task is deleted."""
+    service, revision = p.view.services.get(task.service_id), p.view.revisions.get(task.revision_id)
+    if service is None or revision is None or revision.has_run or not _has_run(task):
+        return
+    cluster = p.view.cluster
+    if _list_awaited(service) and cluster is not None and cluster.feature_level >= features.LEVEL_6:
+        p.put(replace(revision, has_run=True))
+
+
+def apply_fallback(p: Transaction, service: Service) -> Service:
+    """Return the service with the revision that serves while the current one waits for a job, or else unchanged.
+
+    The result is for decisions about tasks and must not be stored.
+    """
+    if not _list_awaited(service) or defaults.is_job(service.spec):
+        return service
+    if service.revision_id not in p.fallbacks:
+        p.fallbacks[service.revision_id] = _find_fallback(p, service)
+    revision = p.view.revisions.get(p.fallbacks[service.revision_id])
+    if revision is None:
+        return service
+    spec = replace(service.spec, task_template=revision.template)
+    return replace(service, spec=spec, revision_id=revision.id, update_status=None)
+
+
+def _find_fallback(p: Transaction, service: Service) -> str:
+    view = p.view
+    _charge(p, service)
+    waiting = any(_unmet(view, service, wanted) for wanted in _list_awaited(service))
+    if not (waiting or p.now < get_settle_time(view, service, p.now)) or not _is_gated(view, service):
+        return ""
+    tasks = list(view.tasks.by("service", service.id))
+    p.charge(len(tasks))
+    ran = {task.revision_id for task in tasks if _has_run(task)}
+    serving = Counter(task.revision_id for task in tasks if live(task))
+    best = max(
+        (r for r in view.revisions.by("service", service.id) if r.has_run or r.id in ran),
+        key=lambda r: (serving[r.id], r.id == service.previous_revision_id, r.created_at, r.id),
+        default=None,
+    )
+    return "" if best is None else best.id
+
+
+def get_settle_time(view: View, service: Service, now: int) -> int:
+    """Return until when an update distrusts the result of its jobs' earlier runs; 0 if it need not.
+
+    ``docker stack deploy`` updates one service at a time, in any order, so a job's update may still follow.
+    """
+    name = service.spec.labels.get(STACK_LABEL)
+    began = now if service.update_status is None else service.update_status.started_at
+    if not name or now >= began + SETTLE:
+        return 0
+    stack = view.stacks.get(name)
+    if stack is not None and stack.version >= service.spec_version:
+        return 0  # swarmctl deployed all services at once
+    for other in _resolve_awaited(view, service):
+        tasks = _list_current(view, other)
+        if tasks and all(task.status.state.terminal and ended_at(task) <= began for task in tasks):
+            return began + SETTLE
+    return 0
+
+
+def describe_failure(view: View, service: Service) -> str:
+    """Name a job that the current revision waits for and that has failed for good; "" if there is none."""
+    for other in _resolve_awaited(view, service):
+        failure = ""
+        if _was_rolled_back(other, service):
+            failure = "was rolled back"
+        elif not completed(view, other) and (task := _find_final_failure(view, other)):
+            failure = f"failed in task {task.id}: {task.status.err or task.status.message}"
+        if failure and _is_gated(view, service):
+            return f"service {other.spec.name}, which has to complete first, {failure}"
+    return ""
+
+
+def _was_rolled_back(other: Service, dependent: Service) -> bool:
+    """Return whether ``other`` was rolled back during the dependent's update, which its old result must not release."""
+    theirs, ours = other.update_status, dependent.update_status
+    if theirs is None or ours is None:
+        return False
+    return theirs.state.startswith("rollback") and theirs.started_at >= ours.started_at
+
+
+def _find_final_failure(view: View, service: Service) -> Task | None:
+    slots: defaultdict[int | str, list[Task]] = defaultdict(list)
+    for task in _list_current(view, service):
+        slots[task.slot_key].append(task)
+    for tasks in slots.values():
+        if any(at_work(task) or task.status.state == TaskState.COMPLETE for task in tasks):
+            continue
+        last = max(tasks, key=lambda task: (task.created_at, task.attempt))
+        failed = last.status.state in (TaskState.FAILED, TaskState.REJECTED)
+        if failed and restart(service, last, tasks, 0) is None:
+            return last
+    return None
+
+
+# --- cycles ----------------------------------------------------------------------------------------------------
 def cycle(view: View, service: Service) -> list[str]:
     """The dependency cycle that ``service`` would close, as service names beginning and ending with its own; empty if there is none."""
     path: list[str] = []

@@ -12,10 +12,11 @@ from typing import NamedTuple
 from swarm_agent.objects import defaults
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.options import RESTART_MAX_DELAY, options
-from swarm_agent.objects.records import ENFORCED, Service, Task
+from swarm_agent.objects.records import ENFORCED, NODE_FAULT, Service, Task
 
 STABLE = 60 * defaults.SECOND  # a task that ran this long is not in a crash loop
 FIRST_DOUBLED = defaults.SECOND // 2  # the delay to double if the policy has none
+NODE_FAULT_DELAY = defaults.SECOND  # at least, so that a failing node cannot cause a busy loop
 JITTER = 0.1  # share of the delay that is subtracted at most
 
 
@@ -33,14 +34,17 @@ def restart(service: Service, task: Task, tasks: list[Task], now: int) -> Planne
         return None
     if not _is_of_this_run(service, task):
         failures = 0  # what changed may have been the reason
-    elif task.status.message == ENFORCED:
+    elif task.status.message in (ENFORCED, NODE_FAULT):
         failures = task.failures  # its node changed, which is not a failure of the task
     else:
         failures = 1 if ran_long(task, ended_at(task)) else task.failures + 1
+    ended = min(max(ended_at(task), task.start_after), now)
+    if task.status.message == NODE_FAULT:
+        crashed = task.status.started_at and task.status.state != TaskState.SHUTDOWN
+        rest = delay(service, task.slot_key, 0) if crashed else 0
+        return PlannedRestart(ended + max(rest, NODE_FAULT_DELAY), attempt_of(service, task, 0), failures)
     return PlannedRestart(
-        min(max(ended_at(task), task.start_after), now) + delay(service, task.slot_key, failures),
-        attempt_of(service, task, 1),
-        failures,
+        ended + delay(service, task.slot_key, failures), attempt_of(service, task, 1), failures
     )
 
 
@@ -83,17 +87,20 @@ def _is_of_this_run(service: Service, task: Task) -> bool:
 
 def _may(service: Service, task: Task, tasks: list[Task]) -> bool:
     policy = defaults.restart(service.spec.task_template)
+    node_fault = task.status.message == NODE_FAULT
+    if node_fault and not task.status.started_at:
+        return True  # it never ran, so the next task is no restart
     on_failure = policy.condition == "on-failure" or defaults.is_job(service.spec)
     if policy.condition == "none" or (on_failure and task.status.state == TaskState.COMPLETE):
         return False
-    if not policy.max_attempts or task.revision_id != service.revision_id:
+    if node_fault or not policy.max_attempts or task.revision_id != service.revision_id:
         return True
     if not policy.window:
         return task.attempt < policy.max_attempts
     ended = ended_at(task)
-    recent = [
-        t
+    recent = {  # tasks that lost their node share an attempt with their successors
+        t.attempt
         for t in tasks
         if t.revision_id == task.revision_id and t.attempt and ended - policy.window < t.created_at <= ended
-    ]
+    }
     return len(recent) < policy.max_attempts

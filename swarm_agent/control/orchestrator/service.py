@@ -13,7 +13,7 @@ from swarm_agent.control.orchestrator.slot import is_current, reconcile_tasks
 from swarm_agent.control.orchestrator.slot_index import PORTION, survey
 from swarm_agent.control.orchestrator.task_reaper import forget_removed, reap_revisions, reap_slot
 from swarm_agent.control.orchestrator.update import going
-from swarm_agent.control.tasks import aim, live, moved_on, same_for_tasks, shifted
+from swarm_agent.control.tasks import aim, at_work, live, make, moved_on, same_for_tasks, shifted
 from swarm_agent.control.transaction import SETTLING, Key, KeyKind, Transaction
 from swarm_agent.objects import defaults
 from swarm_agent.objects.enums import TaskState
@@ -200,7 +200,8 @@ class PreparedTaskController(PerServiceController):
         self._note(change.old, change.new)
         if _asks_anew(change):
             yield self._anew(change.row.id)
-        if change.old is None or change.new is None:
+        old, new = change.old, change.new
+        if old is None or new is None or (old.revision_id, old.job) != (new.revision_id, new.job):
             yield from self._dependents_of(change.row)
 
     def _dependents_of(self, service: Service) -> list[Key]:
@@ -208,7 +209,8 @@ class PreparedTaskController(PerServiceController):
         stack = service.spec.labels.get(STACK_LABEL, "").lower()
         short = name.removeprefix(f"{stack}_") if stack else name
         found = self._dependents.get(name, set()) | self._dependents.get(short, set())
-        return [self._anew(id_) for id_ in sorted(found)]
+        updating = (s for s in map(self.store.services.get, sorted(found)) if s is not None and going(s))
+        return [*map(self._anew, sorted(found)), *(Key(KeyKind.SERVICE, s.id) for s in updating)]
 
     def again(self, subject: Key) -> Iterable[Key]:
         return (self._anew(subject.id),) if subject.kind == KeyKind.SERVICE else ()
@@ -251,13 +253,14 @@ def _asks_anew(change: Change) -> bool:
 
 def reconcile_service(p: Transaction, service_id: str) -> None:
     """Reconcile a service with its spec: slots, scale, update, history."""
-    service = p.view.services.get(service_id)
-    if service is None:
+    stored = p.view.services.get(service_id)
+    if stored is None:
         _remove_all(p, service_id)
         return
-    if defaults.is_job(service.spec):
-        jobs.reconcile(p, service)
+    if defaults.is_job(stored.spec):
+        jobs.reconcile(p, stored)
         return
+    service = dependencies.apply_fallback(p, stored)
     seen = survey(p, service)
     if seen is None:
         p.more(Key(KeyKind.SERVICE, service.id))
@@ -281,7 +284,13 @@ def reconcile_service(p: Transaction, service_id: str) -> None:
                 return
     else:
         replicated.scale(p, service, seen)
-    handed = update.advance(p, service, seen)
+    handed = []
+    if service is not stored:
+        update.await_jobs(p, stored)
+    elif going(service) and dependencies.describe_failure(p.view, service):  # no revision has run yet
+        update.await_jobs(p, service)
+    else:
+        handed = update.advance(p, service, seen)
     unread = seen.waiting.union(later)  # waiting slots have no history to delete
     for slot_key in dict.fromkeys([*sorted(seen.open.keys() - unread), *handed]):
         reap_slot(p, service, p.at(service.id, slot_key))
@@ -291,7 +300,7 @@ def reconcile_prepared(p: Transaction, service_id: str, ids: list[str], since: i
     """Queue every slot in which a task waits to be started or to take over, as no other event may trigger this. ``ids``: the tasks to check; returns
     those that are left for the next pass. Slots whose tasks have changed after the index ``since`` were queued for that."""
     service = p.view.services.get(service_id)
-    waits = dependencies.waits(p, service) if service is not None else ""
+    held = service is not None and dependencies.apply_fallback(p, service) is not service
     for number, id_ in enumerate(ids):
         if number >= PORTION and p.cost >= p.most_cost:
             return ids[number:]
@@ -301,7 +310,8 @@ def reconcile_prepared(p: Transaction, service_id: str, ids: list[str], since: i
             continue
         if task.desired_state == TaskState.READY:
             # a task that already shows this reason needs nothing
-            asked = not (waits and any(r.text == waits for r in task.reasons))
+            waits = dependencies.waits(p, service, task) if service is not None else ""
+            asked = held or not (waits and any(r.text == waits for r in task.reasons))
         else:
             beside = [t for t in p.at(service_id, task.slot_key) if live(t)]
             asked = len(beside) > 1 and all(t.version <= since for t in beside)
@@ -314,13 +324,17 @@ def reconcile_prepared(p: Transaction, service_id: str, ids: list[str], since: i
 
 def reconcile_slot(p: Transaction, service_id: str, slot_key: int | str) -> None:
     """Reconcile one slot after a change of its tasks or node. During an update, the service as a whole is queued separately."""
-    service = p.view.services.get(service_id)
+    stored = p.view.services.get(service_id)
     tasks = p.at(service_id, slot_key)
     p.charge(SETTLING + len(tasks))
-    if service is None:
+    if stored is None:
         for task in tasks:
             forget_removed(p, aim(p, task, TaskState.REMOVE))
         return
+    service = dependencies.apply_fallback(p, stored)
+    if service is not stored:
+        _withdraw(p, service, slot_key)
+        tasks = p.at(service_id, slot_key)
     after = reconcile_tasks(p, service, slot_key, tasks)
     if isinstance(slot_key, str) and not jobs.waits_for_its_time(service):
         global_.fill(p, service, slot_key)
@@ -328,6 +342,14 @@ def reconcile_slot(p: Transaction, service_id: str, slot_key: int | str) -> None
             p.more(Key(KeyKind.SERVICE, service_id))  # the update skipped it while its node took no new tasks
         after = p.at(service_id, slot_key)
     reap_slot(p, service, after)
+
+
+def _withdraw(p: Transaction, serving: Service, slot_key: int | str) -> None:
+    """Replace a slot's only task with one of the serving revision, if it is prepared for one that is held back."""
+    tasks = [task for task in p.at(serving.id, slot_key) if at_work(task)]
+    if len(tasks) == 1 and tasks[0].desired_state == TaskState.READY and not is_current(p, serving, tasks[0]):
+        aim(p, tasks[0], TaskState.SHUTDOWN)
+        make(p, serving, slot_key, ready=True, cause="restart", start_after=tasks[0].start_after)
 
 
 def _remove_all(p: Transaction, service_id: str) -> None:

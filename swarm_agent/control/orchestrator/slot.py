@@ -15,8 +15,8 @@ from swarm_agent.control.orchestrator.constraint_enforcer import misplaced
 from swarm_agent.control.orchestrator.restart import attempt_of, ended_at, restart
 from swarm_agent.control.orchestrator.update_budget import claim_turn
 from swarm_agent.control.revisions import same_but_placement
+from swarm_agent.control.scheduler.capacity import fits_only_without
 from swarm_agent.control.scheduler.rejections import ADDRESS
-from swarm_agent.control.scheduler.usage import takes_tasks
 from swarm_agent.control.tasks import (
     MINUTE,
     aim,
@@ -30,7 +30,7 @@ from swarm_agent.control.tasks import (
     observe,
     stopped,
 )
-from swarm_agent.control.transaction import Health, Key, KeyKind, Transaction
+from swarm_agent.control.transaction import PLACING, Health, Key, KeyKind, Transaction
 from swarm_agent.objects import defaults, features
 from swarm_agent.objects.constraints import node_matches
 from swarm_agent.objects.enums import TaskState
@@ -283,28 +283,23 @@ def _may_take_over(p: Transaction, service: Service, new: Task, old: list[Task])
     impossible task does not cost a running one; or if no node accepts it because of the old tasks."""
     if new.status.state >= TaskState.RUNNING:
         return True
-    if starts_first(service, new) or dependencies.waits(p, service):
+    if starts_first(service, new) or dependencies.waits(p, service, new):
         return False
     if new.desired_state != TaskState.READY:  # it was to start first, until the order was changed
-        return _blocked(p, service, new, old)
+        return is_blocked_by(p, service, new, old)
     return p.now >= new.start_after and (
-        new.status.state >= TaskState.READY or _blocked(p, service, new, old)
+        new.status.state >= TaskState.READY or is_blocked_by(p, service, new, old)
     )
 
 
-def _blocked(p: Transaction, service: Service, new: Task, old: list[Task]) -> bool:
-    """Whether stopping the old tasks may make room for a pending new one. Only resources on nodes that take tasks help."""
-    if new.status.state != TaskState.PENDING:
+def is_blocked_by(p: Transaction, service: Service, new: Task, old: list[Task]) -> bool:
+    """Return whether a pending new task would get a node if the old tasks were stopped."""
+    if new.status.state != TaskState.PENDING or not old:
         return False
-    codes = {r.code for r in new.reasons}
-    if ADDRESS in codes:
-        return True
-    if "affinity" in codes and keeps_apart_from_itself(service):
-        codes |= FREED_BY_THE_OLD
-    if codes.isdisjoint(FREED_BY_THE_OLD):
+    if not any(r.code in FREED_BY_THE_OLD or r.code == "affinity" for r in new.reasons):
         return False
-    nodes = (p.view.nodes.get(t.node_id) for t in old if t.node_id)
-    return any(node is not None and takes_tasks(node) for node in nodes)
+    p.charge(PLACING)
+    return fits_only_without(p.view, p.usage, service, new, old)
 
 
 def keeps_apart_from_itself(service: Service) -> bool:
@@ -412,7 +407,7 @@ def _start(p: Transaction, service: Service, task: Task, tasks: list[Task]) -> N
         live(t) and t.desired_state != TaskState.READY and not t.status.state.terminal for t in others
     ):
         return
-    waits = dependencies.waits(p, service)
+    waits = dependencies.waits(p, service, task)
     _say_waiting(p, task, waits)
     if waits:
         return

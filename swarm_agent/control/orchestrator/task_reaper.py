@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from swarm_agent.control.orchestrator.dependencies import record_run
 from swarm_agent.control.orchestrator.slot import newest
 from swarm_agent.control.tasks import live
 from swarm_agent.control.transaction import Transaction
@@ -30,6 +31,7 @@ def reap_slot(p: Transaction, service: Service | None, tasks: list[Task]) -> Non
     history = [t for t in kept if t is not last and _is_history(service, t)]
     history.sort(key=lambda t: (t.status.timestamp, t.created_at))
     for task in history[: len(kept) - limit]:
+        record_run(p, task)
         p.delete(task)
 
 
@@ -62,6 +64,7 @@ def forget_removed(p: Transaction, task: Task) -> bool:
         return False
     never_ran = not task.node_id
     if never_ran or task.status.state.terminal or p.view.nodes.get(task.node_id) is None:
+        record_run(p, task)
         p.delete(task)
         return True
     return False

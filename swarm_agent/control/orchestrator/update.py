@@ -11,9 +11,10 @@ from collections.abc import Collection, Mapping
 import msgspec
 
 from swarm_agent.control.admission import must_be_free
-from swarm_agent.control.orchestrator import global_
+from swarm_agent.control.orchestrator import dependencies, global_
 from swarm_agent.control.orchestrator.slot import decisive, given_up, keeps_apart_from_itself
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
+from swarm_agent.control.orchestrator.update_placement import UNPLACED, classify_unplaced, describe_unplaced
 from swarm_agent.control.orchestrator.update_progress import (
     PAUSED,
     Rules,
@@ -21,7 +22,6 @@ from swarm_agent.control.orchestrator.update_progress import (
     SlotProgress,
     Touched,
     ended_by_itself,
-    lacks_port,
 )
 from swarm_agent.control.references import dealt_with, must_be_kept
 from swarm_agent.control.revisions import previous_of
@@ -35,6 +35,7 @@ from swarm_agent.objects.options import options
 from swarm_agent.objects.records import Revision, Service, Task, UpdateStatus
 
 GOING = ("updating", "rollback_started")
+ROLLED_BACK_BECAUSE = "update rolled back because "
 
 
 def going(service: Service) -> bool:
@@ -59,15 +60,16 @@ def advance(p: Transaction, service: Service, seen: SlotIndex) -> list[int | str
         older = {n: t for n, t in older.items() if _open_to_it(p, service, n)}
     dirty = {s.number: s.old for s in open_ if s.dirty}
     if not going(service):
-        if not dirty and not older:
+        resumed = status is None and any(s.old and any(not t.node_id for t in s.kept) for s in open_)
+        if not dirty and not older and not resumed:
             return []
-        status = UpdateStatus(state="updating", message="update in progress", started_at=p.now)
-        service = _say(p, service, status)
+        service = _begin(p, service)
+        status = service.update_status
         rules.since = p.now
         open_ = _open_slots(p, service, seen, rules)
-    if rules.config.order == "start-first":
-        _give_up_crowded(p, service, rules, open_)
-    touched = Touched(open_, _settled(p, seen, rules), rules, p.now)
+    settled = _settled(p, seen, rules)
+    unplaced = classify_unplaced(p, service, rules, seen, open_, settled)
+    touched = Touched(open_, settled, unplaced, rules, p.now)
     p.charge(len(open_) // 2 + len(older) // 64)
     if touched.patience:
         p.wake(Key(KeyKind.SERVICE, service.id), touched.patience)
@@ -75,9 +77,39 @@ def advance(p: Transaction, service: Service, seen: SlotIndex) -> list[int | str
         return []
     if dirty or older:
         return _hand_out(p, service, rules, touched, dirty, older, seen)
-    if not any(s.old and s.kept and s.failure(p.now) is None for s in open_):
+    if not any(
+        s.old and s.kept and s.failure(p.now) is None for s in open_ if s.number not in unplaced.failed
+    ):
         _complete(p, service, status, rules, touched)
     return []
+
+
+def _begin(p: Transaction, service: Service) -> Service:
+    return _say(p, service, UpdateStatus(state="updating", message="update in progress", started_at=p.now))
+
+
+def await_jobs(p: Transaction, service: Service) -> None:
+    """Run in place of :func:`advance` while the new revision waits for a job: fail the update if the job fails."""
+    if service.update_status is None:
+        service = _begin(p, service)
+    status = service.update_status
+    if status is None or not going(service):
+        return
+    key, rules = Key(KeyKind.SERVICE, service.id), Rules(service, p.now)
+    if p.now < (until := dependencies.get_settle_time(p.view, service, p.now)):
+        p.wake(key, until)
+        return
+    if rules.config.failure_action == "continue":
+        return
+    if failure := dependencies.describe_failure(p.view, service):
+        _fail(p, service, status, rules, f"because {failure}")
+    elif rules.deadline and (waits := dependencies.unmet(p.view, service)):
+        if p.now < status.started_at + rules.deadline:
+            p.wake(key, status.started_at + rules.deadline)
+        else:
+            _fail(
+                p, service, status, rules, f"because it still {waits} after {duration_text(rules.deadline)}"
+            )
 
 
 def _open_slots(p: Transaction, service: Service, seen: SlotIndex, rules: Rules) -> list[SlotProgress]:
@@ -92,25 +124,6 @@ def _open_slots(p: Transaction, service: Service, seen: SlotIndex, rules: Rules)
                 takes_part = _counts(service, tasks, seen, rules.since) and _open_to_it(p, service, n)
                 steps[n] = SlotProgress(n, tasks, seen, rules, p.now) if takes_part else None
     return [step for step in steps.values() if step is not None]
-
-
-def _give_up_crowded(p: Transaction, service: Service, rules: Rules, slots: list[SlotProgress]) -> None:
-    """Let new tasks fail that wait for the host-mode port of the very task they replace: with start-first, that one stays. As long as any task of
-    the service is about to start or stop, there may be room for them soon."""
-    crowded = [(s, t.status.timestamp + rules.config.monitor) for s in slots if (t := s.crowded_out())]
-    if not crowded:
-        return
-    due = max(at for _, at in crowded)
-    if due <= p.now:
-        rows = [
-            t for t in p.view.tasks.by("service", service.id) if t.node_id and not t.status.state.terminal
-        ]
-        p.charge(len(rows) // 8)
-        if all(live(t) and t.status.state == TaskState.RUNNING for t in rows):
-            for slot, at in crowded:
-                slot.stalled_at = at
-            return
-    p.wake(Key(KeyKind.SERVICE, service.id), max(due, p.now + defaults.SECOND))
 
 
 def _settled(p: Transaction, seen: SlotIndex, rules: Rules) -> Settled:
@@ -140,7 +153,10 @@ def _counts(service: Service, tasks: list[Task], seen: SlotIndex, since: int) ->
 
 def _open_to_it(p: Transaction, service: Service, slot_key: int | str) -> bool:
     """Whether a slot may get a new task: in global modes, its node must be eligible and take new tasks."""
-    return not isinstance(slot_key, str) or global_.gets(service, p.view.nodes.get(slot_key))
+    if not isinstance(slot_key, str):
+        return True
+    node = p.view.nodes.get(slot_key)
+    return node is not None and global_.gets(service, node) and node.blocking_condition is None
 
 
 def _stopped(
@@ -154,11 +170,17 @@ def _stopped(
         return False
     task = touched.failed[-1]
     cause = f"due to failure or early termination of task {task.id}"
-    if lacks_port(task):
-        cause = f"because no node takes task {task.id} beside the one it replaces: {task.status.err}"
+    if task.status.state == TaskState.PENDING:
+        cause = f"because {describe_unplaced(p, service, task)}"
     elif not task.status.state.terminal:
         cause = f"because task {task.id} made no progress within {duration_text(rules.deadline)}"
-    if config.failure_action == "rollback" and not rules.back:
+    _fail(p, service, status, rules, cause)
+    return True
+
+
+def _fail(p: Transaction, service: Service, status: UpdateStatus, rules: Rules, cause: str) -> None:
+    """Roll the update back if its failure action asks for that and it is possible; otherwise pause it."""
+    if rules.config.failure_action == "rollback" and not rules.back:
         before = previous_of(p.view, service)
         if before is not None and service.previous_spec is not None:
             try:
@@ -169,11 +191,10 @@ def _stopped(
                 cause = f"{cause}, and cannot be rolled back: {err}"
             else:
                 _roll_back(p, service, before, cause)
-                return True
+                return
     word = "rollback" if rules.back else "update"
     state = "rollback_paused" if rules.back else "paused"
     _say(p, service, msgspec.structs.replace(status, state=state, message=f"{word} paused {cause}"))
-    return True
 
 
 def _roll_back(p: Transaction, service: Service, before: Revision, cause: str) -> None:
@@ -239,7 +260,8 @@ def _hand_out(
         for old in leaving if not strict else ():
             if old.node_id:
                 p.discount(old)
-        make(p, service, number, ready=not first or not leaving, cause="update")
+        cause = UNPLACED if leaving and not any(old.node_id for old in leaving) else "update"
+        make(p, service, number, ready=not first or not leaving, cause=cause)
         p.updating.pop(service.id, None)
     return numbers
 
@@ -258,11 +280,10 @@ def _complete(
         return
     word = "rollback" if rules.back else "update"
     state = "rollback_completed" if rules.back else "completed"
-    _say(
-        p,
-        service,
-        msgspec.structs.replace(status, state=state, message=f"{word} completed", completed_at=p.now),
-    )
+    message = f"{word} completed"
+    if status.message.startswith(ROLLED_BACK_BECAUSE):  # no failed task remains to show the cause
+        message += f"; {status.message}"
+    _say(p, service, msgspec.structs.replace(status, state=state, message=message, completed_at=p.now))
 
 
 def _say(p: Transaction, service: Service, status: UpdateStatus) -> Service:

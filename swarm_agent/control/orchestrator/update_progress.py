@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.slot import newest
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
@@ -9,7 +11,7 @@ from swarm_agent.control.tasks import live
 from swarm_agent.objects import defaults
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.options import options
-from swarm_agent.objects.records import ENFORCED, Service, Task
+from swarm_agent.objects.records import ENFORCED, NODE_FAULT, Service, Task
 
 PAUSED = ("paused", "rollback_paused")
 
@@ -55,6 +57,7 @@ class SlotProgress:
                 t.status.started_at or t.status.finished_at
                 for t in self.fresh
                 if t.status.state >= TaskState.RUNNING
+                and (t.status.started_at or t.status.message != NODE_FAULT)
             ),
             default=0,
         )
@@ -77,21 +80,17 @@ class SlotProgress:
         # whether the slot still needs a new task
         self.dirty = not (self.fresh or self.kept) and (bool(self.old) or not any(live(t) for t in tasks))
 
-    def crowded_out(self) -> Task | None:
-        """The new task, if no node takes it beside the old one, because both need the same host-mode port. A node that is away may come back."""
-        if not self.old or self.reached_at:
-            return None
-        return next((t for t in self.fresh if lacks_port(t)), None)
-
     def failure(self, now: int) -> Task | None:
         """The task that makes the slot count as failed: it ended, or exceeded the progress deadline."""
         return self.failed or (self.fresh[0] if 0 < self.stalled_at <= now else None)
 
 
-def lacks_port(task: Task) -> bool:
-    """Whether a task waits for a host-mode port, and not for a node that is away."""
-    codes = {r.code for r in task.reasons} if task.status.state == TaskState.PENDING else set()
-    return "ports" in codes and "ready" not in codes
+class UnplacedSlots(NamedTuple):
+    """The slots whose new task has no node, as classified by ``update_placement``."""
+
+    failed: dict[int | str, Task]  # no node will accept the task
+    waiting: set[int | str]  # a node may accept it soon
+    ignored: set[int | str]  # the slot lacks a node regardless of the update
 
 
 def _is_taking_over(task: Task) -> bool:
@@ -118,7 +117,7 @@ def _failed(fresh: list[Task], monitor: int) -> Task | None:
             t
             for t in fresh
             if t.status.state in (TaskState.FAILED, TaskState.REJECTED)
-            and t.status.message != ENFORCED  # rejected because its node changed
+            and t.status.message not in (ENFORCED, NODE_FAULT)  # not the fault of the revision
         ),
         key=lambda t: (ended_at(t), t.id),
     )
@@ -185,13 +184,20 @@ class Touched:
         "unsteady",
     )
 
-    def __init__(self, slots: list[SlotProgress], settled: Settled, rules: Rules, now: int) -> None:
-        failed: dict[int | str, Task] = {}
+    def __init__(
+        self, slots: list[SlotProgress], settled: Settled, unplaced: UnplacedSlots, rules: Rules, now: int
+    ) -> None:
+        failed = dict(unplaced.failed)
         stalls: list[int] = []
-        at: list[int] = []
+        at = [task.status.timestamp for task in failed.values()] + [0] * len(unplaced.waiting)
+        pending = {*unplaced.failed, *unplaced.waiting, *unplaced.ignored}
         awaited = [*settled.awaited.values()]
         self.unsteady = False
         for s in slots:
+            if s.number in pending:
+                if s.failed is not None:
+                    failed[s.number] = s.failed
+                continue
             if not s.fresh:
                 if s.awaited is not None:
                     awaited.append(s.awaited)
@@ -208,7 +214,9 @@ class Touched:
                 self.unsteady = True
         self.failed = [task for _, task in sorted(failed.items())]
         stalled: list[Task] = []
-        for task in settled.pending.values():
+        for slot, task in settled.pending.items():
+            if slot in pending:
+                continue
             if task.status.state >= TaskState.RUNNING:  # its start time was not reported
                 at.append(0)
                 continue

@@ -57,7 +57,8 @@ def place(p: Transaction, tasks: list[Task], *, in_any_case: bool = False) -> li
             moving.setdefault(avoid, []).append(replaced)
         groups.setdefault((task.revision_id, avoid), []).append(task)
     # Moving tasks come last. They are ignored on their old node only while their replacements are placed, so that no other task takes their place.
-    for (revision_id, avoid), group in sorted(groups.items(), key=lambda item: item[0][1] != ""):
+    in_order = sorted(groups.items(), key=lambda item: (item[0][1] != "", all(map(_can_wait, item[1]))))
+    for (revision_id, avoid), group in in_order:
         revision = p.view.revisions.get(revision_id)
         if revision is None:
             continue
@@ -70,11 +71,16 @@ def place(p: Transaction, tasks: list[Task], *, in_any_case: bool = False) -> li
         p.view.group(group[0].service_id)
         before = p.memory.rankings.cost
         discounted = [task for task in moving.get(avoid, ()) if p.discount(task)]
-        left += _place_group(p, revision, avoid, sorted(group, key=lambda t: t.slot))
+        left += _place_group(p, revision, avoid, sorted(group, key=lambda t: (_can_wait(t), t.slot)))
         for task in discounted:
             p.recount(task)
         p.charge(PLACING + p.memory.rankings.cost - before)
     return left
+
+
+def _can_wait(task: Task) -> bool:
+    """Tasks of an update are placed first, so that no other pending task takes what their predecessors free."""
+    return task.cause != "update"
 
 
 # --- tasks without a preset node ------------------------------------------------------------------------------------------

@@ -54,7 +54,8 @@ def test_slots_that_are_given_up_have_last_words(cluster: ModelCluster) -> None:
     cluster.advance(5)
     fail(cluster, cluster.running(sid)[0])
     cluster.advance(7)
-    given_up, failure = why(cluster, sid).notes
+    given_up, failure, retry = why(cluster, sid).notes
+    assert retry.endswith("swarmctl retry web")
     assert given_up.startswith("1 of 1 slots will not be restarted")
     assert failure == f"the last failure was 7s ago on n1: {WORDS}"
 

@@ -126,6 +126,16 @@ class World:
         return f"{key.kind}:{names.get(key.id, key.id)}{slot}{later}"
 
 
+def back_off(world: World) -> None:
+    task = world.task("web")
+    status = replace(task.status, state=TaskState.READY, started_at=0)
+    world.set_task("web", desired_state=TaskState.READY, status=status, start_after=2 * world.cluster.now)
+
+
+def set_trouble(world: World, text: str) -> None:
+    world.set_node("n1", description=replace(world.cluster.node("n1").description, trouble=text))
+
+
 def on(world: World, node: str) -> set[str]:
     """The slots of a node's tasks."""
     names = {id_: name for name, id_ in world.ids.items()}
@@ -260,7 +270,22 @@ ROWS: dict[str, tuple[Callable[[World], object] | None, Callable[[World], object
     "a service has another revision": (
         None,
         lambda w: w.set_service("web", revision_id="another"),
-        {"service:web", "prepared:web"},
+        {"service:web", "prepared:web", "prepared:waits"},
+    ),
+    "a login is stored for an image in back-off": (
+        back_off,
+        lambda w: w.cluster.write(Login(id="docker.io", username="u", password="p")),
+        {"retry:web"},
+    ),
+    "a service in back-off has new credentials": (
+        back_off,
+        lambda w: w.set_service("web", registry_auth="new"),
+        {"service:web", "retry:web"},
+    ),
+    "a node with a task in back-off has recovered": (
+        lambda w: (back_off(w), set_trouble(w, "full")),
+        lambda w: set_trouble(w, ""),
+        lambda w: {"node:n1", "slot:agents:n1", "retry:web", "even:evened later"} | on(w, "n1"),
     ),
     "a service is to be rebalanced": (
         None,
@@ -423,7 +448,7 @@ def test_each_controller_is_asked_of_what_it_answers_and_of_nothing_else(
         (KeyKind.SLOT, Service),  # it notes which are global
         (KeyKind.TRACK, Config),  # as secrets
     }
-    assert set(INDEXES) - {record for _, record in watched} == {Content, Stack, Login}
+    assert set(INDEXES) - {record for _, record in watched} == {Content, Stack}
     assert {c.kind for c in EVERYBODY} == set(KeyKind)
 
 

@@ -163,11 +163,8 @@ def test_continue_goes_on_and_ends(cluster: ModelCluster) -> None:
 
 def test_a_task_without_progress_counts_as_failed(cluster: ModelCluster) -> None:
     sid = running(cluster, "", 3)
-    cluster.update(
-        sid,
-        spec("web:2", 3, labels={"swarm-agent.update.progress-deadline": "2m"},
-             placement=Placement(constraints=("node.labels.disk == ssd",))),
-    )  # fmt: skip
+    cluster.frozen |= {"n1", "n2", "n3"}
+    cluster.update(sid, spec("web:2", 3, labels={"swarm-agent.update.progress-deadline": "2m"}))
     cluster.advance(119)
     assert status(cluster, sid) == "updating"
     cluster.advance(2)
@@ -225,7 +222,7 @@ def test_a_service_that_keeps_apart_from_itself_can_be_updated_where_it_fills_th
 
 
 def test_start_first_never_has_more_on_a_node_than_allowed(cluster: ModelCluster) -> None:
-    """Where the nodes are full it waits, and counts as without progress in the end."""
+    """Where the nodes are full, the update fails."""
     one = Placement(max_replicas=1)
     order = UpdateConfig(parallelism=1, order="start-first")
     sid = cluster.create(spec("web:1", 2, placement=one))

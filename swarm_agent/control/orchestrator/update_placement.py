@@ -1,0 +1,206 @@
+"""Classifies the new tasks of an update that have no node: is waiting for one of any use?"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from swarm_agent.control.orchestrator.slot import is_blocked_by, starts_first
+from swarm_agent.control.orchestrator.slot_index import SlotIndex
+from swarm_agent.control.orchestrator.update_progress import Rules, Settled, SlotProgress, UnplacedSlots
+from swarm_agent.control.revisions import up_to_date
+from swarm_agent.control.scheduler.capacity import CapacityForecast, list_candidates
+from swarm_agent.control.scheduler.feasibility import static_refusal
+from swarm_agent.control.scheduler.rejections import ADDRESS
+from swarm_agent.control.scheduler.usage import takes_tasks
+from swarm_agent.control.tasks import MINUTE, at_work, live
+from swarm_agent.control.transaction import Key, KeyKind, Transaction
+from swarm_agent.objects.defaults import SECOND
+from swarm_agent.objects.enums import NodeState, TaskState
+from swarm_agent.objects.records import Node, Service, Task
+from swarm_agent.objects.volumes import MAINTENANCE_LABEL
+
+GRACE = 5 * SECOND  # how long a task's reasons must be unchanged before it can fail; also the poll interval
+BRIEF_OUTAGE = 2 * MINUTE  # how long an unavailable node is expected back
+
+UNPLACED = "unplaced"
+"""Cause of an update's task that holds no share of the parallelism, because its slot had or found no node."""
+
+
+class _Pending(NamedTuple):
+    task: Task
+    old: list[Task]  # the placed tasks that it is to replace
+    required: bool  # False: the slot lacks a node regardless of the update
+
+
+def classify_unplaced(
+    p: Transaction,
+    service: Service,
+    rules: Rules,
+    seen: SlotIndex,
+    slots: list[SlotProgress],
+    settled: Settled,
+) -> UnplacedSlots:
+    """Classify the slots whose new task is pending, and set a timer if one of them may still change."""
+    found = UnplacedSlots({}, set(), set())
+    pending = list(_list_pending(slots, settled))
+    if not pending:
+        return found
+    p.charge(len(pending))
+    # an update that has reached its end without placing a single task has not succeeded
+    futile = not (
+        rules.back
+        or seen.older
+        or any(slot.dirty or any(task.node_id for task in slot.kept) for slot in slots)
+        or any(task.node_id for task in seen.present.values())
+    )
+    outlook = _Outlook(p, service)
+    for task, old, required in pending:
+        if not (required or futile):
+            found.ignored.add(task.slot_key)
+            continue
+        began = max(task.created_at or p.now, rules.since)
+        due = max(task.status.timestamp, began) + GRACE
+        overdue = bool(rules.deadline) and p.now >= began + rules.deadline
+        if not overdue and (p.now < due or outlook.may_fit(task, old, began)):
+            found.waiting.add(task.slot_key)
+            p.wake(Key(KeyKind.SERVICE, service.id), due if p.now < due else p.now + GRACE)
+            continue
+        found.failed[task.slot_key] = task
+        if old and task.cause == "update":  # the update may move on, so it has to take its turn later
+            p.put(replace(task, cause=UNPLACED))
+    return found
+
+
+def describe_unplaced(p: Transaction, service: Service, task: Task) -> str:
+    """Return why a task has no node. The scheduler may blame the old task although another reason remains."""
+    old = [one for one in p.at(service.id, task.slot_key) if live(one) and one.node_id]
+    if is_blocked_by(p, service, task, old):
+        return f"no node takes task {task.id} beside the one it replaces: {task.status.err}"
+    reasons, revision = task.status.err, p.view.revisions.get(task.revision_id)
+    if (
+        old
+        and revision is not None
+        and not any(reason.code in (ADDRESS, "volume") for reason in task.reasons)
+    ):
+        forecast = CapacityForecast(p.view, p.usage, service, revision)
+        for one in old:
+            forecast.release(one)
+        reasons = f"no suitable node ({forecast.describe_refusals(list_candidates(p.view, p.usage, task))})"
+    return f"no node takes task {task.id}: {reasons}"
+
+
+def _list_pending(slots: list[SlotProgress], settled: Settled) -> Iterator[_Pending]:
+    for slot in slots:
+        if len(slot.kept) == 1 and slot.kept[0].status.state == TaskState.PENDING:
+            old = [task for task in slot.old if task.node_id]
+            begun = not slot.reached_at and any(task.cause == "update" for task in slot.fresh)
+            yield _Pending(slot.kept[0], old, bool(old) or begun)
+    for task in settled.pending.values():
+        if task.status.state == TaskState.PENDING:
+            yield _Pending(task, [], task.cause == "update")
+
+
+class _Outlook:
+    """Whether pending tasks of a service may get a node without an operator's help. Valid for one pass."""
+
+    def __init__(self, p: Transaction, service: Service) -> None:
+        self._p = p
+        self._service = service
+        self._progressing: dict[str, bool] = {}  # by service id
+        self._unbound: dict[int, bool] = {}  # the result for tasks that may go to any node, by ``began``
+
+    def may_fit(self, task: Task, old: list[Task], began: int) -> bool:
+        p, service = self._p, self._service
+        codes = {reason.code for reason in task.reasons}
+        stop_first = not starts_first(service, task)
+        if stop_first and is_blocked_by(p, service, task, old):
+            p.wake_by(Key(KeyKind.SLOT, service.id, task.slot_key), p.now + SECOND)
+            return True
+        nodes = list_candidates(p.view, p.usage, task)
+        if codes == {"volume"} and len(nodes) == 1:
+            return True  # an operation on its volume is under way
+        if stop_first and old:
+            own = [node for node in nodes if any(node.id == one.node_id for one in old)]
+            if self._search(task, own, old, began):
+                return True
+        if len(nodes) < len(p.usage.rows):
+            return self._search(task, nodes, [], began)
+        if began not in self._unbound:
+            self._unbound[began] = self._search(task, nodes, [], began)
+        return self._unbound[began]
+
+    def _search(self, task: Task, nodes: list[Node], old: list[Task], began: int) -> bool:
+        """Return whether one of the nodes accepts the task once ``old`` and all outgoing tasks have ended."""
+        p = self._p
+        revision = p.view.revisions.get(task.revision_id)
+        if revision is None:
+            return False
+        forecast = CapacityForecast(p.view, p.usage, self._service, revision)
+        full = any(free <= 0 for free in forecast.free_addresses.values())
+        if not full and any(reason.code == ADDRESS for reason in task.reasons):
+            return False  # it lacks a network or a published port
+        p.charge(len(nodes))
+        nodes = [
+            node
+            for node in nodes
+            if not static_refusal(forecast.requirements, node) and _is_expected(node, began, p.now)
+        ]
+        if not nodes:
+            return False
+        for one in old:
+            forecast.release(one)
+        for node in filter(takes_tasks, p.usage.rows.values()) if full else ():
+            self._release_outgoing(forecast, node)
+        for node in nodes:
+            self._release_outgoing(forecast, node)
+            if not forecast.check_if_available(node):
+                return True
+        return False
+
+    def _release_outgoing(self, forecast: CapacityForecast, node: Node) -> None:
+        for task in self._p.view.tasks.by("node", node.id):
+            self._p.charge(1)
+            if not task.status.state.terminal and self._is_outgoing(task):
+                forecast.release(task)
+
+    def _is_outgoing(self, task: Task) -> bool:
+        """Return whether a task is stopping, or about to be replaced."""
+        p = self._p
+        service = p.view.services.get(task.service_id)
+        if service is None or not live(task):
+            return True
+        if task.revision_id == service.revision_id or up_to_date(p.view, task):
+            return False
+        if service.id == self._service.id:
+            return _has_placed_task(service, p.at(service.id, task.slot_key))
+        if service.id not in self._progressing:
+            status = service.update_status
+            going = status is not None and status.state in ("updating", "rollback_started")
+            tasks = list(p.view.tasks.by("service", service.id)) if going else []
+            self._progressing[service.id] = _has_placed_task(service, tasks) or any(
+                not live(one) and not one.status.state.terminal for one in tasks
+            )
+        return self._progressing[service.id]
+
+
+def _has_placed_task(service: Service, tasks: list[Task]) -> bool:
+    return any(at_work(task) and task.node_id and task.revision_id == service.revision_id for task in tasks)
+
+
+def _is_expected(node: Node, began: int, now: int) -> bool:
+    """Return whether a node takes tasks or may soon. An outage of unknown age counts from ``began``."""
+    if takes_tasks(node) or node.spec.labels.get(MAINTENANCE_LABEL) == "true":
+        return True
+    condition = node.blocking_condition
+    if node.status.state == NodeState.DOWN:
+        since = node.status.since
+    elif condition is not None:
+        since = condition.since
+    elif node.spec.availability == "active":
+        return True  # it is reconnecting, and will be either ready or down
+    else:
+        since = 0
+    return now < (since or began) + BRIEF_OUTAGE

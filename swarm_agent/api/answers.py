@@ -306,6 +306,10 @@ class ChangedView(ApiAnswer, frozen=True, kw_only=True):
     changed: bool
 
 
+class RetriedView(ApiAnswer, frozen=True, kw_only=True):
+    retried: int
+
+
 class PrunedView(ApiAnswer, frozen=True, kw_only=True):
     networks_deleted: list[str] | None
 

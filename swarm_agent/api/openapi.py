@@ -151,6 +151,7 @@ CALLS: dict[tuple[str, str], Operation] = {
         "Replace only the service's registry credentials", a.ChangedView, headers=LOGIN, dry_run=True
     ),
     ("POST", "/swarm-agent/services/{id}/pause"): Operation("Pause a rolling update; the next update resumes it"),
+    ("POST", "/swarm-agent/services/{id}/retry"): Operation("Retry failed tasks without waiting", a.RetriedView),
     ("POST", "/swarm-agent/services/{id}/run"): Operation("Run a job now"),
     ("GET", "/swarm-agent/services/{id}/why"): Operation("Explain why a service is not in its desired state", a.ExplainedView),
     ("GET", "/swarm-agent/progress"): Operation("Get the convergence progress of services", list[a.ProgressView], query=("services",)),

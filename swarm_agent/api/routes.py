@@ -155,6 +155,7 @@ ROUTES: tuple[ApiRoute, ...] = (
     _route(Where.LEADER, "POST", "/swarm-agent/services/{id}/pause", revisions.parse_pause),
     _route(Where.LEADER, "POST", "/swarm-agent/services/{id}/registry-auth", revisions.parse_registry_auth),
     _dry_run("POST", "/swarm-agent/services/{id}/registry-auth", revisions.parse_registry_auth),
+    _route(Where.LEADER, "POST", "/swarm-agent/services/{id}/retry", revisions.parse_retry),
     _route(Where.LEADER, "POST", "/swarm-agent/services/{id}/run", revisions.parse_run),
     _route(Where.LEADER, "GET", "/swarm-agent/services/{id}/why", explain.parse_why),
     _route(Where.MANAGER, "GET", "/swarm-agent/progress", progress.of_services),

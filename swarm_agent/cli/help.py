@@ -12,7 +12,7 @@ GROUPS = {
     "Deploy": "stack plan revisions rollback pause run rebalance migrate",
     "Data": "volume secret config registry backup restore",
     "Monitor": "status versions top stats logs dashboard plot audit",
-    "Troubleshoot": "doctor why history drain exec whatif net log-level",
+    "Troubleshoot": "doctor why retry history drain exec whatif net log-level",
     "Settings": "completion",
 }
 DEPRECATED = {"story": "history"}

@@ -185,6 +185,15 @@ def pause(path: str, arguments: argparse.Namespace) -> None:
     )
 
 
+def retry(path: str, arguments: argparse.Namespace) -> None:
+    """Retry the failed tasks of a service now, and leave the running ones alone."""
+    count = call(path, "POST", f"/swarm-agent/services/{quote(arguments.service, safe='')}/retry")["Retried"]
+    if count:
+        print(f"retrying {count} task{'' if count == 1 else 's'} of {arguments.service}")
+    else:
+        print(f"no task of {arguments.service} waits for a restart; see swarmctl why {arguments.service}")
+
+
 def run_job(path: str, arguments: argparse.Namespace) -> None:
     """Run a job again now."""
     call(path, "POST", f"/swarm-agent/services/{quote(arguments.service, safe='')}/run")
@@ -288,6 +297,8 @@ def register(commands: Any) -> None:
     )
     add_wait(command)
     command = add_command(commands, "pause", "pause a rolling update", pause)
+    _service(command)
+    command = add_command(commands, "retry", "retry a service's failed tasks without waiting", retry)
     _service(command)
     command = add_command(commands, "run", "run a job now", run_job)
     command.add_argument("service", metavar="JOB", help="id or name of the job")

@@ -106,6 +106,12 @@ class PauseUpdate(Command, frozen=True):
     service: str
 
 
+class RetryService(Command, frozen=True):
+    """End the restart back-off of a service's tasks, and restart those that were given up (feature level 6)."""
+
+    service: str
+
+
 class RunJob(Command, frozen=True):
     """Start another run of a job now."""
 
@@ -338,6 +344,7 @@ AnyCommand = (
     | RemoveService
     | SetRegistryAuth
     | PauseUpdate
+    | RetryService
     | RunJob
     | Rebalance
     | PlanService

@@ -76,6 +76,7 @@ LEVELS: dict[int, Level] = {
             "conditions of nodes",
             "moving tasks off impaired nodes",
             "whether a revision that depends on a job has run",
+            "retrying the waiting tasks of a service",
         ),
     ),
 }

@@ -9,7 +9,14 @@ from swarm_agent.api.resolve import resolve
 from swarm_agent.api.views import time_text
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.objects import defaults, features
-from swarm_agent.objects.commands import PauseUpdate, Rebalance, RollBackToRevision, RunJob, SetRegistryAuth
+from swarm_agent.objects.commands import (
+    PauseUpdate,
+    Rebalance,
+    RetryService,
+    RollBackToRevision,
+    RunJob,
+    SetRegistryAuth,
+)
 from swarm_agent.objects.normalise import parse_json
 from swarm_agent.objects.records import Service
 
@@ -62,6 +69,16 @@ async def parse_registry_auth(backend: Backend, request: Request, wanted: str) -
     if backend.store.feature_level < features.LEVEL_4:
         raise HttpError(501, "changing only registry credentials needs feature level 4: upgrade all managers")
     return SetRegistryAuth(wanted, header)
+
+
+async def parse_retry(backend: Backend, request: Request, wanted: str) -> RetryService:  # noqa: ARG001
+    """``POST /swarm-agent/services/{id}/retry``."""
+    if backend.store.feature_level < features.LEVEL_6:
+        raise HttpError(
+            501,
+            "retrying tasks needs feature level 6: upgrade all managers, or use docker service update --force",
+        )
+    return RetryService(wanted)
 
 
 async def parse_run(backend: Backend, request: Request, wanted: str) -> RunJob:  # noqa: ARG001

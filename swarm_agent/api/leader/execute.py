@@ -17,6 +17,7 @@ from swarm_agent.api.leader import (
     node_writes,
     questions,
     registry_auth,
+    retry_writes,
     revision_writes,
     secret_writes,
     service_writes,
@@ -49,6 +50,7 @@ EXECUTE: dict[type[Any], Callable[[Backend, Any], Awaitable[Response]]] = {
     commands.RollBackToRevision: revision_writes.roll_back,
     commands.SetRegistryAuth: registry_auth.replace,
     commands.PauseUpdate: revision_writes.pause,
+    commands.RetryService: retry_writes.retry,
     commands.RunJob: revision_writes.run,
     commands.Rebalance: revision_writes.rebalance,
     commands.PlanService: questions.plan,
@@ -94,8 +96,8 @@ class _Acting:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._backend, name)
 
-    async def propose(self, groups: tuple[Group, ...]) -> ApplyResult:
-        return await self._backend.propose(groups, self._by)
+    async def propose(self, groups: tuple[Group, ...], did: str = "") -> ApplyResult:
+        return await self._backend.propose(groups, self._by, did)
 
     async def note(self, did: str) -> Response:
         await self._backend.propose((), self._by, did)

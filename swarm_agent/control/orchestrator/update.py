@@ -69,7 +69,7 @@ def advance(p: Transaction, service: Service, seen: SlotIndex) -> list[int | str
         open_ = _open_slots(p, service, seen, rules)
     settled = _settled(p, seen, rules)
     unplaced = classify_unplaced(p, service, rules, seen, open_, settled)
-    touched = Touched(open_, settled, unplaced, rules, p.now)
+    touched = Touched(open_, settled, unplaced, rules, p)
     p.charge(len(open_) // 2 + len(older) // 64)
     if touched.patience:
         p.wake(Key(KeyKind.SERVICE, service.id), touched.patience)

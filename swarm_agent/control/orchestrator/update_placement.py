@@ -9,7 +9,13 @@ from msgspec.structs import replace
 
 from swarm_agent.control.orchestrator.slot import is_blocked_by, starts_first
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
-from swarm_agent.control.orchestrator.update_progress import Rules, Settled, SlotProgress, UnplacedSlots
+from swarm_agent.control.orchestrator.update_progress import (
+    Rules,
+    Settled,
+    SlotProgress,
+    UnplacedSlots,
+    find_stop_time,
+)
 from swarm_agent.control.revisions import up_to_date
 from swarm_agent.control.scheduler.capacity import CapacityForecast, list_candidates
 from swarm_agent.control.scheduler.feasibility import static_refusal
@@ -63,7 +69,7 @@ def classify_unplaced(
             continue
         began = max(task.created_at or p.now, rules.since)
         due = max(task.status.timestamp, began) + GRACE
-        overdue = bool(rules.deadline) and p.now >= began + rules.deadline
+        overdue = bool(rules.deadline) and p.now >= max(began, find_stop_time(p, task)) + rules.deadline
         if not overdue and (p.now < due or outlook.may_fit(task, old, began)):
             found.waiting.add(task.slot_key)
             p.wake(Key(KeyKind.SERVICE, service.id), due if p.now < due else p.now + GRACE)

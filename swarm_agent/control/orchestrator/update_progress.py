@@ -8,6 +8,7 @@ from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.slot import newest
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
 from swarm_agent.control.tasks import live
+from swarm_agent.control.transaction import Transaction
 from swarm_agent.objects import defaults
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.options import options
@@ -91,6 +92,21 @@ class UnplacedSlots(NamedTuple):
     failed: dict[int | str, Task]  # no node will accept the task
     waiting: set[int | str]  # a node may accept it soon
     ignored: set[int | str]  # the slot lacks a node regardless of the update
+
+
+def find_stop_time(p: Transaction, new: Task) -> int:
+    """Return when the old tasks of a slot have stopped, or must have; 0 if none was asked to.
+
+    The progress deadline counts from then, because a stop grace period may exceed it.
+    """
+    times = [0]
+    for old in p.at(new.service_id, new.slot_key):
+        revision = p.usage.revision(old)
+        if live(old) or not old.status.started_at or old.revision_id == new.revision_id or revision is None:
+            continue
+        grace = defaults.stop_grace(defaults.container(revision.template))
+        times.append(ended_at(old) if old.status.state.terminal else p.changed_at(old) + grace)
+    return max(times)
 
 
 def _is_taking_over(task: Task) -> bool:
@@ -185,8 +201,14 @@ class Touched:
     )
 
     def __init__(
-        self, slots: list[SlotProgress], settled: Settled, unplaced: UnplacedSlots, rules: Rules, now: int
+        self,
+        slots: list[SlotProgress],
+        settled: Settled,
+        unplaced: UnplacedSlots,
+        rules: Rules,
+        p: Transaction,
     ) -> None:
+        now = p.now
         failed = dict(unplaced.failed)
         stalls: list[int] = []
         at = [task.status.timestamp for task in failed.values()] + [0] * len(unplaced.waiting)
@@ -203,6 +225,8 @@ class Touched:
                     awaited.append(s.awaited)
                 continue
             reached = s.reached_at
+            if 0 < s.stalled_at <= now:
+                s.stalled_at = max(s.stalled_at, find_stop_time(p, s.fresh[0]) + rules.deadline)
             if s.stalled_at:
                 stalls.append(s.stalled_at)
                 reached = s.stalled_at if s.stalled_at <= now else 0
@@ -221,6 +245,8 @@ class Touched:
                 at.append(0)
                 continue
             stall = (task.created_at or now) + rules.deadline if rules.deadline else 0
+            if 0 < stall <= now:
+                stall = max(stall, find_stop_time(p, task) + rules.deadline)
             if stall:
                 stalls.append(stall)
             if 0 < stall <= now:

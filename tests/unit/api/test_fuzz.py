@@ -107,6 +107,7 @@ BODIES: dict[str, tuple[Any, ...]] = {
     "/swarm-agent/stacks/{}/plan": (STACK,), "/swarm-agent/stacks/{}/deploy": (STACK,),
     "/swarm-agent/tasks/{}/exec": ({"Cmd": ["sh"], "Tty": True, "AttachStdin": True},),
     "/swarm-agent/services/{}/registry-auth": ({},),
+    "/swarm-agent/services/{}/retry": ({},),
     "/swarm-agent/services/{}/rollback": ({"Revision": 1},), "/swarm-agent/services/{}/run": ({},), "/swarm-agent/services/{}/pause": ({},),
     "/swarm-agent/logins": ({"Server": "registry.example:5000/team", "Username": "ann", "Password": "hush"},),
     "/swarm-agent/volumes/{}/use": ({"Node": "host2", "Service": "web", "Slot": 1, "AllowEmpty": True},),

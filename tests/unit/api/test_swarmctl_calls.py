@@ -10,6 +10,8 @@ from typing import Any
 import pytest
 
 from swarm_agent import cli
+from swarm_agent.objects import features
+from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.records import NodeDescription, UpdateStatus
 from tests.unit.api.backend_double import NODE_ID, House, a_node, play, replace
 
@@ -193,6 +195,58 @@ def test_an_update_pauses_and_goes_on(tmp_path: Path, capsys: pytest.CaptureFixt
         await update(home, {**image("web:2"), **slow})
         assert (await home.get("/services/web"))["UpdateStatus"]["State"] == "updating"
         assert await new() == 2
+
+    play(tmp_path, story)
+
+
+@pytest.mark.parametrize("policy", [{"Delay": 3600 * 10**9}, {"Condition": "none"}])
+def test_retry_restarts_only_failed_tasks(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], policy: dict[str, Any]
+) -> None:
+    async def story(home: House) -> None:
+        store = home.backend.store
+        with_nodes(home)
+        await create(home, {**SPEC, "TaskTemplate": {**SPEC["TaskTemplate"], "RestartPolicy": policy}})
+        assert "no task of web waits" in await swarmctl(home, capsys, "retry", "web")
+        failed, *healthy = store.tasks.all()
+        status = replace(failed.status, state=TaskState.FAILED, finished_at=home.backend.now())
+        home.backend.put(replace(failed, status=status))
+        home.backend.settle()
+        assert "swarmctl retry web" in await swarmctl(home, capsys, "why", "web")
+        assert await swarmctl(home, capsys, "retry", "web") == "retrying 1 task of web\n"
+        assert (store.did, bool(store.by)) == ("retried tasks of service web", True)
+        home.backend.settle()
+        running = [task for task in store.tasks.all() if task.ready]
+        assert len(running) == 3
+        assert all(task in running for task in healthy)
+        assert (await home.refusal("POST", "/swarm-agent/services/none/retry"))[0] == 404
+
+    play(tmp_path, story)
+
+
+def test_retry_needs_level_6(tmp_path: Path) -> None:
+    async def story(home: House) -> None:
+        home.backend.put(replace(home.backend.store.cluster, feature_level=features.LEVEL_5))
+        status, message = await home.refusal("POST", "/swarm-agent/services/web/retry")
+        assert (status, "upgrade all managers" in message) == (501, True)
+
+    play(tmp_path, story)
+
+
+def test_impossible_update_is_reported_by_plan_update_and_why(tmp_path: Path) -> None:
+    async def story(home: House) -> None:
+        with_nodes(home)
+        await create(home)
+        resources = {"Reservations": {"MemoryBytes": 1 << 40}}
+        spec = {**SPEC, "TaskTemplate": {**SPEC["TaskTemplate"], "Resources": resources}}
+        warning = "the update of web cannot replace 3 of 3 tasks: no suitable node (insufficient resources on 1 node)"
+        assert (await home.ask("POST", "/swarm-agent/plan", spec))[1]["Warnings"] == [warning]
+        version = (await home.get("/services/web"))["Version"]["Index"]
+        assert (await home.ask("POST", f"/services/web/update?version={version}", spec))[1]["Warnings"] == [
+            warning
+        ]
+        home.backend.settle()
+        assert warning in (await home.get("/swarm-agent/services/web/why"))["Notes"]
 
     play(tmp_path, story)
 

@@ -13,11 +13,13 @@ from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.normalise import normalise
 from swarm_agent.objects.specs import (
+    ContainerSpec,
     Empty,
     IPAMConfig,
     Placement,
     PortConfig,
     ServiceMode,
+    ServiceSpec,
     TaskTemplate,
     UpdateConfig,
 )
@@ -285,3 +287,25 @@ def test_why_names_conditions_of_relevant_nodes() -> None:
     for service_id in (web, waiting):
         assert "node n1 has the condition EngineDiskPressure: disk is full" in explain(c, service_id)
         assert "n2" not in explain(c, service_id)
+
+
+@pytest.mark.parametrize("more", [{}, host_port(80)])
+def test_stop_grace_period_does_not_count_against_deadline(more: Spec) -> None:
+    def spec(image: str) -> ServiceSpec:
+        container = ContainerSpec(image=image, stop_grace_period=100 * SECOND)
+        labels = {"swarm-agent.update.progress-deadline": "20s"}
+        return a_spec(container_spec=container, labels=labels, **more)
+
+    c = make_cluster(1)
+    web = c.create(spec("web:1"))
+    c.advance(10)
+    (old,) = c.running(web)
+    c.update(web, spec("web:2"))
+    while old in c.running(web):
+        c.frozen = set() if len(c.tasks(web)) < 2 and not more else {"n1"}
+        c.step()
+    c.advance(50)
+    assert (get_status(c, web).state, count_images(c, web)) == ("updating", {})
+    c.frozen.clear()
+    c.advance(10)
+    assert (get_status(c, web).state, count_images(c, web)) == ("completed", {"web:2": 1})

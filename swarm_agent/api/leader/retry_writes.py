@@ -1,0 +1,45 @@
+"""Retries the tasks of a service that wait for their restart or have used up their attempts."""
+
+from __future__ import annotations
+
+from swarm_agent.api.backend import Backend
+from swarm_agent.api.resolve import resolve
+from swarm_agent.control.orchestrator.retry import retry_slot
+from swarm_agent.control.transaction import Transaction
+from swarm_agent.http.server import Response, json_response
+from swarm_agent.objects.commands import RetryService
+from swarm_agent.objects.records import Service
+from swarm_agent.store import Group
+
+
+async def retry(backend: Backend, command: RetryService) -> Response:
+    """Retry each slot at most once. A slot whose write loses against another one is decided again."""
+    await backend.read_barrier()
+    service = resolve(backend.store, Service, command.service)
+    tasks = backend.store.tasks.by("service", service.id)
+    left = {f"{service.id}/{task.slot_key}": task.slot_key for task in tasks if not task.ready}
+    did = f"retried tasks of service {service.spec.name}"  # the audit log does not list changes of tasks
+    retried = 0
+    while groups := _decide(backend, service.id, left):
+        accepted = (await backend.propose(groups, did=did)).accepted
+        for group, done in zip(groups, accepted, strict=True):
+            if done:
+                del left[group.key]
+                retried += 1
+    return json_response({"Retried": retried})
+
+
+def _decide(backend: Backend, service_id: str, left: dict[str, int | str]) -> tuple[Group, ...]:
+    """Return the writes of one log entry, a group for each slot. Drop slots that need none from ``left``."""
+    service = resolve(backend.store, Service, service_id)
+    p = Transaction(backend.store, backend.controllers.memory, backend.now(), backend.new_id)
+    try:
+        for key, slot_key in list(left.items()):
+            if p.full:
+                break
+            p.view.group(key)
+            if not retry_slot(p, service, slot_key):
+                del left[key]
+    finally:
+        groups = p.finish()
+    return groups

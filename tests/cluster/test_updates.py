@@ -203,7 +203,7 @@ def test_how_a_rollback_goes(lab: Lab) -> None:
 
 
 def test_an_update_that_can_never_be_placed_ends(lab: Lab) -> None:
-    """Its deadline passes: it pauses, goes on or is taken back, and costs no container."""
+    """Long before its deadline it pauses, goes on or is taken back, and costs no container."""
     before = {}
     ends = {
         "halts": ("pause", "paused"),
@@ -212,7 +212,7 @@ def test_an_update_that_can_never_be_placed_ends(lab: Lab) -> None:
     }
     for name, (action, _) in ends.items():
         create(
-            lab, name, "--replicas=2", "--label=swarm-agent.update.progress-deadline=2s", f"--update-failure-action={action}",
+            lab, name, "--replicas=2", f"--update-failure-action={action}",
             "--update-parallelism=0", "--update-monitor=100ms", running=2,
         )  # fmt: skip
         before[name] = ids(lab, name)
@@ -220,13 +220,39 @@ def test_an_update_that_can_never_be_placed_ends(lab: Lab) -> None:
     until(lambda: "node.labels.nowhere is not set" in lab[1].ctl("why", "halts"), "the reason", 60)
     for name, (action, end) in ends.items():
         said = status(lab, name, end)["Message"]
-        assert ("made no progress within 2s" in said) == (action == "pause")
+        assert ("scheduling constraints not satisfied" in said) == (action != "continue")
         assert ids(lab, name) == before[name]
-    assert lab[1].ctl("why", "returns") == "every task of returns that should run is running\n"
+    assert "rolled back because no node takes task" in lab[1].ctl("why", "returns")
     lab[1].swarm("node", "update", "--label-add=nowhere=1", lab.node_id(2))
     all_given(lab, "goes-on", "V", "2", 2)
     assert lab.containers("goes-on").keys() == {2}
     lab[1].swarm("service", "rm", *ends)
+
+
+def test_retry_starts_task_after_bind_source_is_created(lab: Lab, tmp_path: Path) -> None:
+    source = tmp_path / "late"
+    create(lab, "late", "--restart-delay=1h", f"--mount=type=bind,source={source},target=/data")
+    until(lambda: "swarmctl retry late" in lab[1].ctl("why", "late"), "the back-off", 60)
+    source.mkdir()
+    assert lab[1].ctl("retry", "late") == "retrying 1 task of late\n"
+    lab.running(1, "late", 1)
+    lab[1].swarm("service", "rm", "late")
+
+
+def test_failed_job_fails_update_and_old_revision_heals(lab: Lab) -> None:
+    job = ("--mode=replicated-job", "--restart-condition=none", "--env=CODE=0")
+    create(lab, "migrate", *job, command=("sh", "-c", "exit $CODE"))
+    create(lab, "gated", "--label=swarm-agent.depends-on=migrate:completed", "--env=V=1", running=1)
+    update(lab, "migrate", "--env-add=CODE=3")
+    update(lab, "gated", "--env-add=V=2")
+    assert "service migrate, which has to complete first" in status(lab, "gated", "paused")["Message"]
+    update(lab, "gated", "--replicas=2")
+    all_given(lab, "gated", "V", "1", 2)
+    update(lab, "migrate", "--env-add=CODE=0")
+    update(lab, "gated")
+    status(lab, "gated", "completed")
+    all_given(lab, "gated", "V", "2", 2)
+    lab[1].swarm("service", "rm", "gated", "migrate")
 
 
 def test_restart_policies(lab: Lab) -> None:

@@ -340,7 +340,7 @@ def required_volumes_are_preferred(m: pytest.MonkeyPatch) -> None:
 
 
 def nobody_waits_for_others(m: pytest.MonkeyPatch) -> None:
-    m.setattr(dependencies, "waits", lambda p, service: "")
+    m.setattr(dependencies, "waits", lambda p, service, task: "")
 
 
 def one_completion_is_enough(m: pytest.MonkeyPatch) -> None:

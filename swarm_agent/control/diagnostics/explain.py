@@ -71,7 +71,8 @@ def standing(
             notes.append(f"{found.fits} node{'' if found.fits == 1 else 's'} would accept it now")
         told.append(TaskReport(task, task.reasons if found is None else found.reasons, tuple(notes)))
     notes = _service(view, service, tasks, now)
-    if is_unfinished(service) and (obstacle := describe_obstacle(view, usage, service)):
+    unplaced = service.update_status is not None and any(live(t) and not t.node_id for t in tasks)
+    if (unplaced or is_unfinished(service)) and (obstacle := describe_obstacle(view, usage, service)):
         notes.append(obstacle)
     notes += _list_conditions(view, usage, tasks) + _offer_retry(view, service, tasks, now)
     if quarantine is not None:

@@ -372,6 +372,13 @@ def test_both_forms_of_a_port_are_one_port() -> None:
     assert len(spec["EndpointSpec"]["Ports"]) == 1
 
 
+def test_override_replaces_health_check_command() -> None:
+    """The Compose Specification lists it with ``command`` and ``entrypoint`` as not appended."""
+    base = "services: {web: {image: a, healthcheck: {test: [CMD, one], retries: 2}}}"
+    spec = as_json(read(base, "services: {web: {healthcheck: {test: [CMD, two]}}}").spec.services[0])
+    assert spec["TaskTemplate"]["ContainerSpec"]["Healthcheck"] == {"Test": ["CMD", "two"], "Retries": 2}
+
+
 def test_a_later_file_turns_a_health_check_off_or_on() -> None:
     base = "services: {web: {image: a, healthcheck: {test: x, interval: 1s}}}"
     spec = as_json(read(base, "services: {web: {healthcheck: {disable: true}}}").spec.services[0])

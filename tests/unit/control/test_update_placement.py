@@ -269,6 +269,7 @@ def test_skipped_slots_take_turns_when_a_node_appears() -> None:
         web, a_spec(3, "web:2", update=policy(action="continue"), **place(Constraints=["node.id == n4"]))
     )
     c.advance(30)
+    assert "cannot replace 3 of 3 tasks" in explain(c, web)
     running: list[int] = []
     c.store.watch(lambda index, changes: running.append(len(c.running(web))))
     c.add_node("n4")

@@ -6,6 +6,7 @@ import asyncio
 import itertools
 from collections import Counter
 
+from swarm_agent.control import impairment
 from swarm_agent.control.orchestrator import global_, jobs
 from swarm_agent.control.orchestrator.rebalance import SETTLING, suggest
 from swarm_agent.control.orchestrator.slot import given_up, moves_start_first
@@ -292,7 +293,7 @@ class ClusterChecks:
                 continue
             run = max(t.iteration for t in together)  # what is left of a job's earlier run holds up no other
             counted = [t for t in together if t.id not in self._excused and t.iteration == run]
-            moved = {t.replaces for t in counted} if moves_start_first(service) else set()
+            moved = {t.replaces for t in counted if moves_start_first(service) or t.cause == impairment.CAUSE}
             counted = [t for t in counted if t.id not in moved]
             newest = max(t.created_at for t in together)
             now = max(t.updated_at for t in together)

@@ -1,17 +1,19 @@
 """Moves tasks off a running node: creates a replacement in the same slot, which then takes over (``slot``).
 
 A drain moves all replicated tasks of a node. All replacements are created at once; ``slot`` lets each take over only when enough tasks of its service
-are healthy.
+are healthy. An impaired node loses only the tasks that ``impairment`` selects, a few at a time.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from swarm_agent.control import impairment
 from swarm_agent.control.controller import Controller, Wanted
 from swarm_agent.control.memory import Memory
 from swarm_agent.control.orchestrator.restart import delay, ended_at, ran_long
-from swarm_agent.control.orchestrator.slot import is_current, moves_start_first
+from swarm_agent.control.orchestrator.slot import is_current, moves_start_first, newest
+from swarm_agent.control.scheduler.usage import takes_tasks
 from swarm_agent.control.tasks import aim, at_work, draining, live, make, same_for_tasks
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes.managed import moves_with_data
@@ -20,16 +22,22 @@ from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.records import Node, Service, Task
 from swarm_agent.store import Change, Store, slot_index_key
 
+MAX_EVACUATIONS = 4  # replacements that start at a time for one impaired node
+
+
+def _loses_tasks(node: Node | None) -> bool:
+    return draining(node) or impairment.is_impaired(node)
+
 
 class DrainController(Controller):
-    """Moves tasks off draining nodes."""
+    """Moves tasks off draining and impaired nodes."""
 
     kind = KeyKind.DRAIN
     watches = (Node,)
 
     def __init__(self, store: Store, memory: Memory) -> None:
         super().__init__(store, memory)
-        self._draining = {node.id: None for node in store.nodes.all() if draining(node)}
+        self._draining = {node.id: None for node in store.nodes.all() if _loses_tasks(node)}
 
     def everything(self) -> Iterable[Key]:
         return [Key(KeyKind.DRAIN, node_id) for node_id in self._draining]
@@ -41,11 +49,16 @@ class DrainController(Controller):
     def interests(self, change: Change) -> Iterable[Wanted]:
         old, new = change.old, change.new
         self._draining.pop(change.row.id, None)
-        if draining(new):
+        if _loses_tasks(new):
             self._draining[change.row.id] = None
-        if new is not None and draining(new) and (old is None or not same_for_tasks(old, new)):
+        if new is None or (old is not None and same_for_tasks(old, new)):
+            return ()
+        if _loses_tasks(new):
             return (Key(KeyKind.DRAIN, new.id),)
-        return ()
+        if not takes_tasks(new) or (old is not None and takes_tasks(old)):
+            return ()
+        # the tasks of impaired nodes may have had nowhere to go
+        return [key for key in self.everything() if impairment.is_impaired(self.store.nodes.get(key.id))]
 
     def of_task(self, change: Change, service: Service | None) -> Iterable[Wanted]:  # noqa: ARG002 - its interface
         ends = (
@@ -58,12 +71,12 @@ class DrainController(Controller):
     def _beside(self, task: Task, ends: bool) -> Iterator[Wanted]:
         if task.replaces:
             replaced = self.store.tasks.get(task.replaces)
-            if replaced is not None and draining(self.store.nodes.get(replaced.node_id)):
+            if replaced is not None and _loses_tasks(self.store.nodes.get(replaced.node_id)):
                 yield Key(KeyKind.DRAIN, replaced.node_id)
         # while this task existed, another one of its slot on a draining node could not be moved
         if ends:
             for other in self.store.tasks.by("slot", slot_index_key(task.service_id, task.slot_key)):
-                if draining(self.store.nodes.get(other.node_id)) and at_work(other):
+                if _loses_tasks(self.store.nodes.get(other.node_id)) and at_work(other):
                     yield Key(KeyKind.DRAIN, other.node_id)
 
     def again(self, subject: Key) -> Iterable[Key]:
@@ -74,7 +87,89 @@ class DrainController(Controller):
 
     def reconcile(self, p: Transaction, key: Key) -> None:
         p.view.group(key.id)
+        evacuate(p, key.id)
         drain(p, key.id)
+
+
+def evacuate(p: Transaction, node_id: str) -> None:
+    """Reassign the unstarted tasks of an impaired node, and move or stop the others when that is due."""
+    node, key = p.view.nodes.get(node_id), Key(KeyKind.DRAIN, node_id)
+    shutdown = impairment.is_shutting_down(node)
+    if not impairment.is_impaired(node) or not (p.usage.up or shutdown):
+        return
+    rows = [t for t in p.view.tasks.by("node", node_id) if at_work(t)]
+    p.charge(2 * len(rows))
+    moving = sum(_is_starting_elsewhere(p, task) for task in rows)
+    for task in sorted(rows, key=lambda t: (t.slot, t.service_id)):
+        service = p.view.services.get(task.service_id)
+        if service is None or service.id in p.quarantined or (task.preset and not shutdown):
+            continue
+        if p.full:
+            p.more(key)
+            return
+        p.view.group(service.id)
+        started = task.status.state >= TaskState.STARTING
+        stays = task.preset or defaults.is_job(service.spec)
+        due = None if stays else impairment.find_move_time(p.view, node, task)
+        if shutdown and (due is None or not _is_last_backend(p, task)):
+            _reassign(p, service, task)
+        elif not started:
+            if p.now < (held := impairment.find_hold_time(p.view, node, task, p.now)):
+                p.wake(key, held)
+            else:
+                _reassign(p, service, task)
+        elif due is not None and p.now < due:
+            p.wake(key, due)
+        elif due is not None and not task.ready and _follows_another(p, task):
+            _reassign(p, service, task)  # the other one serves meanwhile
+        elif due is not None and (shutdown or moving < MAX_EVACUATIONS):
+            moving += move(p, service, task, impairment.CAUSE, key)
+
+
+def _is_starting_elsewhere(p: Transaction, task: Task) -> bool:
+    """Whether a task's replacement is on its way. One that no node accepts holds up no other."""
+    return any(
+        t.replaces == task.id and at_work(t) and t.status.state not in (TaskState.PENDING, TaskState.RUNNING)
+        for t in p.at(task.service_id, task.slot_key)
+    )
+
+
+def _is_last_backend(p: Transaction, task: Task) -> bool:
+    """Whether the service needs this task until a replacement runs."""
+    others = list(p.view.tasks.by("service", task.service_id))
+    p.charge(len(others) // 8)
+    staying = (t for t in others if t.ready and not impairment.is_shutting_down(p.view.nodes.get(t.node_id)))
+    return task.ready and bool(p.usage.up) and not any(staying)
+
+
+def _list_others(p: Transaction, task: Task) -> list[Task]:
+    return [t for t in p.at(task.service_id, task.slot_key) if t.id != task.id and at_work(t)]
+
+
+def _follows_another(p: Transaction, task: Task) -> bool:
+    others = _list_others(p, task)
+    return bool(others) and newest([task, *others]) is task
+
+
+def _reassign(p: Transaction, service: Service, task: Task) -> None:
+    """Stop a task, and give its place in the slot to a new one. This is no restart."""
+    aim(p, task, TaskState.SHUTDOWN)
+    others = _list_others(p, task)
+    outdated = service.job is not None and task.iteration != service.job.iteration
+    if task.preset or outdated or (others and not _follows_another(p, task)):
+        return  # nothing follows it, or its successor exists
+    make(
+        p,
+        service,
+        task.slot_key,
+        ready=task.desired_state == TaskState.READY or not others,
+        cause=task.cause if others else impairment.CAUSE,
+        start_after=task.start_after,
+        attempt=task.attempt,
+        failures=task.failures,
+        replaces=task.replaces if others else "",
+        revision_id=_revision(p, service, task),
+    )
 
 
 def drain(p: Transaction, node_id: str) -> None:
@@ -157,7 +252,7 @@ def move(p: Transaction, service: Service, task: Task, cause: str, key: Key) -> 
         p,
         service,
         task.slot_key,
-        ready=not moves_start_first(service),
+        ready=cause != impairment.CAUSE and not moves_start_first(service),
         cause=cause,
         revision_id=_revision(p, service, task),
         replaces=task.id,

@@ -25,8 +25,9 @@ def keeps(service: Service, node: Node | None) -> bool:
 
 
 def gets(service: Service, node: Node | None) -> bool:
-    """Whether a node should get a task if it has none; a paused node should not."""
-    return keeps(service, node) and node is not None and node.spec.availability == "active"
+    """Whether a node should get a task if it has none; a paused or impaired node should not."""
+    active = node is not None and node.spec.availability == "active" and node.blocking_condition is None
+    return active and keeps(service, node)
 
 
 def slot_keys(view: View, service: Service) -> Iterator[str]:

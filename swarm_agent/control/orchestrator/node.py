@@ -5,6 +5,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from msgspec.structs import replace
+
 from swarm_agent.control.allocator import allocate_node
 from swarm_agent.control.controller import Controller, Wanted
 from swarm_agent.control.orchestrator.constraint_enforcer import overcommitted
@@ -42,6 +44,15 @@ class NodeController(Controller):
             fit_in(p, node)
             orphan(p, node)
             note_join(p, p.view.nodes.get(key.id) or node)
+            date_conditions(p, p.view.nodes.get(key.id) or node)
+
+
+def date_conditions(p: Transaction, node: Node) -> None:
+    """Record when new conditions began. A time in the future is from a clock that was ahead."""
+    stored = node.description.conditions
+    dated = tuple(one if 0 < one.since <= p.now else replace(one, since=p.now) for one in stored)
+    if dated != stored:
+        p.put(replace(node, description=replace(node.description, conditions=dated)))
 
 
 def fit_in(p: Transaction, node: Node) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import msgspec
 
+from swarm_agent.control import impairment
 from swarm_agent.control.names import names_itself
 from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.orchestrator.constraint_enforcer import misplaced
@@ -35,8 +36,9 @@ from swarm_agent.objects import defaults, features
 from swarm_agent.objects.constraints import node_matches
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.options import options
-from swarm_agent.objects.records import ENFORCED, Reason, Service, Task
+from swarm_agent.objects.records import ENFORCED, Node, Reason, Service, Task
 
+KILL_MARGIN = 30 * defaults.SECOND  # after a grace period, for the kill and its report
 FREED_BY_THE_OLD = frozenset({"resources", "ports", "addresses", "max-replicas", ADDRESS})
 """Filters that may reject a new task only because the one it replaces still exists."""
 
@@ -198,6 +200,9 @@ def _ended(p: Transaction, service: Service, task: Task) -> None:
         # it failed before its own start was due: the next one is not created before that either
         p.wake(Key(KeyKind.SLOT, task.service_id, task.slot_key), task.start_after)
         return
+    if p.now < (held := impairment.find_hold_time(p.view, p.view.nodes.get(task.node_id), task, p.now)):
+        p.wake(Key(KeyKind.SLOT, task.service_id, task.slot_key), held)
+        return
     aim(p, task, TaskState.SHUTDOWN)
     following = restart(service, task, p.at(service.id, task.slot_key), p.now)
     if _stood_in_for(p, service, task):
@@ -313,7 +318,7 @@ def starts_first(service: Service, task: Task) -> bool:
     if options(service.spec.labels).singleton:
         return False
     if task.replaces:
-        return moves_start_first(service)
+        return task.cause == impairment.CAUSE or moves_start_first(service)
     status = service.update_status
     back = status is not None and status.state.startswith("rollback")
     config = service.spec.rollback_config if back else service.spec.update_config
@@ -335,6 +340,9 @@ def moves_start_first(service: Service) -> bool:
 def _move(p: Transaction, service: Service, replacement: Task, old: Task) -> None:
     """Move a task to its ``replacement``, as far as the minimum number of healthy tasks allows."""
     node = p.view.nodes.get(old.node_id)
+    if replacement.cause == impairment.CAUSE:
+        _evacuate(p, replacement, old, node)
+        return
     wanted = replacement.cause != "drain" or draining(node)
     if not wanted and replacement.status.state < TaskState.RUNNING:
         aim(p, replacement, TaskState.REMOVE)  # the node is no longer draining
@@ -363,6 +371,15 @@ def _move(p: Transaction, service: Service, replacement: Task, old: Task) -> Non
         p.wait_for_health(Key(KeyKind.SLOT, service.id, replacement.slot_key))
 
 
+def _evacuate(p: Transaction, replacement: Task, old: Task, node: Node | None) -> None:
+    """Stop a task of an impaired node once its replacement runs. If the node recovers first, it stays."""
+    stuck = replacement.status.state == TaskState.PENDING
+    if replacement.status.state >= TaskState.RUNNING or (stuck and impairment.is_shutting_down(node)):
+        aim(p, old, TaskState.SHUTDOWN)
+    elif impairment.find_move_time(p.view, node, old) is None:
+        aim(p, replacement, TaskState.REMOVE)
+
+
 def _health(p: Transaction, service: Service) -> Health:
     """The health of a service, counted once per pass."""
     found = p.health.get(service.id)
@@ -386,8 +403,8 @@ def _health(p: Transaction, service: Service) -> Health:
 
 # --- the start -------------------------------------------------------------------------------------------------------
 def _start(p: Transaction, service: Service, task: Task, tasks: list[Task]) -> None:
-    """Start a prepared task: after its restart delay, when its dependencies are met, and once the tasks before it have stopped. This is waited for
-    one minute at most, but strict singletons and tasks on the same volume wait until it is certain."""
+    """Start a prepared task: after its restart delay, when its dependencies are met, and once the tasks before it have stopped. That wait is limited
+    by their grace period, but strict singletons and tasks whose data could get two writers wait until it is certain."""
     key = Key(KeyKind.SLOT, task.service_id, task.slot_key)
     if p.now < task.start_after:
         p.wake(key, task.start_after)
@@ -430,15 +447,26 @@ def _start(p: Transaction, service: Service, task: Task, tasks: list[Task]) -> N
             p.view.volume_claims.by("slot", (task.service_name, task.slot))
         ):
             return  # however long the shutdown takes: two writers could corrupt the volume
+        if any(impairment.may_still_write(p.view, t) for t in leaving):
+            return
         # Counted from when they were asked to stop, which may be long after this task was created.
         since = max(task.created_at or p.now, task.start_after, *(p.changed_at(t) for t in leaving))
-        patience = since + MINUTE + options(service.spec.labels).drain
+        patience = (
+            since
+            + max(MINUTE, *(_get_grace(p, t) + KILL_MARGIN for t in leaving))
+            + options(service.spec.labels).drain
+        )
         if p.now < patience:
             p.wake(key, patience)
             return
     current = p.view.tasks.get(task.id)
     if current is not None:
         aim(p, current, goal(service))
+
+
+def _get_grace(p: Transaction, task: Task) -> int:
+    revision = p.usage.revision(task)
+    return defaults.stop_grace(defaults.container(revision.template)) if revision is not None else 0
 
 
 def _say_waiting(p: Transaction, task: Task, waits: str) -> None:

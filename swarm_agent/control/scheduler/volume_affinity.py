@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from swarm_agent.control import impairment
 from swarm_agent.control.scheduler.feasibility import (
     Preferences,
     Requirements,
@@ -19,6 +20,7 @@ from swarm_agent.control.scheduler.volume_owner import OwnerPlacement, find_owne
 from swarm_agent.control.tasks import live
 from swarm_agent.control.volumes import claims, managed
 from swarm_agent.objects import defaults
+from swarm_agent.objects.conditions import ENGINE_UNAVAILABLE
 from swarm_agent.objects.constraints import node_matches
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.records import Node, Reason, Service, Task, VolumeClaim
@@ -108,12 +110,14 @@ def _list_inherited(view: View, service: Service, task: Task) -> list[VolumeClai
 
 
 def _is_temporary(view: View, task: Task, preferences: Preferences, node: Node, code: str) -> bool:
-    """Whether the node will accept the task again without an operator's help."""
+    """Whether the node is expected to accept the task again."""
     if node.spec.labels.get(MAINTENANCE_LABEL) == "true" or code == "moves" or not node.number:
         return True
     if code == "ready":  # reconnecting, as after a leader election
         undecided = node.status.state not in (NodeState.READY, NodeState.DOWN)
-        return undecided and node.spec.availability == "active"
+        # An agent that restarts during an engine's outage is down, although its tasks still run.
+        impaired = impairment.is_impaired(node) or node.get_condition(ENGINE_UNAVAILABLE) is not None
+        return (undecided or impaired) and node.spec.availability == "active"
     if code == "affinity" and task.service_id not in preferences.apart_hard:
         return False
     return bool(_list_predecessors(view, task, node))  # they hold the port or reservation

@@ -1,0 +1,64 @@
+"""What the conditions of a node mean for the tasks that it already has. Pure."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from swarm_agent.objects import conditions, defaults
+from swarm_agent.objects.enums import NodeState, TaskState
+from swarm_agent.objects.records import Node, Task
+from swarm_agent.objects.specs import Mount
+from swarm_agent.store import View
+
+CAUSE: Final = "node impaired"
+BRIEF: Final = 35 * defaults.SECOND  # an engine restart of 30 s, and the time to notice its end
+
+_MOVES_RUNNING: Final = {
+    conditions.SHUTTING_DOWN: 0,
+    conditions.ADDRESS_LOST: 0,
+    conditions.ENGINE_UNAVAILABLE: BRIEF,
+}
+"""By condition, how long it must have lasted before running tasks move."""
+_MOVES_STARTING: Final = {**_MOVES_RUNNING, conditions.ENGINE_FAILING: BRIEF}
+
+
+def is_impaired(node: Node | None) -> bool:
+    """Return whether a node that is not down has a condition that keeps new tasks off it."""
+    return node is not None and node.status.state != NodeState.DOWN and node.blocking_condition is not None
+
+
+def is_shutting_down(node: Node | None) -> bool:
+    return node is not None and node.get_condition(conditions.SHUTTING_DOWN) is not None
+
+
+def list_writable_mounts(view: View, task: Task) -> list[Mount]:
+    revision = view.revisions.get(task.revision_id)
+    mounts = defaults.container(revision.template).mounts if revision is not None else None
+    return [mount for mount in mounts or () if not mount.read_only and mount.type != "tmpfs"]
+
+
+def find_move_time(view: View, node: Node | None, task: Task) -> int | None:
+    """Return when a started task gets a replacement that runs beside it; None if it stays."""
+    revision = view.revisions.get(task.revision_id)
+    if node is None or revision is None or revision.singleton or list_writable_mounts(view, task):
+        return None
+    delays = _MOVES_RUNNING if task.status.state == TaskState.RUNNING else _MOVES_STARTING
+    due = (one.since + delays[one.type] for one in node.conditions if one.since and one.type in delays)
+    return min(due, default=None)
+
+
+def find_hold_time(view: View, node: Node | None, task: Task, now: int) -> int:
+    """Return until when a task that does not run waits for the node that has its data; 0 if it does not.
+
+    Bind mounts are protected only by this. The scheduler keeps tasks with their named volumes for longer.
+    """
+    condition = node.get_condition(conditions.ENGINE_UNAVAILABLE) if node and is_impaired(node) else None
+    if condition is None or not any(mount.source for mount in list_writable_mounts(view, task)):
+        return 0
+    # Below feature level 6, the start of a condition is not stored.
+    return (condition.since or task.updated_at or now) + BRIEF
+
+
+def may_still_write(view: View, task: Task) -> bool:
+    """Return whether a task that should have stopped may write to its mounts for an unlimited time."""
+    return is_impaired(view.nodes.get(task.node_id)) and bool(list_writable_mounts(view, task))

@@ -15,7 +15,10 @@ from swarm_agent.addresses import own_address, read_boot_id
 from swarm_agent.agent.disk_room import Room
 from swarm_agent.agent.draining import LookAt, connections_of
 from swarm_agent.agent.engine_client import Engine
+from swarm_agent.agent.engine_disks import EngineDiskReader
+from swarm_agent.agent.engine_health import ReadDisks
 from swarm_agent.agent.host_ports import IsFree, nobody_listens
+from swarm_agent.agent.host_processes import ContainerProcesses, KernelProcesses
 from swarm_agent.agent.lease import LeaseFolder, LeaseGuard
 from swarm_agent.agent.port_report import Connect, connect
 from swarm_agent.agent.tmpfs_files import Files, TmpfsFiles
@@ -75,6 +78,12 @@ class Environment:
 
     room: Callable[[Path], Room] = Room
     """Checks whether this host can write its state; takes the state directory."""
+
+    engine_disks: Callable[[], ReadDisks] = lambda: EngineDiskReader().read
+    """Reads the free space of the engine's disks."""
+
+    processes: ContainerProcesses = field(default_factory=KernelProcesses)
+    """Watches and signals containers without the engine."""
 
     usage: Callable[[Engine], UsageReader] = KernelUsageReader
     """Reads the resource usage of this host and its containers."""

@@ -93,6 +93,13 @@ def get_factor(*more: Source) -> int:
     return _meter.get("host", "leader", *more) if _meter is not None else 1
 
 
+def get_load_factor() -> float:
+    """The factor for timeouts of the host's other programs, which lack this daemon's CPU priority."""
+    if _meter is None:
+        return 1
+    return max(get_own(), min(os.getloadavg()[0] / (os.cpu_count() or 1), MAX))
+
+
 def estimate_restart(usual_s: float) -> float:
     """An upper estimate of this daemon's restart.
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any, NamedTuple
 
 import msgspec
@@ -15,11 +15,14 @@ from swarm_agent.agent.container import container_name, create_body, needed_api
 from swarm_agent.agent.container_words import end_of, health_of
 from swarm_agent.agent.content_store import ContentStore
 from swarm_agent.agent.draining import LookAt, connections_of, drained
-from swarm_agent.agent.engine_client import Engine, EngineError, json_lines
+from swarm_agent.agent.engine_client import Engine, EngineError
+from swarm_agent.agent.engine_health import EngineHealth
 from swarm_agent.agent.host_ports import HostPorts
+from swarm_agent.agent.host_processes import ContainerProcesses, parse_signal
 from swarm_agent.agent.images import Images
 from swarm_agent.agent.lease import ENDED, Lease
 from swarm_agent.agent.pre_start import PreStartStep, StepFailed
+from swarm_agent.agent.process_watch import ProcessExit, ProcessWatch
 from swarm_agent.agent.task_networks import attach_request, left, local_addresses
 from swarm_agent.agent.task_socket import TaskSocket
 from swarm_agent.http.client import EngineUnreachable
@@ -28,6 +31,7 @@ from swarm_agent.network.model import gateway_networks
 from swarm_agent.network.model.contract import NODE_NETWORK_ID, ContainerNetwork, NodeNetwork
 from swarm_agent.objects import defaults, ports
 from swarm_agent.objects.driver_options import get_sysctls
+from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import FailedPrecondition, SwarmError, Unavailable
 from swarm_agent.objects.records import ContainerStatus, Revision, Task
 
@@ -35,6 +39,7 @@ log = logging.getLogger(__name__)
 
 RESTARTED = "the container was restarted outside the swarm: the task is replaced"
 STALE_SOCKET = "the Docker socket that the container mounts was closed while swarm-agent was stopped"
+NO_EXIT_CODE = "the process has ended, and the Docker Engine has not reported its exit code"
 RESULT_S = 1.0  # the engine records what a health check said a moment after its last event
 REPEAT_S = 10.0  # how often a failing health check may change what it says
 CUT_OFF_S = 1.0  # a container without its network for longer is cut off, not just ending
@@ -68,6 +73,8 @@ class Shared(NamedTuple):
     contents: ContentStore
     lease: Lease
     ports: HostPorts
+    health: EngineHealth
+    processes: ContainerProcesses
     cluster_id: str = ""
     connections: LookAt = connections_of
     task_socket: TaskSocket = TaskSocket()
@@ -111,6 +118,13 @@ class ContainerController:
         self._begun: asyncio.Task[None] | None = None  # the create or start call in progress
         self._lease = shared.lease if revision.singleton else None
         self._lease_lost = False
+        self._health = shared.health
+        self._started = task.status.state >= TaskState.STARTING  # a process may exist
+        self._stop_signal = defaults.container(revision.template).stop_signal or ""
+        job = task.desired_state == TaskState.COMPLETE or task.iteration > 0
+        decisive = job or defaults.restart(revision.template).condition != "any"
+        self._watch = ProcessWatch(shared.processes, shared.health, decisive=decisive)
+        self._watch.follow(self.container)
         self._step = (
             PreStartStep(self._engine, task, revision.pre_start, self._news) if revision.pre_start else None
         )
@@ -141,7 +155,12 @@ class ContainerController:
     async def runs(self) -> bool:
         """Whether the task's container is running."""
         found = await self._inspect()
-        return found is not None and bool(found["State"].get("Running"))
+        return found is not None and bool(found["State"].get("Running")) and self._watch.exit is None
+
+    @property
+    def exited_at(self) -> float | None:
+        """When the process ended, in the event loop's time, if the engine did not report that."""
+        return self._watch.exit.at if self._watch.exit is not None else None
 
     # --- operations ----------------------------------------------------------------------------------------------
     async def prepare(self) -> None:
@@ -217,7 +236,8 @@ class ContainerController:
         api, what = needed_api(self.revision)
         more: dict[str, Any] = {"api": api} if what else {}
         try:
-            await self._engine.call("POST", "/containers/create", query={"name": name}, body=body, **more)
+            with self._health.expect_progress(starts=False):
+                await self._engine.call("POST", "/containers/create", query={"name": name}, body=body, **more)
         except EngineError as err:
             if what and "is too new" in str(err):
                 version = ".".join(map(str, api))
@@ -231,10 +251,32 @@ class ContainerController:
         """Abandon the engine call in progress, because the daemon stops."""
         if self._begun is not None:
             self._begun.cancel()
+        self._watch.close()
 
     async def start(self, sick: Callable[[str], None] = lambda _trouble: None) -> None:
         """Start the container; with a health check, return once it is healthy. If it exits with 0 before that, :meth:`wait` reports it. ``sick`` is
         called with what the check says while it fails, and with "" when it does no longer."""
+        self._started = True
+        await self._run_until_exit(self._start_in_engine(sick))
+
+    async def _run_until_exit(self, operation: Coroutine[Any, Any, None]) -> None:
+        """Run an operation. If the process ends unreported, return for exit code 0 or raise TaskFailed."""
+        ended = await self._watch.run_until_exit(operation)
+        if ended is not None:
+            await self._record_exit(ended)
+            if ended.code is None:
+                raise TaskFailed(ENDED if self._lease_lost else NO_EXIT_CODE, self.container.exit_code)
+            if ended.code:
+                raise self._end_of({"ExitCode": ended.code})
+
+    async def _record_exit(self, ended: ProcessExit) -> None:
+        code = 255 if ended.code is None else ended.code  # as the engine does
+        self.container = msgspec.structs.replace(self.container, pid=0, exit_code=code)
+        if self._lease is not None:
+            self._lease_lost = self._lease.ended(self.container.container_id) or self._lease_lost
+        await self.wipe()
+
+    async def _start_in_engine(self, sick: Callable[[str], None]) -> None:
         state = await self._state()
         if state.get("Status") == "created":
             if self._lease is not None:
@@ -307,7 +349,8 @@ class ContainerController:
 
     async def _call_start(self, name: str, container_id: str) -> None:
         try:
-            with self._lease.permit_start(name) if self._lease is not None else contextlib.nullcontext():
+            permit = self._lease.permit_start(name) if self._lease is not None else contextlib.nullcontext()
+            with permit, self._health.expect_progress(starts=True):
                 await self._engine.call("POST", f"/containers/{name}/start", timeout_s=120)
         except EngineError as err:
             if self._lease is not None:
@@ -317,6 +360,9 @@ class ContainerController:
     async def wait(self, runs: Callable[[str], None] = lambda _trouble: None) -> None:
         """Return when the container has exited with 0; raise TaskFailed if it ends in any other way. ``runs`` is called whenever the engine
         reports that it is running, with what is wrong with its networks, or ""."""
+        await self._run_until_exit(self._wait_in_engine(runs))
+
+    async def _wait_in_engine(self, runs: Callable[[str], None]) -> None:
         while True:
             self._news.clear()
             found = await self._same_run()
@@ -351,6 +397,15 @@ class ContainerController:
 
     async def shutdown(self) -> None:
         """Stop the container within its grace period. Does nothing if there is none."""
+        if not (self._started or self.container.pid):
+            await self._watch.run_if_available(self._stop_in_engine())
+            await self.wipe()
+            return
+        ended = await self._watch.stop(self._stop_in_engine(), parse_signal(self._stop_signal), self.grace_s)
+        if ended is not None:
+            await self._record_exit(ended)
+
+    async def _stop_in_engine(self) -> None:
         if self._begun is not None:
             await asyncio.wait([self._begun])  # until then, the container cannot be stopped
         grace = defaults.stop_grace(defaults.container(self.revision.template)) // defaults.SECOND
@@ -372,6 +427,7 @@ class ContainerController:
             await self._step.remove()
         with missing_is_fine():
             await self._engine.call("DELETE", self._path, query={"v": "1", "force": "1"}, timeout_s=120)
+        self._watch.close()
         if self._lease is not None:
             self._lease.ended(self.container.container_id)
         if self.task.node_address or self.task.networks:
@@ -386,20 +442,24 @@ class ContainerController:
     # --- state of the container ----------------------------------------------------------------------------------
     async def _inspect(self) -> dict[str, Any] | None:
         try:
-            found: dict[str, Any] = await self._engine.call("GET", f"{self._path}/json")
+            with self._health.expect_response():
+                found: dict[str, Any] = await self._engine.call("GET", f"{self._path}/json")
         except EngineError as err:
             if err.status == 404:
+                self._watch.follow(ContainerStatus())
                 return None
             raise EngineUnreachable(f"the engine cannot report the container's state: {err}") from err
         state = found["State"]
         self.container = ContainerStatus(
             container_id=found["Id"], pid=state.get("Pid", 0), exit_code=state.get("ExitCode", 0)
         )
+        self._watch.follow(self.container)
+        self._stop_signal = (found.get("Config") or {}).get("StopSignal") or self._stop_signal
         self.addresses = local_addresses(self.task, found) or self.addresses
         self._image_id = found.get("Image", "")
         self._images.remember(self.task, self._image, found)
         if self._lease is not None:
-            if state.get("Running"):
+            if state.get("Running") and self._watch.exit is None:
                 self._lease.runs(found["Id"])
             elif state.get("Status") != "created":
                 self._lease_lost = self._lease.ended(found["Id"]) or self._lease_lost
@@ -500,38 +560,3 @@ def missing_is_fine() -> Any:
     except EngineError as err:
         if err.status not in (404, 304):
             raise
-
-
-async def network_events(engine: Engine) -> AsyncIterator[str | None]:
-    """Yields ids of containers that were disconnected from a network; None if the engine's own networks may have changed. Never ends."""
-    filters = '{"type":["network"],"event":["create","destroy","disconnect"]}'
-    while True:
-        try:
-            async with engine.stream("GET", "/events", query={"filters": filters}) as pieces:
-                yield None
-                async for event in json_lines(pieces):
-                    if event["Action"] == "disconnect":
-                        yield event["Actor"]["Attributes"].get("container", "")
-                    elif event["Actor"]["Attributes"].get("type") == "bridge":
-                        yield None
-        except (EngineError, EngineUnreachable) as err:
-            log.info("lost the engine's event stream for networks, reconnecting: %s", err)
-        except Exception:  # keep listening: otherwise containers that are cut off would go unnoticed
-            log.exception("cannot handle an event of the engine's networks, reconnecting")
-        await asyncio.sleep(1.0)
-
-
-async def container_events(engine: Engine) -> AsyncIterator[str | None]:
-    """Yields ids of tasks whose containers have changed; None if any may have (the stream was interrupted). Never ends."""
-    filters = '{"type":["container"],"label":["com.docker.swarm.task.id"]}'
-    while True:
-        try:
-            async with engine.stream("GET", "/events", query={"filters": filters}) as pieces:
-                yield None
-                async for event in json_lines(pieces):
-                    yield event["Actor"]["Attributes"].get("com.docker.swarm.task.id", "")
-        except (EngineError, EngineUnreachable) as err:
-            log.warning("lost the engine's event stream for containers, reconnecting: %s", err)
-        except Exception:  # keep listening: otherwise the end of containers would go unnoticed
-            log.exception("cannot handle an event of the engine's containers, reconnecting")
-        await asyncio.sleep(1.0)

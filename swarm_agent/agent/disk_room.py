@@ -21,6 +21,19 @@ PROBE = b"\0" * (64 << 10)
 FAILURES = (errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EIO)
 
 
+def find_shortage(folder: Path, status: os.statvfs_result, needed: int) -> str:
+    """Return why a file system is read-only or has fewer than ``needed`` bytes free, or ""."""
+    if status.f_flag & os.ST_RDONLY:
+        return f"{os.strerror(errno.EROFS)}: {folder}"
+    if not status.f_blocks:
+        return ""  # a file system without statistics
+    if status.f_bavail * status.f_frsize < needed:
+        return f"{os.strerror(errno.ENOSPC)}: {folder}"
+    if status.f_files and status.f_favail < FEW_FILES:
+        return f"{os.strerror(errno.ENOSPC)}: {folder} has no more inodes"
+    return ""
+
+
 class Room:
     """Call ``look`` once a second. ``trouble`` says why this host cannot write; "" if it can."""
 
@@ -60,15 +73,7 @@ class Room:
             status = self._statvfs(folder)
         except OSError:
             return ""  # the directory is missing: code that uses it reports that better
-        if status.f_flag & os.ST_RDONLY:
-            return f"{os.strerror(errno.EROFS)}: {folder}"
-        if not status.f_blocks:
-            return ""  # a file system without statistics
-        if status.f_bavail * status.f_frsize < (ENOUGH if self.trouble else LOW):
-            return f"{os.strerror(errno.ENOSPC)}: {folder}"
-        if status.f_files and status.f_favail < FEW_FILES:
-            return f"{os.strerror(errno.ENOSPC)}: {folder} has no more inodes"
-        return ""
+        return find_shortage(folder, status, ENOUGH if self.trouble else LOW)
 
     def _probe(self) -> str:
         """Write, sync and remove a test file; returns the error, or ""."""

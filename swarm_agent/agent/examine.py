@@ -6,12 +6,9 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterable
 
-from swarm_agent import slowness
-from swarm_agent.agent.engine_client import Engine, EngineError
 from swarm_agent.agent.network_applier import NetworkApplier
 from swarm_agent.agent.port_report import Connect, port_report
 from swarm_agent.agent.worker import Worker
-from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.network.host import paths
 from swarm_agent.network.host.probe import Echoes
 from swarm_agent.network.model.contract import NetworkView, NodeNetwork
@@ -20,12 +17,9 @@ from swarm_agent.objects.ports import PortKey
 
 log = logging.getLogger(__name__)
 
-ENGINE_S = 2.0  # for an answer of the engine
-
 
 async def examine(
     now: Callable[[], int],
-    engine: Engine,
     network: NodeNetwork,
     views: NetworkApplier,
     worker: Worker,
@@ -37,7 +31,6 @@ async def examine(
     measured, reported, *found = await asyncio.gather(
         _measured(views.told, open_echoes),
         _reported(port, network, views, connect),
-        _engine(engine),
         worker.examine(),
         network.examine(),
     )
@@ -49,18 +42,6 @@ def outdated(parts: Iterable[str]) -> list[Trouble]:
     """``parts``: of the network view, in which this node differs from the leader."""
     what = "this node's copy differs from the leader's"
     return [Trouble(code="STATE_DIFFERS", entry=f"network view, part {part}", what=what) for part in parts]
-
-
-async def _engine(engine: Engine) -> tuple[Trouble, ...]:
-    try:
-        async with slowness.timeout(ENGINE_S):
-            await engine.call("GET", "/version")
-    except TimeoutError as err:
-        what = f"the Docker Engine did not answer GET /version: {err}"
-        return (Trouble(code="ENGINE_AWAY", entry="Docker Engine", what=what),)
-    except (EngineError, EngineUnreachable) as err:
-        return (Trouble(code="ENGINE_AWAY", entry="Docker Engine", what=str(err)),)
-    return ()
 
 
 async def _measured(view: NetworkView | None, open_echoes: Callable[[], Echoes]) -> tuple[PathReport, ...]:

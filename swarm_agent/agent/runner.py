@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 import msgspec
 
@@ -23,6 +23,13 @@ log = logging.getLogger(__name__)
 Report = Callable[[str, TaskStatus], None]
 CannotWrite = Callable[[OSError], bool]
 """Called with the error of a failed write. Returns whether the disk is the reason; the node then takes no more tasks."""
+
+
+class Diagnose(Protocol):
+    """Checks the node after a failure. Returns the task's status message if the node is to blame, or ""."""
+
+    async def __call__(self, error: BaseException, *, starting: bool) -> str: ...
+
 
 RETRY_S = 1.0  # after an error that may pass
 JUDGED = (TaskState.REJECTED, TaskState.ORPHANED)
@@ -47,6 +54,7 @@ class Runner:
         cannot_write: CannotWrite = lambda err: False,  # noqa: ARG005
         drain: int = 0,
         interfered: Callable[[Task, str], None] = lambda task, what: None,  # noqa: ARG005
+        diagnose: Diagnose | None = None,
     ) -> None:
         """``drain``: as in ``aim``, for a task that has to stop already. ``interfered``: called when another program has changed the task's container."""
         self.controller = controller
@@ -57,6 +65,7 @@ class Runner:
         self.desired = controller.task.desired_state
         self._drain = drain
         self._interfered = interfered
+        self._diagnose = diagnose
         self.stuck: Stuck | None = None
         self.halted = False
         self._detail = ""  # about its image
@@ -125,24 +134,29 @@ class Runner:
             except TaskFailed as err:
                 if isinstance(err, Interfered) and self.desired < TaskState.SHUTDOWN:
                     self._interfered(self.task, str(err))
-                self._fail(str(err))
+                self._fail(str(err), await self._blame(err))
             except (EngineUnreachable, Unavailable) as err:
                 self._note(str(err))
                 await asyncio.sleep(RETRY_S)
             except CannotMake as err:
-                await self._give_up(step.do, str(err), UNFIT)
+                await self._give_up(step.do, str(err), await self._blame(err) or UNFIT)
             except SwarmError as err:
-                await self._give_up(step.do, str(err))
+                await self._give_up(step.do, str(err), await self._blame(err))
             except OSError as err:
                 if self._cannot_write(err):
                     text = f"this node cannot write what the task needs: {err.strerror}"
                 else:
                     log.exception("task %s", self.task.id, extra={"task": self.task.id})
                     text = f"a system call for the task failed on this node, see its log: {err}"
-                await self._give_up(step.do, text)
+                await self._give_up(step.do, text, await self._blame(err))
             except Exception as err:  # after a bug, fail the task visibly instead of letting it hang
                 log.exception("task %s", self.task.id, extra={"task": self.task.id})
                 await self._give_up(step.do, f"internal error on this node, see its log: {err!r}")
+
+    async def _blame(self, err: Exception) -> str:
+        if self._diagnose is None or self.desired >= TaskState.SHUTDOWN:
+            return ""
+        return await self._diagnose(err, starting=self.status.state == TaskState.STARTING)
 
     async def _idle(self) -> None:
         """Wait until the desired state changes. A container that runs in the meantime was started outside the swarm; it is stopped, because its
@@ -278,9 +292,14 @@ class Runner:
             ports=self.controller.ports,
             addresses=self.controller.addresses,
             started_at=now if state == TaskState.RUNNING else self.status.started_at,
-            finished_at=now if state.terminal else 0,
+            finished_at=now - self._measure_delay() if state.terminal else 0,
         )
         self._report(self.task.id, self.status)
+
+    def _measure_delay(self) -> int:
+        """Nanoseconds since an exit that the engine did not report; they count towards the restart delay."""
+        at = self.controller.exited_at
+        return 0 if at is None else int((asyncio.get_running_loop().time() - at) * SECOND)
 
     def _fail(self, err: str, message: str = "") -> None:
         if self.desired >= TaskState.SHUTDOWN:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import shutil
 from collections.abc import Callable, Iterable, Mapping
-from typing import NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
+from swarm_agent.agent import engine_disks
 from swarm_agent.agent.cgroups import CgroupReader, UsageCounters
 from swarm_agent.agent.engine_client import Engine
 from swarm_agent.agent.runner import Runner
@@ -43,14 +43,13 @@ class KernelUsageReader:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._cgroups = CgroupReader()
-        self._data_root: str | None = None
+        self._info: dict[str, Any] | None = None
         self._error = ""
 
     async def read(self, containers: Mapping[str, ContainerStatus]) -> UsageReading | None:
-        if self._data_root is None:
+        if self._info is None:
             with contextlib.suppress(SwarmError, OSError):  # retried with the next reading
-                info = await self._engine.call("GET", "/info", timeout_s=FOLLOW_UP_S)
-                self._data_root = info.get("DockerRootDir", "")
+                self._info = await self._engine.call("GET", "/info", timeout_s=FOLLOW_UP_S)
         try:
             return await asyncio.to_thread(self._read, containers)
         except (OSError, ValueError) as err:
@@ -60,10 +59,8 @@ class KernelUsageReader:
             return None
 
     def _read(self, containers: Mapping[str, ContainerStatus]) -> UsageReading:
-        try:
-            total, _, free = shutil.disk_usage(self._data_root or "")
-        except OSError:
-            total = free = 0
+        disks = engine_disks.read_statistics(engine_disks.list_directories(self._info or {}))
+        free, total = engine_disks.measure_fullest(disks)
         return UsageReading(self._cgroups.read_host(), self._cgroups.read_containers(containers), free, total)
 
 

@@ -15,13 +15,14 @@ from swarm_agent.agent.container_controller import (
     MAX_PARALLEL,
     ContainerController,
     Shared,
-    container_events,
-    network_events,
 )
 from swarm_agent.agent.content_store import ContentStore
 from swarm_agent.agent.draining import LookAt, connections_of
 from swarm_agent.agent.engine_client import Engine
+from swarm_agent.agent.engine_events import container_events, network_events
+from swarm_agent.agent.engine_health import EngineHealth
 from swarm_agent.agent.host_ports import HostPorts, IsFree, nobody_listens
+from swarm_agent.agent.host_processes import ContainerProcesses
 from swarm_agent.agent.images import Images
 from swarm_agent.agent.lease import Lease
 from swarm_agent.agent.runner import RETRY_S, CannotWrite, Report, Runner
@@ -58,6 +59,8 @@ class Worker:
         files: Files,
         now: Callable[[], int],
         lease: Lease,
+        health: EngineHealth,
+        processes: ContainerProcesses,
         port_is_free: IsFree = nobody_listens,
         connections: LookAt = connections_of,
         cannot_write: CannotWrite = lambda err: False,  # noqa: ARG005
@@ -84,12 +87,15 @@ class Worker:
             self._contents,
             lease,
             HostPorts(port_is_free),
+            health,
+            processes,
             cluster_id,
             connections,
             task_socket or TaskSocket(),
             prepare_volume,
         )
         self.lease = lease
+        self.health = health
         self.must_halt: Callable[[str], bool] = lambda _task_id: False  # see ``node.shutdown``
         self.runners: dict[str, Runner] = {}
         self._closing: dict[str, asyncio.Task[None]] = {}
@@ -106,6 +112,7 @@ class Worker:
         self._events: asyncio.Task[None] | None = None
         self._cut_off: asyncio.Task[None] | None = None
         self._leasing: asyncio.Task[None] | None = None
+        self._checking: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
         self._events = asyncio.create_task(self._listen(), name="engine events")
@@ -113,10 +120,11 @@ class Worker:
         self._shared.network.tell(self._network_told)
         self._leasing = asyncio.create_task(self.lease.run(), name="lease")
         self._sweeping = asyncio.create_task(self._sweep(), name="strays")
+        self._checking = asyncio.create_task(self.health.run(), name="engine health")
 
     async def stop(self) -> None:
         """Stop controlling the containers, and leave them running."""
-        for task in (self._events, self._cut_off, self._leasing, self._sweeping):
+        for task in (self._events, self._cut_off, self._leasing, self._sweeping, self._checking):
             if task is not None:
                 task.cancel()
                 await asyncio.gather(task, return_exceptions=True)
@@ -168,7 +176,13 @@ class Worker:
             self._shared, task, assignment.revision, assignment.logins, assignment.volumes
         )
         self.runners[task.id] = Runner(
-            controller, self._report, self._now, self._cannot_write, assignment.drain, self._interfered
+            controller,
+            self._report,
+            self._now,
+            self._cannot_write,
+            assignment.drain,
+            self._interfered,
+            self.health.diagnose,
         )
         if self.must_halt(task.id):
             self.runners[task.id].halt()
@@ -258,6 +272,7 @@ class Worker:
     async def examine(self) -> tuple[Trouble, ...]:
         """What is wrong with the containers of this node, and what other programs did to them within the last hour."""
         found: list[Trouble] = []
+        self.health.suspect()
         try:
             async with slowness.timeout(EXAMINE_S):
                 found = await self._differing()
@@ -330,7 +345,7 @@ class Worker:
 
     # --- events of the engine and the network ----------------------------------------------------------------------
     async def _listen(self) -> None:
-        async for task_id in container_events(self._engine):
+        async for task_id in container_events(self._engine, self.health.suspect):
             if task_id is None or not self.owns(task_id):
                 self._look.set()
             runners = self.runners.values() if task_id is None else filter(None, (self.runners.get(task_id),))

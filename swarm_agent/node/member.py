@@ -20,6 +20,7 @@ from swarm_agent.agent.attachments import Attachments
 from swarm_agent.agent.conditions import LocalConditions
 from swarm_agent.agent.describe import Certified, describe, volume_events
 from swarm_agent.agent.engine_client import Engine
+from swarm_agent.agent.engine_health import EngineHealth
 from swarm_agent.agent.engine_tunnel import open_tunnel
 from swarm_agent.agent.handover_reporter import HandoverReporter
 from swarm_agent.agent.held_ports import HeldPorts
@@ -148,6 +149,8 @@ class LocalMember:
             environment.files,
             environment.now,
             Lease(engine, environment.guard(config.engine_socket), environment.boottime),
+            EngineHealth(engine, self.conditions, environment.engine_disks()),
+            environment.processes,
             environment.port_is_free,
             environment.connections,
             self._cannot_write,
@@ -365,7 +368,8 @@ class LocalMember:
     async def _send_description(self) -> bool:
         try:
             async with self._describing:
-                await self._describe()
+                with self.worker.health.expect_response():
+                    await self._describe()
         except (SwarmError, OSError) as err:
             log.warning("cannot describe this node: %s", err)
             return False
@@ -470,7 +474,6 @@ class LocalMember:
         environment = self._environment
         found = await examining.examine(
             environment.now,
-            self._engine,
             self._network,
             self.views,
             self.worker,

@@ -9,19 +9,25 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import os
 import random
 import re
+import signal
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from pathlib import Path
 from typing import Any, TypeVar
 from urllib.parse import parse_qsl
 
 import msgspec
 
+from swarm_agent.agent.conditions import LocalConditions
 from swarm_agent.agent.engine_client import Answer, ApiVersions, EngineClient, EngineError, parse_version
+from swarm_agent.agent.engine_health import EngineHealth
 from swarm_agent.http.client import EngineUnreachable
 
 GiB = 1 << 30
+DISK_SIZE = 100 * GiB
 T = TypeVar("T")
 
 
@@ -39,6 +45,7 @@ class Program(msgspec.Struct, frozen=True, kw_only=True):
     healthy_after_s: float | None = 0.5
     """With a health check: when it first passes; None for never, it is then unhealthy."""
     pull_s: float = 0.2
+    size: int = 1 << 20
 
 
 class EngineFaults(msgspec.Struct, kw_only=True):
@@ -52,6 +59,19 @@ class EngineFaults(msgspec.Struct, kw_only=True):
     """Does it, and the connection breaks before the answer."""
     down: bool = False
     """Nobody listens on the socket; containers run on (live restore)."""
+    frozen: bool = False
+    """Accepts calls, and responds only when this is cleared."""
+    containerd_hung: bool = False
+    """``/info``, start and stop hang, and the engine does not notice exits."""
+    runtime_hung: bool = False
+    """Only start hangs."""
+    start_error: str = ""
+    """No container starts, whatever its image."""
+    disk_free: int = DISK_SIZE // 2
+    """Bytes; pulls and creates fail below a megabyte."""
+    read_only: bool = False
+    shims_lost: bool = False
+    """Exit codes cannot be read without the engine."""
 
 
 class Container:
@@ -67,6 +87,9 @@ class Container:
         self.created = 0  # seconds since the epoch
         self.run = 0  # counts starts, so that a late timer knows it is late
         self.lock = asyncio.Lock()
+        self.ended = asyncio.Event()  # of this run
+        self.unnoticed_pid = 0  # of a process whose end a hung containerd has not passed on
+        self.signals: list[int] = []  # sent without the engine
 
     @property
     def running(self) -> bool:
@@ -151,6 +174,7 @@ class FakeEngine:
         self.must_be_up()
         self.on_call(method, path)
         await asyncio.sleep(self._rng.uniform(self.faults.latency_min, self.faults.latency_max))
+        await self._hang(path)
         self.must_be_up()
         if self._happens(self.faults.error):
             return _message(500, "planted error of the engine")
@@ -161,6 +185,30 @@ class FakeEngine:
         if lost:
             raise EngineUnreachable("lost the connection to the Docker Engine: planted")
         return found
+
+    async def _hang(self, path: str) -> None:
+        def hangs() -> bool:
+            faults = self.faults
+            needs_containerd = path == "/info" or path.endswith(("/start", "/stop", "/kill"))
+            return (
+                faults.frozen
+                or (faults.containerd_hung and needs_containerd)
+                or (faults.runtime_hung and path.endswith("/start"))
+            )
+
+        while hangs():
+            await asyncio.sleep(0.2)
+
+    def _find_write_error(self, size: int = 1 << 20) -> str:
+        if self.faults.read_only:
+            return "mkdir /var/lib/docker/tmp: read-only file system"
+        return "write /var/lib/docker/tmp: no space left on device" if self.faults.disk_free < size else ""
+
+    async def read_disks(self, info: Mapping[str, Any]) -> dict[Path, os.statvfs_result]:
+        free, flags = self.faults.disk_free, os.ST_RDONLY * self.faults.read_only
+        return {
+            Path("/var/lib/docker"): os.statvfs_result((1, 1, DISK_SIZE, free, free, 0, 0, 0, flags, 255))
+        }
 
     def describe_version(self) -> Answer:
         self.must_be_up()
@@ -195,6 +243,16 @@ class FakeEngine:
             return _json(200, self._info())
         if method == "GET" and path == "/version":
             return self.describe_version()
+        if path == "/_ping":
+            return Answer(200, (), b"OK")
+        if method == "POST" and path == "/images/create":  # an import: it has no program
+            if error := self._find_write_error():
+                return _json(200, {"error": error})
+            self.images[_tagged(query["repo"])] = Program(start_error='exec: "{}": executable file not found')
+            return _json(200, {"status": "sha256:0"})
+        if method == "DELETE" and path.startswith("/images/"):
+            known = self.images.pop(_tagged(path.removeprefix("/images/")), None)
+            return _json(200, []) if known else _message(404, "No such image")
         if method == "GET" and path == "/plugins":
             return _json(200, self.plugins)
         if method == "GET" and path == "/containers/json":
@@ -220,7 +278,10 @@ class FakeEngine:
         if container is None:
             return _message(404, f"No such container: {wanted}")
         if verb == "/json":
-            return _json(200, _inspect(container))
+            found = _inspect(container)
+            if container.unnoticed_pid and self.faults.containerd_hung:
+                found["State"] |= {"Status": "running", "Running": True, "Pid": container.unnoticed_pid}
+            return _json(200, found)
         async with container.lock:
             if self.containers.get(container.name) is not container:
                 return _message(404, f"No such container: {wanted}")
@@ -299,6 +360,8 @@ class FakeEngine:
             )
         if _tagged(body["Image"]) not in self.images:
             return _message(404, f"No such image: {body['Image']}")
+        if error := self._find_write_error():
+            return _message(500, error)
         await asyncio.sleep(self.images[_tagged(body["Image"])].create_s)
         self._serial += 1
         if name in self.containers:
@@ -326,9 +389,10 @@ class FakeEngine:
                     500, f'error gathering device information while adding custom device "{path}"'
                 )
         await asyncio.sleep(program.start_s)
-        if program.start_error:
-            container.exit_code, container.error = 127, program.start_error
-            return _message(400, program.start_error)
+        if error := self.faults.start_error or program.start_error.format(*container.body.get("Cmd") or ()):
+            container.exit_code, container.error = 127, error
+            return _message(400, error)
+        container.ended, container.unnoticed_pid = asyncio.Event(), 0
         container.status, container.exit_code, container.error = "running", 0, ""
         container.run += 1
         self.starts += 1
@@ -381,8 +445,17 @@ class FakeEngine:
         asyncio.get_running_loop().call_later(seconds, then, context=self._context.copy())
 
     def _end(self, container: Container, exit_code: int) -> None:
+        container.unnoticed_pid = container.pid if self.faults.containerd_hung else 0
         container.status, container.exit_code = "exited", exit_code
         container.health = ""
+        container.ended.set()
+        if not (self.faults.frozen or self.faults.containerd_hung):
+            self._emit(container, "die")
+        else:
+            self._own(self._emit_late(container))
+
+    async def _emit_late(self, container: Container) -> None:
+        await self._hang("/info")
         self._emit(container, "die")
 
     def _judge(self, container: Container, word: str) -> None:
@@ -411,6 +484,7 @@ class FakeEngine:
     ) -> AsyncIterator[AsyncIterator[bytes]]:
         self.must_be_up()
         await asyncio.sleep(self._rng.uniform(self.faults.latency_min, self.faults.latency_max))
+        await self._hang(path)
         self.must_be_up()
         if path == "/events":
             self._serial += 1
@@ -436,10 +510,53 @@ class FakeEngine:
         if self._happens(self.faults.error):
             yield msgspec.json.encode({"errorDetail": {"message": "planted error of the registry"}}) + b"\n"
             return
+        if _tagged(image) not in self.images and (error := self._find_write_error(program.size)):
+            yield msgspec.json.encode({"errorDetail": {"message": error}}) + b"\n"
+            return
         await asyncio.sleep(program.pull_s)
         self.must_be_up()
         self.images[_tagged(image)] = program
         yield msgspec.json.encode({"status": "Pull complete"}) + b"\n"
+
+
+class FakeProcesses:
+    """The kernel's view of an engine's containers. ``client``: that of the daemon, which may be frozen or dead."""
+
+    def __init__(self, engine: FakeEngine, client: FakeEngineClient | None = None) -> None:
+        self._engine = engine
+        self._client = client
+
+    def _find(self, status: Any) -> Container | None:
+        return next((c for c in self._engine.containers.values() if c.id == status.container_id), None)
+
+    async def wait(self, status: Any) -> bool:
+        container = self._find(status)
+        if container is None or container.pid != status.pid:
+            return False
+        await container.ended.wait()
+        return True
+
+    def send_signal(self, status: Any, number: int) -> None:
+        container, engine = self._find(status), self._engine
+        frozen = self._client is not None and (self._client.gone or not self._client.moves.is_set())
+        if container is None or container.pid != status.pid or frozen:
+            return
+        container.signals.append(number)
+        if number == signal.SIGKILL:
+            engine.fail(container, 137)
+        else:
+            stop_s = engine.images[_tagged(container.body["Image"])].stop_s
+            engine._later(stop_s, container, lambda: engine.fail(container, 0))
+
+    async def read_exit_code(self, status: Any) -> int | None:
+        container = self._find(status)
+        return None if container is None or self._engine.faults.shims_lost else container.exit_code
+
+
+def watch_engine(engine: Any, fake: FakeEngine | None = None) -> tuple[EngineHealth, FakeProcesses]:
+    """The health and processes that a controller needs, for tests that run no health checks."""
+    fake = fake or FakeEngine("other", random.Random(0))
+    return EngineHealth(engine, LocalConditions(), fake.read_disks), FakeProcesses(fake)
 
 
 class FakeEngineClient(EngineClient):

@@ -31,7 +31,7 @@ from swarm_agent.objects.errors import SwarmError
 from swarm_agent.raft import Disk, SameLoop
 from tests.lib.fake_addresses import FakeAddresses
 from tests.lib.fake_disk import FakeDisk
-from tests.lib.fake_engine import FakeEngine
+from tests.lib.fake_engine import FakeEngine, FakeProcesses
 from tests.lib.fake_files import FakeFiles
 from tests.lib.fake_guard import FakeGuard
 from tests.lib.fake_network import FakeNodeNetwork
@@ -345,6 +345,8 @@ class Process:
             unanswered=report_no_traffic,
             volume_tools=lambda *_: host.volumes.tools if host.volumes else (),
             volume_executor=lambda: host.volumes,
+            engine_disks=lambda: host.engine.read_disks,
+            processes=FakeProcesses(host.engine, self.engine),
             usage=lambda _: SimUsage(host),
             room=lambda folder: SimRoom(host, folder),
             port_is_free=lambda protocol, port: True,

@@ -8,9 +8,10 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from swarm_agent.agent.container_controller import ContainerController, Shared, container_events
+from swarm_agent.agent.container_controller import ContainerController, Shared
 from swarm_agent.agent.content_store import ContentStore
 from swarm_agent.agent.engine_client import Engine
+from swarm_agent.agent.engine_events import container_events
 from swarm_agent.agent.host_ports import HostPorts
 from swarm_agent.agent.images import Images
 from swarm_agent.agent.lease import Lease
@@ -20,7 +21,7 @@ from swarm_agent.objects.enums import TaskState as S
 from swarm_agent.objects.options import PreStart
 from swarm_agent.objects.records import Generic, Revision, Task, TaskStatus
 from swarm_agent.objects.specs import ContainerSpec, Healthcheck, Mount, TaskTemplate
-from tests.lib.fake_engine import FakeEngine, Program
+from tests.lib.fake_engine import FakeEngine, Program, watch_engine
 from tests.lib.fake_files import FakeFiles
 from tests.lib.fake_guard import FakeGuard
 from tests.lib.fake_network import FakeNodeNetwork
@@ -95,6 +96,7 @@ class World:
             ContentStore("n", FakeFiles()),
             no_lease(engine),
             HostPorts(lambda protocol, port: True),
+            *watch_engine(engine),
         )
 
         def report(_: str, status: TaskStatus) -> None:

@@ -24,7 +24,7 @@ from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import TaskState as S
 from swarm_agent.objects.records import UNFIT, ContainerStatus, NetworkAddress, Revision, Task, TaskStatus
 from swarm_agent.objects.specs import ContainerSpec, Limits, Resources, TaskTemplate
-from tests.lib.fake_engine import FakeEngine
+from tests.lib.fake_engine import FakeEngine, watch_engine
 from tests.lib.fake_files import FakeFiles
 from tests.lib.fake_guard import FakeGuard
 from tests.lib.fake_network import FakeNodeNetwork
@@ -48,6 +48,7 @@ class Script:
         self.task = TASK
         self.container = ContainerStatus(container_id="c")
         self.ports = ()
+        self.exited_at = None
         self.addresses = ()
         self.cues = cues
         self.done: list[str] = []
@@ -370,7 +371,9 @@ def controller(
     contents = ContentStore("n", FakeFiles())
     ports = HostPorts(lambda protocol, port: True)
     net = network or FakeNodeNetwork()
-    shared = Shared(engine, net, Images(engine), asyncio.Semaphore(1), contents, lease, ports)
+    shared = Shared(
+        engine, net, Images(engine), asyncio.Semaphore(1), contents, lease, ports, *watch_engine(engine)
+    )
     template = TaskTemplate(container_spec=ContainerSpec(image="a"))
     return ContainerController(shared, task, Revision(id="r", service_id="s", template=template), {}), engine
 

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from swarm_agent.agent.container_controller import container_events
 from swarm_agent.agent.engine_client import EngineClient, EngineError
+from swarm_agent.agent.engine_events import container_events
 from swarm_agent.agent.runner import RETRY_S, Runner
 from swarm_agent.agent.session import SessionAgent
 from swarm_agent.objects.enums import TaskState
@@ -52,6 +52,7 @@ def test_a_bug_while_stopping_does_not_leave_a_task_hanging(monkeypatch: pytest.
         container = ContainerStatus()
         ports = ()
         addresses = ()
+        exited_at = None
         shutdowns = 0
 
         async def wait(self, runs: object) -> None:

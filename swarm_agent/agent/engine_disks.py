@@ -1,0 +1,75 @@
+"""Finds the file systems that hold the engine's data, and judges their free space."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import tomllib
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any
+
+from swarm_agent.agent.disk_room import find_shortage
+
+CONTAINERD_CONFIG = Path("/etc/containerd/config.toml")
+CONTAINERD_ROOT = Path("/var/lib/containerd")
+MIN_FREE = 64 << 20  # bytes, or half of LOW_SHARE on a small disk
+LOW_SHARE = 0.1  # with less free space, a write that failed is the disk's fault and not the image's
+
+DiskStatistics = Mapping[Path, os.statvfs_result]
+
+
+def list_directories(info: Mapping[str, Any], config: Path = CONTAINERD_CONFIG) -> list[Path]:
+    """Return the engine's data root and, with the containerd store, containerd's, which has the images."""
+    if not info.get("DockerRootDir"):
+        return []
+    root = Path(info["DockerRootDir"])
+    if not any("io.containerd.snapshotter" in "".join(pair) for pair in info.get("DriverStatus") or ()):
+        return [root]
+    address = (info.get("Containerd") or {}).get("Address") or ""
+    embedded = root / "containerd/daemon"  # of a containerd that the engine starts itself
+    if "/docker/containerd/" in address or (not address and embedded.exists()):
+        return [root, embedded]
+    with contextlib.suppress(OSError, ValueError, TypeError):
+        return [root, Path(tomllib.loads(config.read_text()).get("root") or CONTAINERD_ROOT)]
+    return [root, CONTAINERD_ROOT]
+
+
+def read_statistics(directories: Iterable[Path]) -> DiskStatistics:
+    """Return the statistics of those directories that exist."""
+    found = {}
+    for directory in directories:
+        with contextlib.suppress(OSError):
+            found[directory] = os.statvfs(directory)
+    return found
+
+
+def find_pressure(disks: DiskStatistics, *, raised: bool = False, write_failed: bool = False) -> str:
+    """Return why the engine cannot write, or "". A condition that is ``raised`` needs more space to clear."""
+    for directory, status in disks.items():
+        low = int(LOW_SHARE * status.f_blocks * status.f_frsize)
+        needed = low if write_failed else min(MIN_FREE, low // 2) * (2 if raised else 1)
+        if shortage := find_shortage(directory, status, needed):
+            return f"the engine's disk is full or read-only: {shortage}"
+    return ""
+
+
+def measure_fullest(disks: DiskStatistics) -> tuple[int, int]:
+    """Return the free and total bytes of the disk that has the fewest free ones."""
+    return min(((s.f_bavail * s.f_frsize, s.f_blocks * s.f_frsize) for s in disks.values()), default=(0, 0))
+
+
+class EngineDiskReader:
+    """Reads in a thread, and never twice at once: a disk may hang."""
+
+    def __init__(self) -> None:
+        self._reading: asyncio.Future[DiskStatistics] | None = None
+
+    async def read(self, info: Mapping[str, Any]) -> DiskStatistics:
+        """``info``: the engine's ``/info``."""
+        if self._reading is None or self._reading.done():
+            self._reading = asyncio.get_running_loop().run_in_executor(
+                None, lambda: read_statistics(list_directories(info))
+            )
+        return await asyncio.shield(self._reading)

@@ -1,0 +1,56 @@
+"""Follows the engine's events about containers and networks, across its restarts."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Callable
+
+from swarm_agent.agent.engine_client import Engine, EngineError, json_lines
+from swarm_agent.http.client import EngineUnreachable
+
+log = logging.getLogger(__name__)
+
+
+async def network_events(engine: Engine) -> AsyncIterator[str | None]:
+    """Yields ids of containers that were disconnected from a network; never ends.
+
+    None: the engine's own networks may have changed.
+    """
+    filters = '{"type":["network"],"event":["create","destroy","disconnect"]}'
+    while True:
+        try:
+            async with engine.stream("GET", "/events", query={"filters": filters}) as pieces:
+                yield None
+                async for event in json_lines(pieces):
+                    if event["Action"] == "disconnect":
+                        yield event["Actor"]["Attributes"].get("container", "")
+                    elif event["Actor"]["Attributes"].get("type") == "bridge":
+                        yield None
+        except (EngineError, EngineUnreachable) as err:
+            log.info("lost the engine's event stream for networks, reconnecting: %s", err)
+        except Exception:  # keep listening: otherwise containers that are cut off would go unnoticed
+            log.exception("cannot handle an event of the engine's networks, reconnecting")
+        await asyncio.sleep(1.0)
+
+
+async def container_events(
+    engine: Engine, lost: Callable[[], None] = lambda: None
+) -> AsyncIterator[str | None]:
+    """Yields ids of tasks whose containers have changed; None if any may have. Never ends.
+
+    ``lost`` is called when the stream breaks.
+    """
+    filters = '{"type":["container"],"label":["com.docker.swarm.task.id"]}'
+    while True:
+        try:
+            async with engine.stream("GET", "/events", query={"filters": filters}) as pieces:
+                yield None
+                async for event in json_lines(pieces):
+                    yield event["Actor"]["Attributes"].get("com.docker.swarm.task.id", "")
+        except (EngineError, EngineUnreachable) as err:
+            log.warning("lost the engine's event stream for containers, reconnecting: %s", err)
+            lost()
+        except Exception:  # keep listening: otherwise the end of containers would go unnoticed
+            log.exception("cannot handle an event of the engine's containers, reconnecting")
+        await asyncio.sleep(1.0)

@@ -19,6 +19,7 @@ from tests.lib.fake_engine import EngineFaults
 from tests.lib.fake_rpc import RpcFaults
 from tests.lib.sim_checks import ClusterChecks, Violation, unsettled
 from tests.lib.sim_cluster import NotSettled, SimCluster, simulation
+from tests.lib.sim_faults import FAULTS, HostFault
 from tests.lib.sim_host import SimHost
 from tests.lib.workload import CALL_S, Workload
 
@@ -126,6 +127,7 @@ class _Story:
             self._reset_connections,
             self._full_disk,
             self._engine_down,
+            self._half_failure,
             self._engine_errs,
             self._engine_errs,
             self._fail_tasks,
@@ -224,6 +226,15 @@ class _Story:
         host.engine.go_down()
         await asyncio.sleep(seconds)
         host.engine.come_up()
+
+    def _half_failure(self) -> None:
+        host, fault = self.rng.choice(list(self.cluster.hosts.values())), self.rng.choice([*FAULTS.values()])
+        fault.inject(host)
+        self._later(self._repair(host, fault, self.rng.uniform(1.0, 20.0)))
+
+    async def _repair(self, host: SimHost, fault: HostFault, after_s: float) -> None:
+        await asyncio.sleep(after_s)
+        fault.repair(host)
 
     def _engine_errs(self) -> None:
         engine = self.rng.choice(list(self.cluster.hosts.values())).engine

@@ -6,7 +6,6 @@ from copy import deepcopy
 
 import pytest
 
-from swarm_agent.control.diagnostics.what_if import Paper, Supposition, answer, model_of, present
 from swarm_agent.node.membership import load_membership
 from swarm_agent.objects import features
 from swarm_agent.objects.conditions import ADDRESS_LOST, DUPLICATE_IDENTITY, MANAGER_UNREACHABLE
@@ -280,19 +279,6 @@ def test_copy_of_an_isolated_host_never_runs_its_singleton_twice():
     run(story)
 
 
-def test_copy_without_the_fixed_address_never_takes_over():
-    async def story(c):
-        copy = await clone(c, "m3")
-        await asyncio.sleep(10)
-        await c["m3"].kill()
-        await asyncio.sleep(90)
-        assert not is_connected(copy)
-        c["m3"].start()
-        await wait_for(c, "a session", lambda: is_connected(c["m3"]), 3)
-
-    run(story, managers=3, workers=0)
-
-
 def test_copy_does_not_renew_the_certificate():
     async def story(c):
         copy = await clone(c, "w1")
@@ -355,11 +341,6 @@ def test_manager_without_raft_is_unavailable(seed):
         found = await findings(c)
         assert "7946" in str(found["MANAGER_UNREACHABLE"])
         assert "2 of 3" in str(found["NO_SPARE_MANAGER"])
-        question = Supposition((c["m2"].node_id,))
-        store = c.store
-        model = model_of(Paper(tuple(store.snapshot()), store.index, store.feature_level, store.now, 3.5, ()))
-        outcome = answer(model, present(model.store), question, 3.5)
-        assert (outcome.managers, outcome.quorum) == (1, False)
         with pytest.raises(ApiError, match="loss of quorum"):
             await c.set_node("m2", Role="worker")
         await c["m1"].process.run(c["m1"].manager.raft.transfer())

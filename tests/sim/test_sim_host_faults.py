@@ -1,0 +1,340 @@
+"""Services keep running when a host fails halfway."""
+
+import asyncio
+import os
+import random
+import signal
+
+import pytest
+
+from swarm_agent.objects import conditions, features
+from swarm_agent.objects.enums import TaskState
+from tests.lib.fake_engine import GiB, Program
+from tests.lib.sim_checks import ClusterChecks, unsettled
+from tests.lib.sim_cluster import simulation
+from tests.lib.sim_faults import FAULTS
+from tests.tiers import split_seeds
+
+SEEDS = int(os.environ.get("SWARM_SIM_SEEDS", "12"))
+HEAL_S = 90  # a hanging start is noticed, waited for, and moved
+STOPPED = FAULTS["engine-stopped"]
+BIND = {"Mounts": [{"Type": "bind", "Source": "/srv", "Target": "/data"}]}
+VOLUME = {"Mounts": [{"Type": "volume", "Source": "data", "Target": "/data"}]}
+scripted = pytest.mark.part("sim-scripted")
+
+
+def run(story, seed=1, managers=1, workers=2, level=None):
+    async def main(c):
+        c.feature_level = level
+        await c.start(managers, workers)
+        await story(c)
+        for host in c.hosts.values():
+            for fault in FAULTS.values():
+                fault.repair(host)
+        await wait_for(c, "no conditions", lambda: not any(n.conditions for n in c.store.nodes.all()), 90)
+        await c.until("everything is as declared", lambda: unsettled(c), 120)
+
+    with simulation(seed) as sim:
+        sim.loop.after_step = ClusterChecks(sim.cluster)
+        sim.run(main(sim.cluster))
+
+
+async def wait_for(c, what, holds, seconds):
+    await c.until(what, lambda: "" if c.leading() and holds() else describe(c), seconds)
+
+
+def describe(c):
+    tasks = c.store.tasks.all() if c.leading() else ()
+    return str([(t.name, t.status.state.word, t.desired_state.word, t.status.err) for t in tasks])
+
+
+def list_types(c, name):
+    return [one.type for one in c.store.nodes.get(c[name].node_id).conditions]
+
+
+def list_containers(c, service):
+    """The processes that really run, by host."""
+    return [
+        (host.name, one)
+        for host in c.hosts.values()
+        for one in host.engine.running()
+        if one.labels.get("com.docker.swarm.service.name") == service
+    ]
+
+
+def list_hosts(c, service):
+    return sorted(name for name, _ in list_containers(c, service))
+
+
+def is_whole(c, service, replicas):
+    processes = {one.task_id for _, one in list_containers(c, service)}
+    return len(processes) == replicas and {task.id for task in c.running(service)} == processes
+
+
+async def create_on(c, name, service, replicas=1, **more):
+    """Start a service on one host, without tying it there."""
+    others = [other for other in c.hosts if other != name]
+    for other in others:
+        await c.set_node(other, Availability="pause")
+    await c.create(service, replicas, **more)
+    await wait_for(c, "it runs", lambda: len(list_containers(c, service)) == replicas, 30)
+    await asyncio.sleep(1)
+    for other in others:
+        await c.set_node(other, Availability="active")
+
+
+def crash(c, name, code=1):
+    for container in c[name].engine.running():
+        c[name].engine.fail(container, code)
+
+
+@pytest.mark.parametrize("name", [pytest.param(n, marks=scripted if "-st" not in n else ()) for n in FAULTS])
+def test_crashed_task_runs_elsewhere_and_an_update_completes(name):
+    fault = FAULTS[name]
+
+    async def story(c):
+        await c.create("web", 3, UpdateConfig={"FailureAction": "rollback", "Parallelism": 1})
+        await c.until_running("web", 3)
+        fault.inject(c["w1"])
+        crash(c, "w1")
+        await wait_for(c, "healed", lambda: is_whole(c, "web", 3), 10 if fault.idle else HEAL_S)
+        await c.set_image("web", "web:2")
+        await wait_for(c, "updated", lambda: is_updated(c), HEAL_S)
+        await c.scale("web", 6)
+        await wait_for(c, "scaled", lambda: is_whole(c, "web", 6), HEAL_S)
+        assert "w1" not in list_hosts(c, "web")
+        assert list_types(c, "w1") == [fault.condition]
+
+    run(story)
+
+
+def is_updated(c):
+    status = c.service("web").update_status
+    assert status is None or status.state in ("updating", "completed"), status
+    return status is not None and status.state == "completed"
+
+
+@scripted
+@pytest.mark.parametrize("order", ["stop-first", "start-first"])
+@pytest.mark.parametrize("name", FAULTS)
+def test_update_that_meets_the_fault_first_is_not_rolled_back(name, order):
+    async def story(c):
+        await c.create("web", 3, UpdateConfig={"FailureAction": "rollback", "Parallelism": 0, "Order": order})
+        await c.until_running("web", 3)
+        FAULTS[name].inject(c["w1"])
+        await c.set_image("web", "web:2")
+        await wait_for(c, "updated", lambda: is_updated(c) and is_whole(c, "web", 3), 2 * HEAL_S)
+
+    run(story)
+
+
+@pytest.mark.parametrize("image", ["broken:1", "missing:1", "huge:1"])
+def test_bad_image_condemns_no_node(image):
+    async def story(c):
+        seen = []
+        c.store.watch(lambda *_: seen.extend(one for n in c.store.nodes.all() for one in n.conditions))
+        for host in c.hosts.values():
+            host.engine.registry["huge:1"] = Program(size=500 * GiB)
+        await c.create("web", 3, image)
+        await asyncio.sleep(40)
+        assert not seen
+        assert max(task.failures for task in c.tasks("web")) > 1
+        await c.remove("web")
+        assert not any("probe" in one for host in c.hosts.values() for one in host.engine.images)
+
+    run(story)
+
+
+def test_failed_pull_raises_the_condition_of_a_nearly_full_disk():
+    async def story(c):
+        for host in c.hosts.values():
+            host.engine.registry["big:1"] = Program(size=2 * GiB)
+        c["w1"].engine.faults.disk_free = GiB
+        await c.create("web", 3, "big:1")
+        await wait_for(c, "it runs", lambda: is_whole(c, "web", 3), 15)
+        assert list_types(c, "w1") == [conditions.ENGINE_DISK]
+
+    run(story)
+
+
+def test_engine_restart_of_30_seconds_moves_nothing():
+    async def story(c):
+        await c.create("web", 3)
+        await c.until_running("web", 3)
+        before = [task.id for task in c.tasks("web")]
+        STOPPED.inject(c["w1"])
+        await asyncio.sleep(30)
+        STOPPED.repair(c["w1"])
+        await asyncio.sleep(30)
+        assert [task.id for task in c.tasks("web")] == before
+
+    run(story)
+
+
+@pytest.mark.parametrize("name", ["engine-stopped", pytest.param("engine-frozen", marks=scripted)])
+def test_long_outage_moves_only_tasks_without_data_and_a_few_at_a_time(name):
+    async def story(c):
+        await create_on(c, "w1", "web", 10, image="slow:1", Container={"StopSignal": "SIGUSR1"})
+        await create_on(c, "w1", "bind", Container=BIND)
+        await create_on(c, "w1", "volume", Container=VOLUME)
+        await create_on(c, "w1", "single", Labels={"swarm-agent.singleton": "strict"})
+        old = [one for _, one in list_containers(c, "web")]
+        FAULTS[name].inject(c["w1"])
+
+        def has_moved():
+            assert len(c.running("web")) >= 10
+            assert sum(t.status.state < TaskState.RUNNING for t in c.tasks("web")) <= 4
+            return is_whole(c, "web", 10) and "w1" not in list_hosts(c, "web")
+
+        await wait_for(c, "moved", has_moved, 70)
+        assert all(one.signals == [signal.SIGUSR1] for one in old)
+        await asyncio.sleep(100)
+        assert [list_hosts(c, one) for one in ("bind", "volume", "single")] == [["w1"]] * 3
+
+    run(story)
+
+
+@scripted
+@pytest.mark.parametrize("name", ["engine-stopped", "disk-full", "runtime-missing"])
+def test_condition_alone_stops_no_task(name):
+    async def story(c):
+        pinned = {"Placement": {"Constraints": ["node.hostname==w1"]}}
+        await c.create("web", TaskTemplate=pinned)
+        await c.until_running("web", 1)
+        before = list_containers(c, "web")
+        FAULTS[name].inject(c["w1"])
+        await asyncio.sleep(120)
+        assert list_containers(c, "web") == before
+        FAULTS[name].repair(c["w1"])
+        await asyncio.sleep(20)
+        assert list_containers(c, "web") == before
+        assert len(c.tasks("web")) == 1
+
+    run(story)
+
+
+@pytest.mark.parametrize(
+    ("mounts", "seconds"), [(VOLUME, 200), pytest.param(BIND, 25, marks=scripted)], ids=["volume", "bind"]
+)
+def test_crashed_task_with_data_waits_for_its_engine(mounts, seconds):
+    async def story(c):
+        await create_on(c, "w1", "db", Container=mounts)
+        STOPPED.inject(c["w1"])
+        crash(c, "w1")
+        await wait_for(c, "the exit is known", lambda: not c.running("db"), 3)
+        await asyncio.sleep(seconds)
+        assert list_hosts(c, "db") == []
+        STOPPED.repair(c["w1"])
+        await c.until_running("db", 1)
+        assert mounts is BIND or list_hosts(c, "db") == ["w1"]
+
+    run(story)
+
+
+@pytest.mark.parametrize("code", [0, 3])
+def test_exit_code_decides_the_restart_without_the_engine(code):
+    async def story(c):
+        await create_on(c, "w1", "web", TaskTemplate={"RestartPolicy": {"Condition": "on-failure"}})
+        STOPPED.inject(c["w1"])
+        crash(c, "w1", code)
+        await asyncio.sleep(10)
+        status = c.tasks("web")[0].status
+        assert (status.state, status.container.exit_code) == (
+            TaskState.FAILED if code else TaskState.COMPLETE,
+            code,
+        )
+        assert len(list_hosts(c, "web")) == bool(code)
+        await c.remove("web")
+
+    run(story)
+
+
+@scripted
+def test_task_that_ignores_its_signal_is_killed_without_the_engine():
+    async def story(c):
+        await create_on(c, "w1", "web", image="deaf:1", Container={"StopGracePeriod": 20 * 10**9})
+        ((_, container),) = list_containers(c, "web")
+        STOPPED.inject(c["w1"])
+        await c.remove("web")
+        await asyncio.sleep(18)
+        assert container.running
+        await asyncio.sleep(4)
+        assert container.signals == [signal.SIGTERM, signal.SIGKILL]
+
+    run(story)
+
+
+@scripted
+def test_flapping_engine_counts_as_one_outage():
+    async def story(c):
+        await create_on(c, "w1", "web")
+        for _ in range(8):
+            STOPPED.inject(c["w1"])
+            await asyncio.sleep(4)
+            STOPPED.repair(c["w1"])
+            await asyncio.sleep(3)
+        assert "w1" not in list_hosts(c, "web")
+
+    run(story)
+
+
+@scripted
+def test_conditions_keep_new_tasks_away_below_feature_level_6():
+    async def story(c):
+        await create_on(c, "w1", "web")
+        STOPPED.inject(c["w1"])
+        crash(c, "w1")
+        await wait_for(c, "healed", lambda: list_hosts(c, "web") and is_whole(c, "web", 1), 10)
+        assert list_types(c, "w1") == [conditions.ENGINE_UNAVAILABLE]
+        assert not any(node.description.conditions for node in c.store.nodes.all())
+
+    run(story, level=features.LEVEL_5)
+
+
+def test_stop_first_update_waits_for_a_long_grace_period():
+    async def story(c):
+        for host in c.hosts.values():
+            host.engine.registry["db:1"] = Program(stop_s=110)
+        await c.create("db", 1, "db:1", Container={**BIND, "StopGracePeriod": 180 * 10**9})
+        await c.until_running("db", 1)
+        await c.set_image("db", "web:2")
+
+        def is_replaced():
+            images = [one.body["Image"] for _, one in list_containers(c, "db")]
+            assert len(images) <= 1
+            return images == ["web:2"]
+
+        await wait_for(c, "replaced", is_replaced, 120)
+
+    run(story, workers=0)
+
+
+@pytest.mark.parametrize("seed", split_seeds(range(SEEDS), "sim-cluster"))
+def test_service_regains_its_replicas_in_bounded_time_while_one_node_is_healthy(seed):
+    """Faults overlap and stay. No process is reported as running for long after its end."""
+    rng = random.Random(seed)
+
+    async def story(c):
+        await c.create("web", replicas := 4, UpdateConfig={"FailureAction": "rollback"})
+        await c.create("db", Container=VOLUME)
+        await c.until_running("db", 1)
+        (owner,), faults = list_hosts(c, "db"), {}
+        for _ in range(4):
+            for name in rng.sample(sorted(faults), rng.randint(0, len(faults))):
+                faults.pop(name).repair(c[name])
+            for name in rng.sample([name for name in c.hosts if name not in faults][1:], 1):
+                faults[name] = FAULTS[rng.choice(sorted(FAULTS))]
+                faults[name].inject(c[name])
+            await asyncio.sleep(rng.choice([0, 0.5, 8]))
+            crash(c, rng.choice(sorted(faults)))
+            if rng.random() < 0.3:
+                leader = c.leader()
+                await leader.kill()
+                leader.start()
+                await c.any_leader()
+            await c.scale("web", replicas := rng.randint(3, 6))
+            await wait_for(c, f"healed from {faults}", lambda n=replicas: is_whole(c, "web", n), HEAL_S)
+            assert list_hosts(c, "db") in ([], [owner])
+            await wait_for(c, "a true status", lambda: len(c.running("db")) == len(list_hosts(c, "db")), 10)
+
+    run(story, seed, managers=3, workers=1)

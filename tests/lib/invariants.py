@@ -277,6 +277,8 @@ def _for_an_update(store: Store, service: Service, old: Task, here: list[Task]) 
     node = store.nodes.get(old.node_id)
     if node is None or node.status.state == NodeState.DOWN:
         return False
+    if node.spec.availability == "drain" and any(t.replaces == old.id and not t.node_id for t in here):
+        return False  # a drain stops a task that fits nowhere else
     own = store.revisions.get(old.revision_id)
     if isinstance(old.slot_key, str) and node.spec.availability != "active":
         return False
@@ -288,6 +290,8 @@ def _over(ended: Task, here: list[Task]) -> bool:
     """Whether a slot has another task that runs, has one that ended by itself since, or is to have none any more."""
     if any(_runs(t) for t in here) or not any(_live(t) for t in here):
         return True
+    if all(not t.node_id and t.cause != "update" for t in here if _live(t)):
+        return True  # it lacks a node regardless of the update
     return any(
         t.id != ended.id and t.status.state in BY_ITSELF and t.updated_at >= ended.updated_at for t in here
     )

@@ -86,10 +86,22 @@ class _Rollout:
         self._hosts: dict[int | str, str] = {}  # the node of each slot that has the new revision
         self._missing: list[int | str] = []  # slots without a placed task, which the scheduler fills first
         self.outdated: list[Task] = []
-        self._sort_slots()
+        if not self._fits_any_number():
+            self._sort_slots()
 
     def restart(self) -> _Rollout:
         return _Rollout(self._view, self._usage, self.service, self._revision)
+
+    def _fits_any_number(self) -> bool:
+        """Return whether tasks do not compete for a node and one accepts them, so that nothing can fail."""
+        forecast, spec = self._forecast, self.service.spec
+        required, preferences = forecast.requirements, forecast.preferences
+        if required.cpu or required.memory or required.generic or required.ports or defaults.is_global(spec):
+            return False
+        scarce = any(free <= defaults.replicas(spec) for free in forecast.free_addresses.values())
+        if scarce or preferences.max_replicas or preferences.apart_hard:
+            return False
+        return not all(map(forecast.check, self._open))
 
     def _sort_slots(self) -> None:
         slots: dict[int | str, Task] = {}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -75,7 +75,8 @@ def classify_unplaced(
             p.wake(Key(KeyKind.SERVICE, service.id), due if p.now < due else p.now + GRACE)
             continue
         found.failed[task.slot_key] = task
-        if old and task.cause == "update":  # the update may move on, so it has to take its turn later
+        # the update may move on, so the task has to take its turn later
+        if old and task.cause == "update" and rules.config.parallelism and not p.full:
             p.put(replace(task, cause=UNPLACED))
     return found
 
@@ -116,11 +117,19 @@ class _Outlook:
         self._p = p
         self._service = service
         self._progressing: dict[str, bool] = {}  # by service id
-        self._unbound: dict[int, bool] = {}  # the result for tasks that may go to any node, by ``began``
+        self._known: dict[Hashable, bool] = {}  # results, which many slots of a large service share
 
     def may_fit(self, task: Task, old: list[Task], began: int) -> bool:
+        codes = frozenset(reason.code for reason in task.reasons)
+        own = task.slot_key if task.preset or "volume" in codes else None
+        patient = self._p.now < began + BRIEF_OUTAGE
+        key = (codes, own, patient, *((one.node_id, one.revision_id) for one in old))
+        if key not in self._known:
+            self._known[key] = self._evaluate(task, old, began, codes)
+        return self._known[key]
+
+    def _evaluate(self, task: Task, old: list[Task], began: int, codes: frozenset[str]) -> bool:
         p, service = self._p, self._service
-        codes = {reason.code for reason in task.reasons}
         stop_first = not starts_first(service, task)
         if stop_first and is_blocked_by(p, service, task, old):
             p.wake_by(Key(KeyKind.SLOT, service.id, task.slot_key), p.now + SECOND)
@@ -134,9 +143,10 @@ class _Outlook:
                 return True
         if len(nodes) < len(p.usage.rows):
             return self._search(task, nodes, [], began)
-        if began not in self._unbound:
-            self._unbound[began] = self._search(task, nodes, [], began)
-        return self._unbound[began]
+        key = (ADDRESS in codes, p.now < began + BRIEF_OUTAGE)
+        if key not in self._known:
+            self._known[key] = self._search(task, nodes, [], began)
+        return self._known[key]
 
     def _search(self, task: Task, nodes: list[Node], old: list[Task], began: int) -> bool:
         """Return whether one of the nodes accepts the task once ``old`` and all outgoing tasks have ended."""

@@ -163,16 +163,20 @@ def fits_only_without(
     nodes = list_candidates(view, usage, new)
     if not any(reason.code == ADDRESS for reason in new.reasons):  # only an address helps on other nodes
         nodes = [node for node in nodes if node.id in own_nodes]
+    for task in leaving:
+        forecast.release(task)
+    if all(map(forecast.check, nodes)):
+        return False
     for node_id in own_nodes:  # tasks that were already stopped for their successors have first claim
         for task in view.tasks.by("node", node_id):
             if task.service_id == service.id and task.slot_key != new.slot_key and _is_awaited(view, task):
                 forecast.release(task)
                 forecast.reserve(node_id)
-    if not all(map(forecast.check, nodes)):
+    if all(map(forecast.check, nodes)):
         return False
     for task in leaving:
-        forecast.release(task)
-    return not all(map(forecast.check, nodes))
+        forecast.restore(task)
+    return all(map(forecast.check, nodes))
 
 
 def _is_awaited(view: View, task: Task) -> bool:

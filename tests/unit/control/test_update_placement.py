@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
 
 from swarm_agent.control.diagnostics.update_forecast import list_update_warnings
+from swarm_agent.control.orchestrator import update_placement
 from swarm_agent.control.plan import forecast
+from swarm_agent.control.scheduler.capacity import CapacityForecast
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.normalise import normalise
@@ -310,3 +313,16 @@ def test_stop_grace_period_does_not_count_against_deadline(more: Spec) -> None:
     c.frozen.clear()
     c.advance(10)
     assert (get_status(c, web).state, count_images(c, web)) == ("completed", {"web:2": 1})
+
+
+def test_slots_on_one_node_share_their_forecast(monkeypatch: pytest.MonkeyPatch) -> None:
+    c = make_cluster()
+    web = c.create(a_spec(90))
+    c.advance(10)
+    c.update(web, a_spec(90, "web:2", update=policy(parallelism=0), **memory(9)))
+    c.advance(4)
+    counted = Mock(wraps=CapacityForecast)
+    monkeypatch.setattr(update_placement, "CapacityForecast", counted)
+    c.advance(2)
+    assert get_status(c, web).state == "paused"
+    assert 0 < counted.call_count < 15

@@ -63,6 +63,7 @@ class EngineHealth:
         self._probed_at = self._cleared_at = -math.inf
         self._flapping_until = -math.inf
         self._flapping = False
+        self._clean = False  # whether no test container is left, also by an earlier agent
         self._failed_write: tuple[float, int] | None = None  # when, and the free bytes then
 
     @property
@@ -117,6 +118,7 @@ class EngineHealth:
                 await self._check_disks(write_failed=NO_SPACE in text)
                 if suspicious and self._probed_at < failed_at and not self._conditions.blocking:
                     await self._probe()
+                    self.suspect()  # which cleans up
         if self._conditions.blocking:
             return NODE_FAULT
         return UNFIT if cause is not None and NO_SPACE in text else ""
@@ -131,6 +133,8 @@ class EngineHealth:
                     await self._check_disks()
                     if self._needs_probe():
                         await self._probe()
+                    if not (self._clean or self.unavailable):
+                        self._clean = await engine_probe.clean(self._engine)
             except Exception:  # without these checks, a condition would never clear
                 log.exception("cannot check the Docker Engine")
             if thorough:
@@ -158,9 +162,10 @@ class EngineHealth:
             error = f"the Docker Engine is unavailable: {err}"
         except EngineError as err:  # it responds; whether it works shows when it is used
             log.debug("the Docker Engine's status is an error: %s", err)
-        return self._set_unavailable(error)
+        return self.set_unavailable(error)
 
-    def _set_unavailable(self, error: str) -> None:
+    def set_unavailable(self, error: str) -> None:
+        """Record why the engine did not respond, or with "" that it did."""
         now = _now()
         if error:
             if not self.unavailable:
@@ -204,7 +209,7 @@ class EngineHealth:
         return bool(wanted) and not self.unavailable and _now() >= self._probed_at + PROBE_INTERVAL_S
 
     async def _probe(self) -> None:
-        began = _now()
+        began, self._clean = _now(), False
         try:
             async with asyncio.timeout(STUCK_S * slowness.get_load_factor()):
                 error = await engine_probe.probe(self._engine)

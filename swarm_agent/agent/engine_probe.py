@@ -6,11 +6,10 @@ fails with an error that names it. So nothing is pulled, and no code runs.
 
 from __future__ import annotations
 
-import contextlib
 import re
 
 from swarm_agent.agent.engine_client import Engine, EngineError
-from swarm_agent.objects.errors import SwarmError
+from swarm_agent.http.client import EngineUnreachable
 
 NAME = "swarm-agent-probe"  # of the image and the container
 PROGRAM = "expected-to-be-missing"
@@ -21,8 +20,11 @@ _VARIABLE = re.compile(r"[0-9a-f]{32,}|\d{6,}")  # ids, which would change the m
 
 
 async def probe(engine: Engine) -> str:
-    """Return the engine's error if it cannot start containers, else "". Raises EngineUnreachable."""
-    await _remove(engine, f"/containers/{NAME}")
+    """Return the engine's error if it cannot start containers, else "". Raises EngineUnreachable.
+
+    Call ``clean`` afterwards.
+    """
+    await clean(engine)
     try:
         query = {"fromSrc": "-", "repo": NAME}
         progress = await engine.call("POST", "/images/create", query=query, body=EMPTY_TAR)
@@ -34,8 +36,6 @@ async def probe(engine: Engine) -> str:
         error = str(err) if err.status >= 500 else ""
     else:
         error = await _start(engine)
-        await _remove(engine, f"/containers/{NAME}")
-    await _remove(engine, f"/images/{NAME}")
     return _VARIABLE.sub("...", error)
 
 
@@ -48,7 +48,14 @@ async def _start(engine: Engine) -> str:
     return ""
 
 
-async def _remove(engine: Engine, path: str) -> None:
-    """What cannot be removed now is removed by the next test."""
-    with contextlib.suppress(SwarmError):
-        await engine.call("DELETE", path, query={"force": "1"}, timeout_s=REMOVE_S)
+async def clean(engine: Engine) -> bool:
+    """Remove the container and the image. Returns whether both are gone."""
+    for path in (f"/containers/{NAME}", f"/images/{NAME}"):
+        try:
+            await engine.call("DELETE", path, query={"force": "1"}, timeout_s=REMOVE_S)
+        except EngineError as err:
+            if err.status not in (403, 404):
+                return False
+        except EngineUnreachable:
+            return False
+    return True

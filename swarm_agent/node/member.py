@@ -42,6 +42,7 @@ from swarm_agent.config import AgentConfig
 from swarm_agent.environment import Environment
 from swarm_agent.network.model.contract import NetworkView, NodeNetwork
 from swarm_agent.node.address_tracker import AddressTracker
+from swarm_agent.node.description_cache import load_description, save_description
 from swarm_agent.node.leader_calls import LeaderCalls
 from swarm_agent.node.lifecycle import Event
 from swarm_agent.node.manager_role import ManagerRole
@@ -64,6 +65,7 @@ from swarm_agent.rpc.messages import (
     Trust,
     TunnelWanted,
 )
+from swarm_agent.version import compute_version
 
 if TYPE_CHECKING:
     from swarm_agent.manager.manager import Manager
@@ -73,6 +75,7 @@ log = logging.getLogger(__name__)
 
 DESCRIBE_EVERY_S = 20.0
 LOOK_EVERY_S = 1.0
+ENGINE_AT_START_S = 3.0
 HAND_OVER_S = 2.0
 LOOK_AT_PORTS_EVERY_S = 2.0
 LEAVE_TIMEOUT_S = 12.0
@@ -208,7 +211,7 @@ class LocalMember:
         became = Event.STARTED_WORKER
         try:
             await self._address.start()
-            await self._describe()
+            await self._describe_at_start()
             self._look_for_room()
             if self.membership.role == "manager":
                 became = await manager_side()
@@ -320,7 +323,7 @@ class LocalMember:
             self._host_net = await self._network.host_net()
         except (SwarmError, OSError) as err:
             log.warning("cannot read the addresses and routes of this host: %s", err)
-        self._description = await describe(
+        described = await describe(
             self._engine,
             self._certificate_shown(),
             self._config.generic,
@@ -330,11 +333,26 @@ class LocalMember:
         )
         port = self._config.volume_port
         tools = self._environment.volume_tools(port, self._config.volume_pool)
-        self._description = msgspec.structs.replace(self._description, volume_tools=tools, volume_port=port)
-        if self._description.mtu:
-            self._mtu = self._description.mtu
-        else:  # the link may be away for a moment, and the whole swarm follows
-            self._description = msgspec.structs.replace(self._description, mtu=self._mtu)
+        # The link may be down for a moment, and the whole swarm follows its MTU.
+        self._mtu = described.mtu or self._mtu
+        described = msgspec.structs.replace(described, volume_tools=tools, volume_port=port, mtu=self._mtu)
+        changed, self._description = described != self._description, described
+        if changed:
+            await self._environment.write_state(save_description, self.node_files.state_dir, described)
+
+    async def _describe_at_start(self) -> None:
+        """Fall back on the saved description: the node's tasks and its manager do not need the engine."""
+        saved = load_description(self.node_files.state_dir)
+        try:
+            async with asyncio.timeout(ENGINE_AT_START_S * slowness.get_load_factor() if saved else None):
+                await self._describe()
+        except (SwarmError, TimeoutError) as err:
+            if saved is None:
+                raise
+            self._description = msgspec.structs.replace(saved, agent_version=compute_version())
+            self.worker.health.set_unavailable(
+                f"the Docker Engine is unavailable: {str(err) or 'no response'}"
+            )
 
     def _certificate_shown(self) -> Certified:
         """What the node's description says of its certificate."""

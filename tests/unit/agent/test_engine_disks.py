@@ -1,0 +1,51 @@
+import os
+from pathlib import Path
+
+import pytest
+
+from swarm_agent.agent import engine_disks
+
+GIB = 1 << 30
+STORE = {"DockerRootDir": "/data", "DriverStatus": [["driver-type", "io.containerd.snapshotter.v1"]]}
+
+
+def disk(free, size=100 * GIB, inodes=1000, flags=0):
+    return {Path("/data"): os.statvfs_result((1, 1, size, free, free, 1000, inodes, inodes, flags, 255))}
+
+
+@pytest.mark.parametrize(
+    ("info", "config", "expected"),
+    [
+        ({"DockerRootDir": "/data", "DriverStatus": [["Backing Filesystem", "extfs"]]}, "", []),
+        (STORE, "", ["/var/lib/containerd"]),
+        (STORE, 'root = "/images"', ["/images"]),
+        (STORE, "root = ", ["/var/lib/containerd"]),
+        (
+            {**STORE, "Containerd": {"Address": "/var/run/docker/containerd/containerd.sock"}},
+            'root = "/images"',
+            ["/data/containerd/daemon"],
+        ),
+    ],
+)
+def test_containerd_store_adds_its_directory(tmp_path, info, config, expected):
+    (tmp_path / "config.toml").write_text(config)
+    assert [*map(str, engine_disks.list_directories(info, tmp_path / "config.toml"))] == ["/data", *expected]
+
+
+@pytest.mark.parametrize(
+    ("disks", "options", "expected"),
+    [
+        (disk(GIB), {}, ""),
+        (disk(10 << 20), {}, "No space left"),
+        (disk(30 << 20, size=32 << 20), {}, ""),
+        (disk(100 << 20), {}, ""),
+        (disk(100 << 20), {"raised": True}, "No space left"),
+        (disk(GIB), {"write_failed": True}, "No space left"),
+        (disk(20 * GIB), {"write_failed": True}, ""),
+        (disk(GIB, inodes=3), {}, "inodes"),
+        (disk(GIB, flags=os.ST_RDONLY), {}, "Read-only"),
+    ],
+)
+def test_pressure(disks, options, expected):
+    found = engine_disks.find_pressure(disks, **options)
+    assert expected in found if expected else not found

@@ -41,6 +41,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $value }} nodes have no room for the agent's state, and take no new tasks"
+      - alert: SwarmNodeImpaired
+        expr: max by (type) (swarm_manager_node_conditions{type!~"ShuttingDown|StateDiskPressure"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} nodes have the condition {{ $labels.type }}"
+          description: swarmctl doctor names the nodes and the cause.
       - alert: SwarmCertificateLate
         expr: swarm_doctor_findings{code="CERTIFICATE_LATE"} > 0
         for: 1h

@@ -71,7 +71,8 @@ def _list_rows(facts: dict[str, Any], view: TopView) -> list[tuple[str, Row]]:
     if view.kind == "nodes":
         head: Row = ("NODE", "ROLE", "STATE", *usage, "TASKS")
         for one in facts["Nodes"]:
-            state = one["State"] + ("" if one["Availability"] == "active" else f", {one['Availability']}")
+            state = "impaired" if one.get("Impaired") else one["State"]
+            state += "" if one["Availability"] == "active" else f", {one['Availability']}"
             found.append(build(one, (one["Name"], one["Role"], state), (str(len(one["Tasks"])),)))
     elif view.kind == "tasks":
         head = ("TASK", "NODE", "STATE", "AGE", *usage, "MESSAGE")
@@ -101,7 +102,7 @@ def _draw_history(points: list[dict[str, Any]]) -> list[str]:
 
 def screen(facts: dict[str, Any], view: TopView, why: list[str], width: int, height: int) -> list[str]:
     """The lines of the whole screen, each at most ``width`` characters. ``why``: what is said of ``view.asked``."""
-    ready = sum(node["State"] == "ready" for node in facts["Nodes"])
+    ready = sum(node["State"] == "ready" and not node.get("Impaired") for node in facts["Nodes"])
     top = [
         f"{ready}/{len(facts['Nodes'])} nodes ready, {facts['Managers']}/{facts['ManagersOf']} managers available, {len(facts['Services'])} services"
         + (f", NO LEADER for {facts['Leaderless']:.0f} s" if facts["Leaderless"] else ""),

@@ -34,7 +34,7 @@ def render_overview(facts: SwarmFacts, usage: PageUsage, events: Sequence[Recent
     for field in ("cpu", "memory", "cpu_reserved", "memory_reserved"):
         known = [value for one in facts.services if (value := usage.get_value(one.id, field)) is not None]
         totals[field] = sum(known) if known else None
-    ready = [node for node in facts.nodes if node.state == "ready"]
+    ready = [node for node in facts.nodes if node.is_ready]
     totals |= {"cpu_total": sum(n.cpus for n in ready), "memory_total": sum(n.memory_of for n in ready)}
     return render(
         "overview",
@@ -48,7 +48,7 @@ def render_overview(facts: SwarmFacts, usage: PageUsage, events: Sequence[Recent
         causes={one.name: one.cause for one in facts.services},
         node_ids={node.name: node.id for node in facts.nodes},
         services=sorted(_sort_services(facts, usage, "memory"), key=is_healthy)[:OVERVIEW_ROWS],
-        nodes=sorted(facts.nodes, key=lambda node: node.state == "ready")[:OVERVIEW_ROWS],
+        nodes=sorted(facts.nodes, key=lambda node: node.is_ready)[:OVERVIEW_ROWS],
     )
 
 
@@ -57,7 +57,7 @@ def render_nodes(facts: SwarmFacts, usage: PageUsage, query: str = "") -> bytes:
         labels = (f"{key}={value}" for key, value in node.labels.items())
         return node.name, node.state, node.role, node.availability, *labels, *(t.service for t in node.tasks)
 
-    nodes, notice = filter_rows(facts.nodes, query, list_texts, lambda node: node.state == "ready")
+    nodes, notice = filter_rows(facts.nodes, query, list_texts, lambda node: node.is_ready)
     return render("nodes", facts, usage=usage, nodes=nodes, notice=notice, query=query)
 
 

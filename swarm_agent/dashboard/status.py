@@ -9,7 +9,17 @@ _TONES = {
     "good": ("healthy", "running", "ready", "reachable", "converged", "complete"),
     "busy": ("updating", "starting", "rolling back"),
     "warn": ("degraded", "paused", "pending", "restarting", "unknown", "drain", "pause", "rolled back"),
-    "bad": ("down", "failed", "rejected", "lost", "orphaned", "unreachable", "unavailable", "crash loop"),
+    "bad": (
+        "down",
+        "impaired",
+        "failed",
+        "rejected",
+        "lost",
+        "orphaned",
+        "unreachable",
+        "unavailable",
+        "crash loop",
+    ),
 }
 _TONE_BY_STATE = {state: tone for tone, states in _TONES.items() for state in states}
 
@@ -20,6 +30,8 @@ def get_tone(state: str) -> str:
 
 
 def get_node_state(node: NodeFact | PastNode) -> str:
+    if isinstance(node, NodeFact) and node.impaired:
+        return "impaired"
     return node.availability if node.state == "ready" and node.availability != "active" else node.state
 
 

@@ -11,6 +11,7 @@ import msgspec
 
 from swarm_agent.control.diagnostics import doctor, mutes, resource_pressure
 from swarm_agent.control.diagnostics.findings import Finding
+from swarm_agent.control.impairment import is_impaired
 from swarm_agent.control.orchestrator.restart import ended_at, ran_long
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import live, lost_node
@@ -77,6 +78,12 @@ class NodeFact(Fact, frozen=True):
     memory_of: int
     tasks: tuple[TaskFact, ...]
     trouble: str = ""
+    conditions: tuple[str, ...] = ()  # their types
+    impaired: bool = False  # a condition keeps new tasks off it
+
+    @property
+    def is_ready(self) -> bool:
+        return self.state == "ready" and not self.impaired
 
 
 class ServiceFact(Fact, frozen=True):
@@ -281,6 +288,8 @@ def _node(node: Node, usage: ClusterUsage, tasks: list[TaskFact]) -> NodeFact:
         memory_of=node.description.memory_bytes,
         tasks=tuple(sorted(tasks, key=lambda task: (task.service, task.slot, task.id))),
         trouble="; ".join(one.message for one in node.conditions),
+        conditions=tuple(one.type for one in node.conditions),
+        impaired=is_impaired(node),
     )
 
 

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections import Counter
+
 from prometheus_client import Metric as Family
 
 from swarm_agent.control.volumes import managed
 from swarm_agent.manager.manager import Manager
+from swarm_agent.objects import conditions
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.observe import metrics, usage_metrics
 from swarm_agent.observe.losses import Losses
@@ -38,6 +41,7 @@ class ManagerMetrics:
             metrics.MANAGER_CONFIGS.sample(len(store.configs)),
             *collect_volumes(store),
             metrics.MANAGER_NODES.sample_by("state", nodes),
+            metrics.MANAGER_CONDITIONS.sample_by("type", count_conditions(store)),
             metrics.MANAGER_TASKS.sample_by("state", tasks),
             metrics.MANAGER_UPDATES.sample_by("state", updates),
             metrics.LAST_BACKUP.sample(manager.backed_up_at // 10**9),
@@ -64,6 +68,12 @@ class ManagerMetrics:
                 metrics.DOCTOR_EXAMINED.sample(round(manager.leadership.doctor.examined_at, 3)),
             ]
         return out
+
+
+def count_conditions(store: Store) -> dict[str, int]:
+    up = (node for node in store.nodes.all() if node.status.state != NodeState.DOWN)
+    counts = Counter(one.type for node in up for one in node.conditions)
+    return {type_: counts[type_] for type_ in conditions.TYPES}
 
 
 def collect_backups(store: Store) -> list[Family]:

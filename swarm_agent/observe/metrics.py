@@ -98,14 +98,17 @@ NODE_INFO = _gauge("swarm_node_info", "Always 1; the labels are the ids of this 
 SESSION_CONNECTED = _gauge(
     "swarm_agent_session_connected", "Whether this node has a session with the leader (1) or not (0)"
 )
+NODE_CONDITION = _gauge("swarm_node_condition", "Whether this node has a condition (1) or not (0), by type")
 AGENT_TASKS = _gauge("swarm_agent_tasks", "Tasks assigned to this node, by state as it observes them")
 NODE_CPU = _counter("swarm_node_cpu_usage_seconds_total", "CPU time used by the whole host")
 NODE_MEMORY = _gauge("swarm_node_memory_usage_bytes", "Memory of the host that is not available")
 NODE_NETWORK_RX = _counter("swarm_node_network_receive_bytes_total", "Bytes received by the host")
 NODE_NETWORK_TX = _counter("swarm_node_network_transmit_bytes_total", "Bytes sent by the host")
 NODE_OOM_KILLS = _counter("swarm_node_oom_kills_total", "Processes on the host killed for lack of memory")
-NODE_DISK_FREE = _gauge("swarm_node_disk_free_bytes", "Free space for the engine's data directory")
-NODE_DISK_SIZE = _gauge("swarm_node_disk_size_bytes", "Size of the file system with the engine's data")
+NODE_DISK_FREE = _gauge(
+    "swarm_node_disk_free_bytes", "Free space for the engine's data, on the fuller of its file systems"
+)
+NODE_DISK_SIZE = _gauge("swarm_node_disk_size_bytes", "Size of that file system of the engine")
 
 # Every node, for each of its running tasks. The labels are service, slot and task_id.
 TASK_CPU = _counter("swarm_task_cpu_usage_seconds_total", "CPU time used by the task")
@@ -141,6 +144,9 @@ MANAGER_NETWORKS = _gauge("swarm_manager_networks_total", "Networks in the swarm
 MANAGER_SECRETS = _gauge("swarm_manager_secrets_total", "Secrets in the swarm")
 MANAGER_CONFIGS = _gauge("swarm_manager_configs_total", "Configs in the swarm")
 MANAGER_NODES = _gauge("swarm_manager_nodes", "Nodes in the swarm, by state")
+MANAGER_CONDITIONS = _gauge(
+    "swarm_manager_node_conditions", "Nodes that are not down and have a condition, by its type"
+)
 MANAGER_TASKS = _gauge("swarm_manager_tasks_total", "Tasks in the swarm, by observed state")
 MANAGER_UPDATES = _gauge(
     "swarm_manager_service_updates", "Services that were updated or rolled back, by latest update state"

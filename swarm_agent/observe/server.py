@@ -14,6 +14,7 @@ from swarm_agent import slowness, ticks
 from swarm_agent.connection_limiter import Gate, Visitor, open_streams, tcp_listener
 from swarm_agent.http_connection import ServerConnection
 from swarm_agent.node.member import LocalMember
+from swarm_agent.objects import conditions
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.limits import METRICS_PORT
 from swarm_agent.version import compute_version
@@ -131,6 +132,8 @@ class ObserveServer:
             return observed.error
         member = observed.member
         assert member is not None  # because the state is active
+        if member.conditions.current:
+            return "; ".join(one.message for one in member.conditions.current)
         if member.managing.certificate.expired:
             return member.managing.certificate.trouble
         if not member.session.connected.is_set():
@@ -159,6 +162,7 @@ class ObserveServer:
         out += [
             metrics.NODE_INFO.sample(1, node_id=ids.node_id, swarm_id=ids.cluster_id),
             metrics.SESSION_CONNECTED.sample(int(member.session.connected.is_set())),
+            metrics.NODE_CONDITION.sample_by("type", _flag_conditions(member)),
             metrics.AGENT_TASKS.sample_by("state", states),
             *usage_metrics.collect_node(member.usage.latest, member.worker.runners),
         ]
@@ -169,3 +173,8 @@ class ObserveServer:
             self.of_manager = self.of_manager or manager_metrics.ManagerMetrics()
             out += self.of_manager.collect(manager, manager.raft.latency)
         return out
+
+
+def _flag_conditions(member: LocalMember) -> dict[str, int]:
+    own = (type_ for type_, effect in conditions.TYPES.items() if not effect.by_leader)
+    return {type_: int(bool(member.conditions.get(type_))) for type_ in own}

@@ -32,6 +32,7 @@ ILL = {
     "SwarmNoHostToSpare": ("swarm_hosts_that_may_be_lost", "0"),
     "SwarmNodeDown": ('swarm_doctor_findings{code="NODE_DOWN"}', "2"),
     "SwarmNodeFull": ('swarm_doctor_findings{code="NODE_FULL"}', "1"),
+    "SwarmNodeImpaired": ('swarm_manager_node_conditions{type="EngineUnavailable"}', "1"),
     "SwarmCertificateLate": ('swarm_doctor_findings{code="CERTIFICATE_LATE"}', "1"),
     "SwarmServiceShort": ('swarm_doctor_findings{code="SERVICE_SHORT"}', "1"),
     "SwarmOomKilled": ('swarm_doctor_findings{code="OOM_KILLED"}', "1"),

@@ -9,6 +9,7 @@ import msgspec
 import pytest
 
 from swarm_agent.agent.cgroups import UsageCounters
+from swarm_agent.agent.conditions import LocalConditions
 from swarm_agent.agent.usage_sampler import UsageReading
 from swarm_agent.control.loop import ControlLoop
 from swarm_agent.objects.enums import NodeState, TaskState
@@ -98,6 +99,7 @@ def _member(manager: Any = None, *, node_id: str = "n1", swarm_id: str = "s1") -
         session=SimpleNamespace(connected=SimpleNamespace(is_set=lambda: True)),
         worker=SimpleNamespace(runners=runners),
         manager=manager,
+        conditions=LocalConditions(),
         usage=SimpleNamespace(latest=UsageReading(UsageCounters(), {"0": UsageCounters(25 * 10**8)}, 1, 2)),
     )
 

@@ -279,6 +279,14 @@ def taken_up(seen, settings):
     return _process.taken_up(seen, settings, _process.read_record(RECORD), _process.age(seen))
 
 
+def list_engine_directories(found, settings):
+    """Where the engine keeps its data. The containerd store ignores data-root."""
+    directories = [settings.get("data-root") or found.get("root") or "/var/lib/docker"]
+    if found.get("containerd_store") and os.path.isdir("/var/lib/containerd"):
+        directories.append("/var/lib/containerd")
+    return directories
+
+
 def free_mb(path):
     """Free space where ``path`` is, or will be."""
     while not os.path.exists(path):
@@ -403,7 +411,7 @@ def main():
         "os": os_release(),
         "root": os.geteuid() == 0,
         "systemd": os.path.isdir("/run/systemd/system"),
-        "free_mb": {path: free_mb(path) for path in ("/var/lib/swarm-agent", "/opt/swarm-agent", "/var/lib/docker")},
+        "free_mb": {path: free_mb(path) for path in ["/var/lib/swarm-agent", "/opt/swarm-agent"] + list_engine_directories(answering, planned)},
         "apt": shutil.which("apt-get") is not None,
         "missing": find_missing(module),
         "kernel": kernel() if "agent" in params["checks"] else {},

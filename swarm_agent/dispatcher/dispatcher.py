@@ -168,7 +168,7 @@ class Dispatcher:
         if node.id in self._heard:
             return node
         message = 'Node moved to "unknown" state due to leadership change in cluster'
-        return with_state(self._store, node, NodeState.UNKNOWN, message)
+        return with_state(node, NodeState.UNKNOWN, message)
 
     # --- sessions --------------------------------------------------------------------------------------------------
     async def session(self, node_id: str, requests: AsyncIterator[Up], peer: str) -> AsyncIterator[Down]:
@@ -265,7 +265,7 @@ class Dispatcher:
                     return  # the end of the session confirms the announcement to the node
                 case Leaving():
                     session.leaving = True
-                    await self.change_node(node_id, functools.partial(mark_left, self._store))
+                    await self.change_node(node_id, mark_left)
                     # only now: if the write fails, the node is found to be silent instead
                     self._liveness.forget(node_id)
                 case _:
@@ -531,7 +531,7 @@ class Dispatcher:
                 lambda n: (
                     n
                     if n.id in self._liveness or n.status.state == NodeState.DOWN  # it may have left properly
-                    else with_state(self._store, n, NodeState.DOWN, assignments.SILENT)
+                    else with_state(n, NodeState.DOWN, assignments.SILENT)
                 ),
             )
         except NotFound:

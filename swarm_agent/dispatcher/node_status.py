@@ -12,10 +12,10 @@ from swarm_agent.objects.records import Node, NodeDescription
 from swarm_agent.store import Store
 
 
-def with_state(store: Store, node: Node, state: NodeState, message: str) -> Node:
+def with_state(node: Node, state: NodeState, message: str) -> Node:
     since, pause = 0, node.status.pause
     if state == NodeState.DOWN:
-        since, pause = node.status.since or store.now, 0
+        since, pause = node.status.since, 0  # the control loop dates it
     status = msgspec.structs.replace(node.status, state=state, message=message, since=since, pause=pause)
     return msgspec.structs.replace(node, status=status)
 
@@ -28,10 +28,10 @@ def with_pause(store: Store, seconds: float, node: Node) -> Node:
     return msgspec.structs.replace(node, status=status)
 
 
-def mark_left(store: Store, node: Node) -> Node:
+def mark_left(node: Node) -> Node:
     """A node that leaves is down, and its desired role is worker, even if it was just being promoted."""
     spec = msgspec.structs.replace(node.spec, role="worker")
-    gone = with_state(store, node, NodeState.DOWN, "the node left the swarm")
+    gone = with_state(node, NodeState.DOWN, "the node left the swarm")
     return msgspec.structs.replace(gone, spec=spec)
 
 

@@ -44,12 +44,16 @@ class NodeController(Controller):
             fit_in(p, node)
             orphan(p, node)
             note_join(p, p.view.nodes.get(key.id) or node)
-            date_conditions(p, p.view.nodes.get(key.id) or node)
+            date_faults(p, p.view.nodes.get(key.id) or node)
 
 
-def date_conditions(p: Transaction, node: Node) -> None:
-    """Record when new conditions began. A time in the future is from a clock that was ahead."""
+def date_faults(p: Transaction, node: Node) -> None:
+    """Record when the node went down, and when its conditions began. An idle store has no current time."""
+    if node.status.state == NodeState.DOWN and not node.status.since:
+        node = replace(node, status=replace(node.status, since=p.now))
+        p.put(node)
     stored = node.description.conditions
+    # A time in the future is from a clock that was ahead.
     dated = tuple(one if 0 < one.since <= p.now else replace(one, since=p.now) for one in stored)
     if dated != stored:
         p.put(replace(node, description=replace(node.description, conditions=dated)))

@@ -216,6 +216,11 @@ def _ended(p: Transaction, service: Service, task: Task) -> None:
             )
             p.put(changed)
         return
+    if service.job is not None and any(
+        t.iteration == task.iteration and t.status.state == TaskState.COMPLETE
+        for t in p.at(service.id, task.slot_key)
+    ):
+        return  # the task that it replaced was thought lost, but has completed
     if task.preset and not _slot_stays(p, service, task.preset):
         return
     if following is not None:

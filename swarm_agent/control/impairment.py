@@ -12,6 +12,7 @@ from swarm_agent.store import View
 
 CAUSE: Final = "node impaired"
 BRIEF: Final = 35 * defaults.SECOND  # an engine restart of 30 s, and the time to notice its end
+REBOOT: Final = 300 * defaults.SECOND  # how long a host that has shut down is expected back
 
 _MOVES_RUNNING: Final = {
     conditions.SHUTTING_DOWN: 0,
@@ -29,6 +30,12 @@ def is_impaired(node: Node | None) -> bool:
 
 def is_shutting_down(node: Node | None) -> bool:
     return node is not None and node.get_condition(conditions.SHUTTING_DOWN) is not None
+
+
+def is_expected_back(node: Node | None) -> bool:
+    """Return whether a node is down and probably rebooting, as to repair its engine."""
+    signs = (conditions.SHUTTING_DOWN, conditions.ENGINE_UNAVAILABLE)
+    return node is not None and node.status.state == NodeState.DOWN and any(map(node.get_condition, signs))
 
 
 def list_writable_mounts(view: View, task: Task) -> list[Mount]:

@@ -282,15 +282,17 @@ class FakeEngine:
             if container.unnoticed_pid and self.faults.containerd_hung:
                 found["State"] |= {"Status": "running", "Running": True, "Pid": container.unnoticed_pid}
             return _json(200, found)
+        if verb == "/kill":  # does not wait for a stop in progress
+            return self._kill(container)
         async with container.lock:
             if self.containers.get(container.name) is not container:
                 return _message(404, f"No such container: {wanted}")
             if verb == "/start":
                 return await self._start(container)
-            if verb == "/kill":
-                return self._kill(container)
             if verb == "/stop":
-                return await self._stop(container, float(query.get("t", "10")))
+                return await self._stop(
+                    container, float(query.get("t", container.body.get("StopTimeout", 10)))
+                )
             if method == "DELETE":
                 yes = ("1", "true")
                 return self._delete(container, force=query.get("force") in yes, too=query.get("v") in yes)

@@ -7,6 +7,8 @@ import signal
 
 import pytest
 
+from swarm_agent.dashboard.status import get_node_state
+from swarm_agent.manager import overview
 from swarm_agent.objects import conditions, features
 from swarm_agent.objects.enums import TaskState
 from tests.lib.fake_engine import GiB, Program
@@ -140,6 +142,7 @@ def test_bad_image_condemns_no_node(image):
         assert not seen
         assert max(task.failures for task in c.tasks("web")) > 1
         await c.remove("web")
+        await asyncio.sleep(3)
         assert not any("probe" in one for host in c.hosts.values() for one in host.engine.images)
 
     run(story)
@@ -153,6 +156,22 @@ def test_failed_pull_raises_the_condition_of_a_nearly_full_disk():
         await c.create("web", 3, "big:1")
         await wait_for(c, "it runs", lambda: is_whole(c, "web", 3), 15)
         assert list_types(c, "w1") == [conditions.ENGINE_DISK]
+
+    run(story)
+
+
+def test_condition_is_visible_everywhere():
+    async def story(c):
+        STOPPED.inject(c["w1"])
+        await wait_for(c, "the condition", lambda: list_types(c, "w1"), 3)
+        await asyncio.sleep(2)
+        (shown,) = (await c.api("GET", f"/nodes/{c['w1'].node_id}"))["Status"]["Conditions"]
+        assert (shown["Type"], "Since" in shown) == (conditions.ENGINE_UNAVAILABLE, True)
+        assert c["w1"].daemon.observe._answer("/readyz")[::2] == (503, shown["Message"] + "\n")
+        assert 'swarm_node_condition{type="EngineUnavailable"} 1' in c["w1"].daemon.observe._render()
+        assert 'node_conditions{type="EngineUnavailable"} 1' in c["m1"].daemon.observe._render()
+        usage = c["m1"].manager.leadership.control.controllers.usage
+        assert get_node_state(overview._node(c.store.nodes.get(c["w1"].node_id), usage, [])) == "impaired"
 
     run(story)
 
@@ -239,10 +258,8 @@ def test_exit_code_decides_the_restart_without_the_engine(code):
         crash(c, "w1", code)
         await asyncio.sleep(10)
         status = c.tasks("web")[0].status
-        assert (status.state, status.container.exit_code) == (
-            TaskState.FAILED if code else TaskState.COMPLETE,
-            code,
-        )
+        assert status.state == (TaskState.FAILED if code else TaskState.COMPLETE)
+        assert status.container.exit_code == code
         assert len(list_hosts(c, "web")) == bool(code)
         await c.remove("web")
 
@@ -260,6 +277,37 @@ def test_task_that_ignores_its_signal_is_killed_without_the_engine():
         assert container.running
         await asyncio.sleep(4)
         assert container.signals == [signal.SIGTERM, signal.SIGKILL]
+
+    run(story)
+
+
+@pytest.mark.parametrize("name", ["engine-stopped", pytest.param("engine-frozen", marks=scripted)])
+def test_agents_restart_without_their_engine(name):
+    async def story(c):
+        await create_on(c, "m1", "db", Container=VOLUME)
+        await create_on(c, "m1", "web")
+        before = c.running("db")
+        FAULTS[name].inject(c["m1"])
+        await c["m1"].kill()
+        c["m1"].engine.fail(list_containers(c, "web")[0][1])
+        c["m1"].start()
+        await wait_for(c, "healed", lambda: is_whole(c, "web", 1), 20)
+        await asyncio.sleep(60)
+        assert [task.id for task in c.running("db")] == [before[0].id]
+        assert list_types(c, "m1") == [conditions.ENGINE_UNAVAILABLE]
+
+    run(story)
+
+
+def test_outage_is_dated_correctly_in_an_idle_swarm():
+    async def story(c):
+        node_id = c["w1"].node_id
+        await asyncio.sleep(100)
+        began = c["m1"].now()
+        await c["w1"].kill()
+        await wait_for(c, "it is down", lambda: c.store.nodes.get(node_id).status.since, 20)
+        assert c.store.nodes.get(node_id).status.since > began
+        c["w1"].start()
 
     run(story)
 
@@ -291,13 +339,17 @@ def test_conditions_keep_new_tasks_away_below_feature_level_6():
     run(story, level=features.LEVEL_5)
 
 
-def test_stop_first_update_waits_for_a_long_grace_period():
+@pytest.mark.parametrize("scaled", [False, True], ids=["update", "scale-down-and-up"])
+def test_next_task_waits_for_a_long_grace_period(scaled):
     async def story(c):
         for host in c.hosts.values():
             host.engine.registry["db:1"] = Program(stop_s=110)
         await c.create("db", 1, "db:1", Container={**BIND, "StopGracePeriod": 180 * 10**9})
         await c.until_running("db", 1)
+        if scaled:
+            await c.scale("db", 0)
         await c.set_image("db", "web:2")
+        await c.scale("db", 1)
 
         def is_replaced():
             images = [one.body["Image"] for _, one in list_containers(c, "db")]

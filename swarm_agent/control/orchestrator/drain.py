@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from msgspec.structs import replace
+
 from swarm_agent.control import impairment
 from swarm_agent.control.controller import Controller, Wanted
 from swarm_agent.control.memory import Memory
@@ -26,7 +28,7 @@ MAX_EVACUATIONS = 4  # replacements that start at a time for one impaired node
 
 
 def _loses_tasks(node: Node | None) -> bool:
-    return draining(node) or impairment.is_impaired(node)
+    return draining(node) or impairment.is_impaired(node) or impairment.is_expected_back(node)
 
 
 class DrainController(Controller):
@@ -87,8 +89,20 @@ class DrainController(Controller):
 
     def reconcile(self, p: Transaction, key: Key) -> None:
         p.view.group(key.id)
+        _expire_reboot(p, key)
         evacuate(p, key.id)
         drain(p, key.id)
+
+
+def _expire_reboot(p: Transaction, key: Key) -> None:
+    """Treat a host that has not returned from a reboot as lost, so that its tasks stop waiting for it."""
+    node = p.view.nodes.get(key.id)
+    if node is None or not impairment.is_expected_back(node):
+        return
+    if p.now < (due := (node.status.since or p.now) + impairment.REBOOT):
+        p.wake(key, due)
+    else:
+        p.put(replace(node, description=replace(node.description, conditions=(), trouble="")))
 
 
 def evacuate(p: Transaction, node_id: str) -> None:

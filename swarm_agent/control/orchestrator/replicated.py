@@ -8,9 +8,10 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
+from swarm_agent.control.impairment import list_writable_mounts
 from swarm_agent.control.orchestrator.slot import taken
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
-from swarm_agent.control.tasks import aim, live, make
+from swarm_agent.control.tasks import aim, live, make, stopped
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes import claims
 from swarm_agent.objects import defaults
@@ -41,7 +42,8 @@ def scale(p: Transaction, service: Service, seen: SlotIndex) -> None:
         numbers = list(itertools.islice(free, min(wanted - have, most)))
         _set_retired(p, service, numbers, retired=False)
         for number in numbers:
-            task = make(p, service, number, ready=singleton, cause="scale" if have else "create")
+            waits = singleton or _has_stopping_writer(p, service, number)
+            task = make(p, service, number, ready=waits, cause="scale" if have else "create")
             if number in seen.open:
                 seen.look_again(p, service, [number])
             else:
@@ -56,6 +58,11 @@ def scale(p: Transaction, service: Service, seen: SlotIndex) -> None:
         if wanted:
             _set_retired(p, service, surplus[:most], retired=True)
         seen.look_again(p, service, surplus[:most])
+
+
+def _has_stopping_writer(p: Transaction, service: Service, slot: int) -> bool:
+    """Whether a task that was scaled away may still write to its mounts."""
+    return any(not stopped(p.view, t) and list_writable_mounts(p.view, t) for t in p.at(service.id, slot))
 
 
 def _list_claimed_slots(p: Transaction, service: Service) -> list[int]:

@@ -20,7 +20,6 @@ from swarm_agent.control.scheduler.volume_owner import OwnerPlacement, find_owne
 from swarm_agent.control.tasks import live
 from swarm_agent.control.volumes import claims, managed
 from swarm_agent.objects import defaults
-from swarm_agent.objects.conditions import ENGINE_UNAVAILABLE
 from swarm_agent.objects.constraints import node_matches
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.records import Node, Reason, Service, Task, VolumeClaim
@@ -115,9 +114,8 @@ def _is_temporary(view: View, task: Task, preferences: Preferences, node: Node, 
         return True
     if code == "ready":  # reconnecting, as after a leader election
         undecided = node.status.state not in (NodeState.READY, NodeState.DOWN)
-        # An agent that restarts during an engine's outage is down, although its tasks still run.
-        impaired = impairment.is_impaired(node) or node.get_condition(ENGINE_UNAVAILABLE) is not None
-        return (undecided or impaired) and node.spec.availability == "active"
+        returning = impairment.is_impaired(node) or impairment.is_expected_back(node)
+        return (undecided or returning) and node.spec.availability == "active"
     if code == "affinity" and task.service_id not in preferences.apart_hard:
         return False
     return bool(_list_predecessors(view, task, node))  # they hold the port or reservation

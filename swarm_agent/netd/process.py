@@ -153,8 +153,9 @@ class Netd:
         self._journal = journal
         self._socket = plugin_socket
         self._zone = Zone(journal, random.Random())
-        self._names = NameServer(self._zone, forwarder or Forwarder())
-        self._container_dns = ContainerDNS(journal, self._zone)
+        forwarder = forwarder or Forwarder()
+        self._names = NameServer(self._zone, forwarder)
+        self._container_dns = ContainerDNS(journal, self._zone, forwarder)
         self._holds = Holds(journal)
         self._changed = asyncio.Event()
         self._stopping = asyncio.Event()
@@ -196,8 +197,8 @@ class Netd:
             await asyncio.gather(sweeping, return_exceptions=True)
             await stand_in.close()
             await server.close()
+            await self._container_dns.close()  # first: its last queries return through the other server
             await self._names.close()
-            await self._container_dns.close()
             self._holds.close()
             watcher.close()
             worker.shutdown()

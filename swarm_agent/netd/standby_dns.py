@@ -40,7 +40,7 @@ async def serve(files: StateFiles) -> None:
         server.datagram(data, source, reply)
 
     async with contextlib.AsyncExitStack() as stack:
-        containers = ContainerDNS(files, zone, standby=True)
+        containers = ContainerDNS(files, zone, forwarder, standby=True)
         stack.push_async_callback(containers.close)
         await containers.refresh()
         for netns, address in listeners:

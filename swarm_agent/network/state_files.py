@@ -7,6 +7,7 @@ Owns the format and the atomic writing of everything in the state directory (def
 ``records/<id>``       daemon    the names of one network and their addresses
 ``tasks/<id>``         daemon    one local task: its address on the node network, the networks it may see
 ``resolver``           daemon    where to listen for DNS queries
+``engine``             daemon    where the engine keeps its containers' settings
 ``ports``              daemon    published ports to hold, and those left to programs of the host
 ``holds``              netd      the sockets that hold them
 ``engine/<id>``        netd      the network that belongs to an engine's network id
@@ -147,9 +148,16 @@ class EndpointEntry(_Record):
 
 @dataclass(frozen=True, slots=True)
 class ResolverEntry(_Record):
-    """Where netd answers DNS queries: pairs of (namespace, address). Like the two records below, it is a single file."""
+    """Where netd answers DNS queries: pairs of (namespace, address). Like the records below, it is a single file."""
 
     listen: tuple[tuple[str, str], ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class EngineEntry(_Record):
+    """The engine's data directory, where netd finds a container's ``--dns`` while the engine is down."""
+
+    data_root: str = "/var/lib/docker"
 
 
 @dataclass(frozen=True, slots=True)
@@ -241,6 +249,12 @@ class StateFiles:
 
     def get_resolver(self) -> ResolverEntry:
         return self._read_cached(ResolverEntry, self._resolver_path)
+
+    def put_engine(self, record: EngineEntry) -> bool:
+        return self._write(self.folder / "engine.json", record)
+
+    def get_engine(self) -> EngineEntry:
+        return self._read_cached(EngineEntry, self.folder / "engine.json")
 
     def put_ports(self, record: PortsEntry) -> bool:
         return self._write(self.ports_path, record)

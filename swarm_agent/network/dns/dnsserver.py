@@ -116,11 +116,14 @@ class Forwarder:
 
     async def _try(self, server: str, data: bytes, question: dnswire.Question, *, stream: bool) -> bytes:
         """One server's response; empty if another server should be tried."""
+        reply = await self._exchange(server, data, question, stream=stream)
+        return b"" if dnswire.is_failure(reply) else reply
+
+    async def _exchange(self, server: str, data: bytes, question: dnswire.Question, *, stream: bool) -> bytes:
+        """One server's response; empty if there is none."""
         with contextlib.suppress(OSError, TimeoutError, asyncio.IncompleteReadError):
             async with asyncio.timeout(self._timeout):
-                reply = await (self._ask_stream if stream else self._ask_datagram)(server, data, question)
-            if len(reply) >= 12 and reply[3] & 0xF not in (dnswire.SERVFAIL, dnswire.REFUSED):
-                return reply
+                return await (self._ask_stream if stream else self._ask_datagram)(server, data, question)
         return b""
 
     async def _ask_datagram(self, server: str, data: bytes, question: dnswire.Question) -> bytes:
@@ -206,6 +209,11 @@ class NameServer:
         for place in wanted:
             if place not in self._open:
                 await self._listen(*place)
+
+    async def drain(self, timeout_s: float) -> None:
+        """Wait for the responses to forwarded datagrams."""
+        if self._tasks:
+            await asyncio.wait(self._tasks, timeout=timeout_s)
 
     async def close(self) -> None:
         for _, close in self._open.values():

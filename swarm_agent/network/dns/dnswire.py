@@ -96,6 +96,11 @@ def read_question(data: bytes) -> Question:
     return Question(identifier, flags, name, kind, klass, data[12 : 12 + total + 5], size)
 
 
+def is_failure(reply: bytes) -> bool:
+    """Whether a response is missing, or neither confirms nor denies the name."""
+    return len(reply) < 12 or reply[3] & 0xF in (SERVFAIL, REFUSED)
+
+
 def answer(
     question: Question, records: Sequence[tuple[int, bytes]], *, code: int = NOERROR, ttl: int = 0, limit: int
 ) -> bytes:

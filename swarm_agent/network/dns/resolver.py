@@ -101,6 +101,10 @@ class Zone:
         """The DNS servers that this client's task specifies for names outside the swarm; empty: the host's."""
         return self._servers.get(asker, ())
 
+    def get_networks(self, asker: str) -> tuple[str, ...]:
+        """The networks of the task with this node address."""
+        return self._askers.get(asker, ())
+
     def get_task(self, task_id: str) -> TaskEntry | None:
         return self._tasks.get(task_id)
 

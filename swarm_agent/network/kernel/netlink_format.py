@@ -12,6 +12,7 @@ from typing import Final
 AF_BRIDGE: Final = 7
 NETLINK_ROUTE: Final = 0
 NETLINK_SOCK_DIAG: Final = 4
+NETLINK_NETFILTER: Final = 12
 
 RTM_NEWLINK, RTM_DELLINK, RTM_GETLINK, RTM_SETLINK = 16, 17, 18, 19
 RTM_NEWADDR, RTM_DELADDR, RTM_GETADDR = 20, 21, 22
@@ -145,6 +146,13 @@ def attributes(data: bytes) -> dict[int, bytes]:
         found[kind & NLA_TYPE_MASK] = data[at + 4 : at + length]
         at += (length + 3) & ~3
     return found
+
+
+def compute_checksum(data: bytes) -> int:
+    """Return the Internet checksum (RFC 1071) of an even number of bytes."""
+    total: int = sum(struct.unpack(f"!{len(data) // 2}H", data))
+    total = (total >> 16) + (total & 0xFFFF)
+    return ~(total + (total >> 16)) & 0xFFFF
 
 
 def items(data: bytes) -> list[bytes]:

@@ -19,13 +19,12 @@ from typing import Final
 
 from swarm_agent.network.kernel import netlink_format, nft_batch
 from swarm_agent.network.kernel.guards import TABLE as GUARD_TABLE
-from swarm_agent.network.kernel.netlink_format import Message, attributes
+from swarm_agent.network.kernel.netlink_format import NETLINK_NETFILTER, Message, attributes
 from swarm_agent.network.kernel.nft import Loader
 
 log = logging.getLogger(__name__)
 
 SOL_NETLINK, NETLINK_ADD_MEMBERSHIP = 270, 1
-NETLINK_NETFILTER: Final = 12
 RTNLGRP_LINK, RTNLGRP_NEIGH = 1, 3
 _OF_ADDRESSES_AND_ROUTES: Final = (5, 7, 8, 9, 11, 19)
 """RTNLGRP_IPV4_IFADDR, _ROUTE and _RULE, and the same of IPv6."""

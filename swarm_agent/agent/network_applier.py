@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable
 
 from swarm_agent import slowness
-from swarm_agent.network.host.probe import Echoes, Prober, avoiding
+from swarm_agent.network.host.probe import Echoes, Prober, UnreachablePeers, exclude_peers
 from swarm_agent.network.model.contract import NetworkView, NodeNetwork
 from swarm_agent.network.model.planner import only_adds
 from swarm_agent.objects.errors import SwarmError
@@ -22,7 +22,7 @@ FULL_RECHECK_EVERY = 15  # rechecks; it reloads every rule
 BURST, INTERVAL_S = 10, 0.2  # after so many changes in a row, additions are applied at this interval
 RETRY_S = 0.5
 REMEMBERED_NAMES = 1024
-LATE_S = 15.0  # for a change, which may wait for the engine, too
+LATE_S = 15.0  # for a change
 
 
 class NetworkApplier:
@@ -33,7 +33,7 @@ class NetworkApplier:
         self.prober = Prober(echoes, self._avoid)
         self.told: NetworkView | None = None  # as received, including peers that do not answer
         self.overlay_names: dict[str, str] = {}  # by id, also of overlays that have left this host
-        self._gone: frozenset[str] = frozenset()  # peers that do not answer
+        self._unreachable = UnreachablePeers()
         self._wanted: NetworkView | None = None
         self.done: NetworkView | None = None  # the last one that was applied
         self._version = self._done_version = 0  # count the wanted views
@@ -41,6 +41,7 @@ class NetworkApplier:
         self._urgent = asyncio.Event()  # the wanted view must not wait for further changes
         self._paid_until = 0.0  # when the changes so far would have been applied, one for each interval
         self._applied = asyncio.Event()
+        self._engine_due = asyncio.Event()
         self._began: float | None = None  # when the change in progress began, in the event loop's time
 
     def take(self, view: NetworkView) -> None:
@@ -54,22 +55,22 @@ class NetworkApplier:
             self.prober.peers(view)
         self._want()
 
-    def _avoid(self, gone: frozenset[str]) -> None:
-        self._gone = gone
+    def _avoid(self, peers: UnreachablePeers) -> None:
+        self._unreachable = peers
         self._urgent.set()
         self._want()
 
     def _want(self) -> None:
         """Apply the received view without the peers that do not answer."""
         if self.told is not None:
-            self._wanted = avoiding(self.told, self._gone)
+            self._wanted = exclude_peers(self.told, self._unreachable)
             self._version += 1
             self._news.set()
 
     def engine_changed(self) -> None:
-        """The engine's own networks have changed. Apply the view again, because it depends on them too."""
+        """The engine's own networks have changed. The plan depends on them too."""
         self._network.engine_changed()
-        self._news.set()
+        self._engine_due.set()
 
     async def ready(self) -> None:
         """Wait until the latest view has been applied as far as possible: tasks need the networks that arrived before them."""
@@ -80,13 +81,29 @@ class NetworkApplier:
             await self._applied.wait()
 
     async def run(self) -> None:
+        """Apply views until cancelled. The engine has its own loop, so that it cannot delay them."""
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._sync_engine())
+            await self._apply_views()
+
+    async def _sync_engine(self) -> None:
+        while True:
+            await self._engine_due.wait()
+            self._engine_due.clear()
+            try:
+                if await self._network.sync_engine():
+                    self._news.set()
+            except Exception:  # an unexpected response must not end this loop
+                log.exception("internal error while checking the engine's networks")
+
+    async def _apply_views(self) -> None:
         """Apply each new view. After a failure, retry for as long as it is the latest; tasks that do not need the failed part continue."""
         avoided: frozenset[str] = frozenset()
         while True:
             await self._news.wait()
             await self._coalesce()
             self._news.clear()
-            view, version, gone = self._wanted, self._version, self._gone
+            view, version, gone = self._wanted, self._version, self._unreachable.avoided
             if view is None:
                 continue
             self._began = asyncio.get_running_loop().time()
@@ -104,6 +121,7 @@ class NetworkApplier:
             self._began = None
             self.done, self._done_version = view, version
             self._applied.set()
+            self._engine_due.set()
 
     def _get_delay(self) -> float:
         return max(0.0, self._paid_until - BURST * INTERVAL_S - asyncio.get_running_loop().time())

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import logging
 
+from swarm_agent import slowness
 from swarm_agent.network.host.engine_networks import EngineApi
 from swarm_agent.network.kernel import namespaces
 from swarm_agent.network.kernel.namespace_handles import Spaces
@@ -13,6 +14,8 @@ from swarm_agent.network.state_files import EndpointEntry, StateFiles
 from swarm_agent.objects.errors import SwarmError
 
 log = logging.getLogger(__name__)
+
+TIMEOUT_S = 10.0
 
 
 def has_unzoned_connections(spaces: Spaces) -> bool:
@@ -33,13 +36,14 @@ async def record_sandboxes(engine: EngineApi, files: StateFiles) -> None:
     if not incomplete:
         return
     try:
-        status, containers = await engine.request("GET", "/containers/json")
-        for container in containers if status == 200 else ():
-            networks = container["NetworkSettings"]["Networks"] or {}
-            for endpoint in incomplete & {network.get("EndpointID") for network in networks.values()}:
-                status, details = await engine.request("GET", f"/containers/{container['Id']}/json")
-                if status == 200 and (entry := files.get(EndpointEntry, endpoint)):
-                    sandbox = details["NetworkSettings"]["SandboxKey"]
-                    files.put(endpoint, dataclasses.replace(entry, sandbox=sandbox))
+        async with slowness.timeout(TIMEOUT_S):
+            status, containers = await engine.request("GET", "/containers/json")
+            for container in containers if status == 200 else ():
+                networks = container["NetworkSettings"]["Networks"] or {}
+                for endpoint in incomplete & {network.get("EndpointID") for network in networks.values()}:
+                    status, details = await engine.request("GET", f"/containers/{container['Id']}/json")
+                    if status == 200 and (entry := files.get(EndpointEntry, endpoint)):
+                        sandbox = details["NetworkSettings"]["SandboxKey"]
+                        files.put(endpoint, dataclasses.replace(entry, sandbox=sandbox))
     except (OSError, SwarmError) as error:
-        log.warning("cannot inspect containers of an earlier release; the next start retries: %s", error)
+        log.warning("cannot inspect containers of an earlier release; the next start retries: %r", error)

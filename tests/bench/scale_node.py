@@ -25,7 +25,7 @@ IDLE_S = 4.6  # two rounds of the repair loop
 
 class EmptyEngine:
     async def request(self, method, path, body=None):
-        return 200, []
+        return 200, {} if path == "/info" else []
 
 
 def measure(services):

@@ -66,6 +66,10 @@ class FakeNodeNetwork:
         self.made.append(changes(self.plan, wanted))
         self.plan, self.view = wanted, view
 
+    async def sync_engine(self) -> bool:
+        """It has no engine."""
+        return False
+
     async def attach(self, req: AttachRequest) -> ContainerNetwork:
         self._called("attach", req)
         self._must_run()

@@ -20,7 +20,7 @@ from swarm_agent import slowness
 from swarm_agent.network.model import gateway_networks
 from swarm_agent.network.model.contract import NODE_NETWORK_ID, AttachRequest, ContainerNetwork, LocalNetwork
 from swarm_agent.network.model.plan import Plan
-from swarm_agent.network.state_files import EngineNetworkEntry, StateFiles
+from swarm_agent.network.state_files import EngineEntry, EngineNetworkEntry, StateFiles
 from swarm_agent.objects import local_networks
 from swarm_agent.objects.errors import SwarmError, Unavailable, UserError
 from swarm_agent.objects.ipv6 import Subnets6, ipv6_on
@@ -99,10 +99,11 @@ class EngineNetworks:
         self._engine = engine
         self._journal = journal
         self._locks: dict[str, asyncio.Lock] = {}
-        self._bridges: frozenset[str] | None = None  # None: not known yet
-        self._strays: set[str] | None = None  # networks of ours that may not be wanted; None: not known yet
+        self.bridges = frozenset(USUAL_BRIDGES)  # of the engine's own networks, as last listed
+        self._settings_stale = self._networks_stale = True
+        self._wanted: Plan | None = None
+        self._known: set[str] = set()  # ids of networks of ours that the engine may have
         self._local: dict[str, str] = {}  # names of the local networks in the engine, by network id
-        self._gateways: set[str] = set()  # the private and legacy gateway networks in the engine
 
     async def prepare(self, req: AttachRequest, current: Plan) -> dict[str, str]:
         """Ensure that the engine has a container's networks. Returns ``local`` for ``container_network``."""
@@ -111,7 +112,7 @@ class EngineNetworks:
             await self.make(NODE_NETWORK_ID, subnet)  # in any case: clients see it as docker_gwbridge
             if req.hostname:
                 await self.make(_choose_gateway(req), subnet)
-                self._gateways.add(_choose_gateway(req))
+                self._known.add(_choose_gateway(req))
         for network_id, _, _ in req.overlays:
             overlay = current.overlays[network_id]
             subnets = [Subnet(one.subnet, one.gateway) for one in overlay.subnets]
@@ -190,66 +191,76 @@ class EngineNetworks:
             )
 
     async def remove(self, network_id: str) -> None:
-        """Remove the network, if it exists, after disconnecting endpoints of dead containers."""
+        """Remove an unwanted network, if it exists, after disconnecting endpoints of dead containers."""
         async with self._locks.setdefault(network_id, asyncio.Lock()):
             found = await self._inspect(network_id)
-            if found is not None:
+            if found is not None and network_id not in self._list_wanted():
                 await self._remove(network_id, found)
-        self._locks.pop(network_id, None)
-        self._local.pop(network_id, None)
-        self._gateways.discard(network_id)
+        if network_id not in self._list_wanted():  # a view may have brought it back meanwhile
+            self._locks.pop(network_id, None)
+            self._local.pop(network_id, None)
+            self._known.discard(network_id)
 
     def _name(self, network_id: str) -> str:
         return self._local.get(network_id) or name_of(network_id)
 
     def doubt(self) -> None:
         """Ask the engine again which networks it has."""
-        self._bridges = self._strays = None
+        self._settings_stale = self._networks_stale = True
 
-    @property
-    def bridges(self) -> frozenset[str]:
-        """The host's bridges of the engine's own networks, as far as known."""
-        return self._bridges or frozenset(USUAL_BRIDGES)
+    def set_plan(self, wanted: Plan) -> None:
+        """Set the plan whose networks ``tidy`` keeps."""
+        self._wanted = wanted
+        self._known.update(wanted.overlays, wanted.local_networks)
 
-    async def known_bridges(self) -> tuple[str, ...]:
-        """Likewise, having asked the engine if necessary."""
-        if self._bridges is None:
+    def _list_wanted(self) -> set[str]:
+        wanted = self._wanted or Plan()
+        ids = {*wanted.overlays, *wanted.local_networks, *map(gateway_networks.private_name, wanted.tasks)}
+        return ids if wanted.node is None else ids | {NODE_NETWORK_ID, gateway_networks.LEGACY}
+
+    async def refresh(self, timeout_s: float = _PATIENCE_S) -> bool:
+        """Fetch the engine's bridges and data directory if in doubt. Returns whether the bridges changed."""
+        before = self.bridges
+        if self._settings_stale:
+            self._settings_stale = False
+            try:
+                async with slowness.timeout(timeout_s):
+                    self.bridges = await self._list_bridges()
+                    await self._record_data_root()
+            except (OSError, SwarmError) as error:
+                self._settings_stale = True
+                _log_failure("read the engine's settings", error)
+        return self.bridges != before
+
+    async def _record_data_root(self) -> None:
+        status, answer = await self._engine.request("GET", "/info")
+        if status >= 400:
+            raise EngineRefused(f"the engine cannot report its data directory: {_words(answer)}")
+        self._journal.put_engine(EngineEntry(answer.get("DockerRootDir") or ""))
+
+    async def tidy(self) -> None:
+        """Remove the networks that the plan does not have. Failures are logged, and the next call retries."""
+        if self._wanted is None:
+            return
+        if self._networks_stale:
+            self._networks_stale = False
             try:
                 async with slowness.timeout(_PATIENCE_S):
-                    self._bridges = await self._list_bridges()
-            except (OSError, SwarmError) as error:
-                log.warning(f"cannot list the engine's bridges, trying again with the next change: {error}")
-        return tuple(sorted(self.bridges))
-
-    async def tidy(self, wanted: Plan, before: set[str]) -> None:
-        """Remove networks that are not wanted any more. ``before``: ids of those that were wanted so far. Call it after the data path is set up, which must
-        not wait for a slow engine."""
-        try:
-            if self._strays is None:
-                async with slowness.timeout(_PATIENCE_S):
-                    found = await self.ours()
-                    if gateway_networks.LEGACY in found and wanted.node is not None:
+                    found, node = await self.ours(), self._wanted.node
+                    if gateway_networks.LEGACY in found and node is not None:
                         # Its containers move to the shared network; see agent.attachments.
-                        await self.make(NODE_NETWORK_ID, Subnet(str(wanted.node.subnet), wanted.node.gateway))
-                self._strays = found
-                self._gateways.update(filter(gateway_networks.is_gateway, found))
-        except (OSError, SwarmError) as error:
-            log.warning(f"cannot list the engine's networks, trying again with the next change: {error}")
-            return
-        keep = {*wanted.overlays, *wanted.local_networks, *map(gateway_networks.private_name, wanted.tasks)}
-        if wanted.node is not None:
-            keep |= {NODE_NETWORK_ID, gateway_networks.LEGACY}
-        strays = self._strays | before | self._gateways
-        for network_id in sorted(strays - keep):
+                        await self.make(NODE_NETWORK_ID, Subnet(str(node.subnet), node.gateway))
+                self._known |= found
+            except (OSError, SwarmError) as error:
+                self._networks_stale = True
+                _log_failure("list the engine's networks", error)
+                return
+        for network_id in sorted(self._known - self._list_wanted()):
             try:
                 async with slowness.timeout(_PATIENCE_S):
                     await self.remove(network_id)
-                strays.discard(network_id)
             except (OSError, SwarmError) as error:
-                log.warning(
-                    f"cannot remove a network of the engine, trying again with the next change: {error}"
-                )
-        self._strays = strays - keep
+                _log_failure("remove a network of the engine", error)
 
     async def ours(self) -> set[str]:
         """Ids of our networks that exist in the engine."""
@@ -376,6 +387,10 @@ def container_network(
         resolv_conf=resolv_conf,
         hosts_file=hosts_file,
     )
+
+
+def _log_failure(action: str, error: Exception) -> None:
+    log.warning(f"cannot {action}, trying again with the next change: {str(error) or 'timeout'}")
 
 
 def _bridge(network: dict[str, Any]) -> str:

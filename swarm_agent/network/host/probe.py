@@ -3,7 +3,7 @@
 Containers of a node that is silent towards the managers may still work, so they remain backends until replacements run. If the host is dead, however,
 its share of all new connections would be lost in the meantime. Therefore each node probes the kernels of silent peers on the path that connections
 take: an ICMP echo request to the peer's gateway, through the node network's tunnel. A peer that does not answer gets no new connections from this
-node, unless that would leave a service without backends.
+node, unless that would leave a service without backends. Its open connections are reset once its tasks are replaced.
 
 Owns the echo requests (``EchoSocket``) and the decision (``Suspects``, ``avoiding``; pure). The leader decides which peers are silent.
 ``peer_monitor`` adds those that this node finds by itself.
@@ -19,11 +19,12 @@ import socket
 import struct
 import time
 from collections.abc import Callable, Container, Mapping
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import msgspec
 
 from swarm_agent.network.host.peer_monitor import PeerMonitor
+from swarm_agent.network.kernel.netlink_format import compute_checksum
 from swarm_agent.network.model.contract import NetworkView, PublishedPort
 
 log = logging.getLogger(__name__)
@@ -31,6 +32,7 @@ log = logging.getLogger(__name__)
 EVERY_S = 0.25
 MISSES = 4  # unanswered requests in a row, i.e. one second, until a peer is avoided
 RARELY = 20  # an avoided peer is probed only every 20th round, i.e. every five seconds
+LOST_MISSES = 120  # 30 s; then connections are reset also to tasks that nothing replaces
 _ECHO, _ECHO_REPLY = 8, 0
 _HEAD = struct.Struct("!BBHHH")
 _SOL_RAW, _ICMP_FILTER = 255, 1
@@ -67,7 +69,7 @@ class EchoSocket:
     def ask(self, address: str, size: int = 0) -> None:
         self._sequence = (self._sequence + 1) & 0xFFFF
         head = _HEAD.pack(_ECHO, 0, 0, self._id, self._sequence)  # data of zeros does not change the sum
-        request = _HEAD.pack(_ECHO, 0, _checksum(head), self._id, self._sequence) + bytes(size)
+        request = _HEAD.pack(_ECHO, 0, compute_checksum(head), self._id, self._sequence) + bytes(size)
         self._asked[address] = time.time_ns()
         try:
             self._socket.sendto(request, (address, 0))
@@ -90,12 +92,6 @@ class EchoSocket:
 
     def close(self) -> None:
         self._socket.close()
-
-
-def _checksum(data: bytes) -> int:
-    total: int = sum(struct.unpack(f"!{len(data) // 2}H", data))
-    total = (total >> 16) + (total & 0xFFFF)
-    return ~(total + (total >> 16)) & 0xFFFF
 
 
 # --- the decision ----------------------------------------------------------------------------------------------------
@@ -124,21 +120,60 @@ class Suspects:
             a for a, misses in self._misses.items() if misses <= MISSES or (misses - MISSES) % RARELY == 0
         ]
 
-    def gone(self) -> frozenset[str]:
+    def gone(self, after: int = MISSES) -> frozenset[str]:
         """Node ids of the peers to avoid: those that answer neither the managers nor us."""
-        return frozenset(self._nodes[a] for a, misses in self._misses.items() if misses > MISSES)
+        return frozenset(self._nodes[a] for a, misses in self._misses.items() if misses > after)
+
+
+class UnreachablePeers(NamedTuple):
+    """Node ids. Each set contains the next."""
+
+    avoided: frozenset[str] = frozenset()  # they do not respond to this node
+    gone: frozenset[str] = frozenset()  # the leader reports them too
+    lost: frozenset[str] = frozenset()  # for ``LOST_MISSES``
+
+
+def exclude_peers(view: NetworkView, peers: UnreachablePeers) -> NetworkView:
+    """Return the view to apply while these peers are unreachable.
+
+    A task on a peer that is gone disappears once the leader has withdrawn it, which resets its connections.
+    On a lost peer it is enough that its service has another backend, as with a global service.
+    """
+    return _drop_withdrawn(avoiding(_drop_withdrawn(view, peers.gone), peers.avoided), peers.lost)
+
+
+def _drop_withdrawn(view: NetworkView, nodes: frozenset[str]) -> NetworkView:
+    """Return the view without the tasks on these nodes that get no new connections."""
+    if not nodes:
+        return view
+    is_there = _match_addresses(view, nodes)
+
+    def prune(port: PublishedPort) -> PublishedPort:
+        draining = tuple(address for address in port.draining if not is_there(address))
+        return port if draining == port.draining else msgspec.structs.replace(port, draining=draining)
+
+    distant = nodes - {view.node_id}
+    endpoints = tuple(e for e in view.endpoints if e.ready or e.node_id not in distant or not e.service_id)
+    return msgspec.structs.replace(view, ports=tuple(map(prune, view.ports)), endpoints=endpoints)
+
+
+def _match_addresses(view: NetworkView, nodes: frozenset[str]) -> Callable[[str], bool]:
+    """Match the node addresses of the tasks on these peers."""
+    distant = (p.number for p in view.peers if p.node_id in nodes and p.node_id != view.node_id)
+    subnets = [view.underlay.subnet(number) for number in distant]
+
+    def matches(address: str) -> bool:
+        ip = ipaddress.IPv4Address(address)
+        return any(ip in subnet for subnet in subnets)
+
+    return matches
 
 
 def avoiding(view: NetworkView, gone: frozenset[str]) -> NetworkView:
     """The view changed so that these nodes get no new connections, except for services that have no other backend. Existing connections continue."""
     if not gone:
         return view
-    distant = (p.number for p in view.peers if p.node_id in gone and p.node_id != view.node_id)
-    subnets = [view.underlay.subnet(number) for number in distant]
-
-    def is_gone(address: str) -> bool:
-        ip = ipaddress.IPv4Address(address)
-        return any(ip in subnet for subnet in subnets)
+    is_gone = _match_addresses(view, gone)
 
     def lighter(port: PublishedPort) -> PublishedPort:
         left = tuple(a for a in port.backends if not is_gone(a))
@@ -162,9 +197,11 @@ def avoiding(view: NetworkView, gone: frozenset[str]) -> NetworkView:
 
 # --- the loop --------------------------------------------------------------------------------------------------------
 class Prober:
-    """``changed`` is called with the node ids to avoid whenever they change."""
+    """``changed`` is called whenever the unreachable peers change."""
 
-    def __init__(self, open_echoes: Callable[[], Echoes], changed: Callable[[frozenset[str]], None]) -> None:
+    def __init__(
+        self, open_echoes: Callable[[], Echoes], changed: Callable[[UnreachablePeers], None]
+    ) -> None:
         self._open = open_echoes
         self._changed = changed
         self._suspects = Suspects()
@@ -172,10 +209,11 @@ class Prober:
         self._silent: tuple[str, ...] = ()
         self._any = asyncio.Event()
         self._gone: frozenset[str] = frozenset()
+        self._lost: frozenset[str] = frozenset()
         self.monitor = PeerMonitor(open_echoes, self._publish)
 
     def _publish(self) -> None:
-        self._changed(self._gone | self.monitor.unreachable)
+        self._changed(UnreachablePeers(self._gone | self.monitor.unreachable, self._gone, self._lost))
 
     def peers(self, view: NetworkView) -> None:
         """Take all peers from the latest view."""
@@ -211,8 +249,8 @@ class Prober:
             await self._any.wait()
             for address in self._suspects.round(echoes.answered()):
                 echoes.ask(address)
-            gone = self._suspects.gone()
-            if gone != self._gone:
+            gone, lost = self._suspects.gone(), self._suspects.gone(LOST_MISSES)
+            if (gone, lost) != (self._gone, self._lost):
                 for node_id in sorted(gone - self._gone):
                     log.warning(
                         "a peer is unreachable from the managers and this node: sending it no new connections",
@@ -220,7 +258,7 @@ class Prober:
                     )
                 for node_id in sorted(self._gone - gone):
                     log.info("sending new connections to a peer again", extra={"node": node_id})
-                self._gone = gone
+                self._gone, self._lost = gone, lost
                 self._publish()
             if not self._suspects:
                 self._any.clear()

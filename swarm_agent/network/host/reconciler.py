@@ -37,13 +37,13 @@ from swarm_agent.network.host.repair import FAILURES, NetworkRepair
 from swarm_agent.network.host.repair_loop import NetworkTrouble, RepairLoop, Told
 from swarm_agent.network.kernel import (
     conntrack,
+    container_links,
     host_firewalls,
     host_ipv6,
     links,
     namespaces,
     rules,
     sysctl_conntrack,
-    veth,
 )
 from swarm_agent.network.kernel import guards as guarding
 from swarm_agent.network.kernel.encryption import Encryption
@@ -118,6 +118,7 @@ class NetworkError(Unavailable):
 
 
 CHECK_S = 2.0  # for a thorough check
+START_S = 2.0  # for the engine's response at the start
 
 
 class HostNetwork:
@@ -169,18 +170,23 @@ class HostNetwork:
         if self._worker is None:
             self._worker = ThreadPoolExecutor(1, thread_name_prefix="swarm-network")
         await self._run(self._start)
+        await self._engine.refresh(START_S)  # so that the first plan keeps the guards of its bridges
         await record_sandboxes(self._engine_api, self._journal)
         await self._repair_loop.start(self._s.news.fileno())
 
     async def apply(self, view: NetworkView) -> None:
         async with self._lock:
-            bridges = await self._engine.known_bridges()
-            before = {*self._current.overlays, *self._current.local_networks}
+            bridges = tuple(sorted(self._engine.bridges))
             wanted, failures = await self._run(lambda: self._apply(self._plan(view, bridges)))
             self._failures = failures
-            await self._engine.tidy(wanted, before)
+            self._engine.set_plan(wanted)
         if failures:
             raise NetworkError("parts of this node's network could not be set up: " + "; ".join(failures))
+
+    async def sync_engine(self) -> bool:
+        changed = await self._engine.refresh()
+        await self._engine.tidy()
+        return changed
 
     async def attach(self, req: AttachRequest) -> ContainerNetwork:
         current = self._current
@@ -245,7 +251,7 @@ class HostNetwork:
         self._worker = None
 
     async def missing(self, endpoints: Mapping[str, str]) -> tuple[str, ...]:
-        return await self._run(lambda: self._missing(endpoints))
+        return await self._run(lambda: container_links.list_lost(self._s, self._current, endpoints))
 
     def trouble(self, networks: Iterable[str] | None = None) -> str:
         found = self._repair_loop.trouble(networks)
@@ -323,7 +329,8 @@ class HostNetwork:
         """Remove everything of ours: engine networks, namespaces, links, rules, state files."""
         async with self._lock:
             self._engine.doubt()
-            await self._engine.tidy(Plan(), set())
+            self._engine.set_plan(Plan())
+            await self._engine.tidy()
             await self._run(self._leave)
             self._current = Plan()
             self._looked = False
@@ -425,20 +432,6 @@ class HostNetwork:
         self._logged.compact()
         return self._repair.look(self._s, self._current, self._repair_loop.troubles, thorough=thorough)
 
-    def _missing(self, endpoints: Mapping[str, str]) -> tuple[str, ...]:
-        found = []
-        for network_id, endpoint in endpoints.items():
-            if network_id == NODE_NETWORK_ID:
-                known = self._current.node is not None
-            else:
-                known = network_id in self._current.overlays
-            if not known:
-                continue  # not set up yet
-            netns = NODE_NETNS if network_id == NODE_NETWORK_ID else netns_of(network_id)
-            if veth.port_name(endpoint) not in self._s.get(netns).route.links():
-                found.append(network_id)
-        return tuple(found)
-
     def _remove_strays(self, wanted: Plan) -> list[str]:
         failures = []
         keep = {overlay.netns for overlay in wanted.overlays.values()} | {NODE_NETNS, WIREGUARD_NETNS}
@@ -474,9 +467,7 @@ class HostNetwork:
                 ipv6 = self._current.node is not None and self._current.node.ipv6 is not None
                 update = rules.update_ports(self._current.ports, put, remove_ports, ipv6=ipv6)
                 self._s.host().nft.update(update)
-                # Without an address of the host's own, only the host itself has such connections: not worth a look at all that are tracked.
-                outside = self._node.ipv6 is not None and self._node.ipv6.outside
-                conntrack.cut(None, cuts, NODE_SUBNETS6 if outside else ())
+                conntrack.cut(None, cuts, NODE_SUBNETS6 if ipv6 else ())
             case MakeOverlay(overlay):
                 links.make_overlay(self._s, overlay)
                 self._journal.put(overlay.network_id, entries.of_overlay(overlay))
@@ -548,7 +539,7 @@ class HostNetwork:
             rules.update_vips(before, change.put, change.remove, change.by_source, subnets6)
         )
         links.set_vip_addresses(self._s, netns, (), change.remove, subnets6)
-        conntrack.cut_overlay(self._s.get(netns), change.cut, subnets6)
+        conntrack.cut_overlay(self._s.get(netns), change, subnets6, self._journal)
 
     def _subnets6(self, network_id: str) -> Subnets6:
         return self._current.overlays[network_id].subnets6

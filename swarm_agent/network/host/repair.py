@@ -86,6 +86,7 @@ class NetworkRepair:
         self._rebuilt: dict[
             str, float
         ] = {}  # when a bridge was last made anew, by namespace (time.monotonic)
+        self._task_addresses: dict[str, str] = {}  # by containers' link; "" for a plain container
         self._host_kept = math.inf  # since when the host's settings have been as they should
 
     def look(
@@ -100,6 +101,7 @@ class NetworkRepair:
         checked, self._checked = {} if thorough else self._checked, {}
         troubles: dict[str, str] = {}
         gone = self._joined()
+        self._task_addresses = {port: a for port, a in self._task_addresses.items() if port in gone}
         parts: dict[str, tuple[str, Callable[..., None]]] = {}
         if thorough:
             self.restore_files(current)
@@ -124,6 +126,8 @@ class NetworkRepair:
                 if self._fit.get(netns, (0, None))[1] == ports and not self._loose.get(netns):
                     self._checked[netns] = (watch, watch.version), ports
                 gone -= ports
+                if network_id in current.overlays:
+                    self._drop_superseded(spaces, current.overlays[network_id], ports)
                 if network_id == NODE_NETWORK_ID and ports != self._with_ipv6:
                     self.finish(spaces, current)
             except FAILURES as error:
@@ -262,6 +266,20 @@ class NetworkRepair:
         self._tell(found)
         self._fit[netns] = (entry.mtu, there - self._unfit)
         return there
+
+    def _drop_superseded(self, spaces: Spaces, overlay: OverlayPlan, ports: frozenset[str]) -> None:
+        """Delete the links of ended tasks whose address is now on another host, and would attract its traffic.
+
+        An engine that is down leaves them behind.
+        """
+        endpoint_of = self._endpoints()
+        for port in ports:
+            if port not in self._task_addresses and (endpoint := endpoint_of(port)) is not None:
+                self._task_addresses[port] = "" if endpoint.attachment else endpoint.address
+            address = self._task_addresses.get(port)
+            superseded = address in overlay.remotes and address not in overlay.locals
+            if superseded and spaces.get(overlay.netns).route.delete_link(port):
+                log.info(f"removed link {port} of an ended task: {address} is now on another host")
 
     def finish(self, spaces: Spaces, current: Plan) -> None:
         """Give new containers their IPv6 addresses on the node network."""

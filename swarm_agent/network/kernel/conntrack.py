@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-import errno
+import ipaddress
 import logging
 import socket
 import struct
@@ -12,16 +12,16 @@ from collections.abc import Iterator, Sequence
 from functools import cache
 from pathlib import Path
 
-from swarm_agent.network.kernel import namespaces
+from swarm_agent.network.kernel import ctnetlink, namespaces, resets
 from swarm_agent.network.kernel.namespace_handles import NamespaceHandles
 from swarm_agent.network.kernel.netlink import Netlink
-from swarm_agent.network.kernel.netlink_format import Message, attribute, attributes, nested
-from swarm_agent.network.kernel.watch import NETLINK_NETFILTER
-from swarm_agent.network.model.changes import Cut
+from swarm_agent.network.kernel.netlink_format import NETLINK_NETFILTER
+from swarm_agent.network.model.changes import Cut, SetVips
 from swarm_agent.network.model.contract import NODE_NETNS
 from swarm_agent.network.model.flows import (
     FlowFilter,
     TrackedFlow,
+    find_stranded,
     match_cuts,
     match_draining_ports,
     match_draining_vips,
@@ -29,22 +29,12 @@ from swarm_agent.network.model.flows import (
     match_stale_vips,
 )
 from swarm_agent.network.model.plan import Plan
-from swarm_agent.objects.ipv6 import NODE_SUBNETS6, Subnets6, ipv4_on
+from swarm_agent.network.state_files import EndpointEntry, StateFiles
+from swarm_agent.objects.ipv6 import NODE_SUBNETS6, Subnets6, ipv4_on, ipv6_on
 
 log = logging.getLogger(__name__)
 
-_GET, _DELETE = 0x101, 0x102
-_CTA_TUPLE_ORIG, _CTA_ID, _CTA_ZONE = 1, 12, 18
-_CTA_PROTOINFO, _CTA_PROTOINFO_TCP, _CTA_PROTOINFO_TCP_STATE = 4, 1, 1
-_CTA_STATUS, _IPS_SEEN_REPLY = 3, 2
-_TCP_OPEN = range(2, 6)  # SYN_RECV, ESTABLISHED, FIN_WAIT and CLOSE_WAIT
 _PROTOCOLS = {6: "tcp", 17: "udp", 132: "sctp"}
-# A tuple attribute without its headers: source, destination, protocol, source port, destination port.
-# A busy host has too many entries to parse each nested attribute.
-_TUPLES = {
-    socket.AF_INET: struct.Struct("!12x4s4x4s8xB7xH6xH"),
-    socket.AF_INET6: struct.Struct("!12x16s4x16s8xB7xH6xH"),
-}
 _SNMP, _SNMP6 = Path("/proc/thread-self/net/snmp"), Path("/proc/thread-self/net/snmp6")
 _MISSED = {b"NoPorts", b"ForwDatagrams", b"Udp6NoPorts", b"Ip6OutForwDatagrams"}
 _UDP_FLOW_S = 300  # longer than a neighbour entry and an idle flow last together
@@ -75,9 +65,9 @@ def _extend_half_closed_timeout(netns: str | None) -> None:
         log.warning(f"cannot extend the timeout of half-closed connections: {error}")
 
 
-def cut(netns: str | None, cuts: Sequence[Cut], subnets6: Subnets6) -> None:
-    if cuts and not _is_empty(netns):
-        _delete(netns, match_cuts(cuts), subnets6)
+def cut(netns: str | None, cuts: Sequence[Cut], subnets6: Subnets6) -> list[TrackedFlow]:
+    """Delete the flows that the cuts name. Returns the TCP flows among them that were still open."""
+    return _delete(netns, match_cuts(cuts), subnets6) if cuts and not _is_empty(netns) else []
 
 
 def delete_unanswered(plan: Plan) -> None:
@@ -90,48 +80,74 @@ def delete_unanswered(plan: Plan) -> None:
             _delete(overlay.netns, match_draining_vips(overlay), overlay.subnets6, only_unanswered=True)
 
 
-def _is_answered(entry: bytes) -> bool:
-    return bool(int.from_bytes(attributes(entry[4:])[_CTA_STATUS], "big") & _IPS_SEEN_REPLY)
-
-
 def list_open() -> list[TrackedFlow]:
     """Return the host's TCP connections that can still carry data. Errors are logged."""
     try:
         with Netlink(NETLINK_NETFILTER) as kernel:
-            flows = (found for family in _TUPLES for found in _list_flows(kernel, family, NODE_SUBNETS6))
-            return [flow for flow, entry in flows if flow.protocol == "tcp" and _is_open(entry)]
+            flows = _list_flows(kernel, NODE_SUBNETS6)
+            return [flow for flow, entry in flows if flow.protocol == "tcp" and ctnetlink.is_open(entry)]
     except OSError as error:
         log.warning(f"cannot list open connections (needs nf_conntrack_netlink): {error}")
         return []
 
 
-def _is_open(entry: bytes) -> bool:
-    value = entry[4:]
-    for kind in (_CTA_PROTOINFO, _CTA_PROTOINFO_TCP, _CTA_PROTOINFO_TCP_STATE):
-        value = attributes(value).get(kind, b"")
-    return bool(value) and value[0] in _TCP_OPEN
-
-
 def _delete(
     netns: str | None, matches: FlowFilter, subnets6: Subnets6, *, only_unanswered: bool = False
-) -> None:
-    """Delete matching flows in one pass over a namespace's table (None: the host's). Errors are logged."""
+) -> list[TrackedFlow]:
+    """Delete matching flows in one pass over a namespace's table (None: the host's). Errors are logged.
+
+    Clients that wait on a translated connection are reset. Returns the TCP flows that were still open.
+    """
+    were_open = []
     try:
         with _enter(netns), Netlink(NETLINK_NETFILTER) as kernel:
-            for family in _TUPLES if subnets6 else (socket.AF_INET,):
-                found = (entry for flow, entry in _list_flows(kernel, family, subnets6) if matches(flow))
-                kernel.do(*(_build_deletion(e) for e in found if not (only_unanswered and _is_answered(e))))
+            found = [(flow, entry) for flow, entry in _list_flows(kernel, subnets6) if matches(flow)]
+            if only_unanswered:
+                found = [(flow, entry) for flow, entry in found if not ctnetlink.is_answered(entry)]
+            kernel.do(*(ctnetlink.build_deletion(entry) for _, entry in found))
+            found = [(flow, entry) for flow, entry in found if ctnetlink.is_open(entry)]
+            were_open = [flow for flow, _ in found]
+            waiting = (entry for flow, entry in found if flow.backend and ctnetlink.awaits_server(entry))
+            resets.prompt_clients([ctnetlink.read_tuples(entry)[0] for entry in waiting])
     except OSError as error:
-        log.warning(f"cannot delete connections to stopped tasks (needs nf_conntrack_netlink): {error}")
+        log.warning(f"cannot end connections to stopped tasks (needs nf_conntrack_netlink): {error}")
+    return were_open
 
 
-def cut_overlay(space: NamespaceHandles, cuts: Sequence[Cut], subnets6: Subnets6) -> None:
+def cut_overlay(space: NamespaceHandles, change: SetVips, subnets6: Subnets6, files: StateFiles) -> None:
     """Like ``cut``. A first backend needs no pass unless datagrams may have missed their virtual IP."""
+    cuts = change.cut
     now = time.monotonic()
     if any(one.backend for one in cuts):
         space.backend_left_at = now  # its address may become a virtual IP while flows to it remain
-    if cuts and (now - space.backend_left_at < _UDP_FLOW_S or _has_missed_datagrams(space.name, subnets6)):
-        cut(space.name, cuts, subnets6)
+    if not cuts or not (
+        now - space.backend_left_at < _UDP_FLOW_S or _has_missed_datagrams(space.name, subnets6)
+    ):
+        return
+    if stranded := find_stranded(cuts, cut(space.name, cuts, subnets6)):
+        _abort_direct(change.network_id, stranded, subnets6, files)
+
+
+def _abort_direct(
+    network_id: str, stranded: dict[str, set[str]], subnets6: Subnets6, files: StateFiles
+) -> None:
+    """Abort sockets inside the containers: nothing is left at the other address that could reset them."""
+    for key in files.keys(EndpointEntry):
+        endpoint = files.get(EndpointEntry, key)
+        if endpoint is None or endpoint.network != network_id or endpoint.address not in stranded:
+            continue
+        peers = [*stranded[endpoint.address]]
+        peers += [ipv6_on(subnets6, peer) for peer in peers] if subnets6 else []
+        try:
+            with namespaces.entered_at(Path(endpoint.sandbox or "/nowhere")):
+                resets.abort_sockets({ipaddress.ip_address(peer).packed for peer in peers})
+        except FileNotFoundError:
+            continue  # the container is gone too
+        except OSError as error:
+            log.warning(
+                f"cannot abort the connections of {endpoint.address} to stopped tasks "
+                f"(needs a kernel with CONFIG_INET_DIAG_DESTROY): {error}"
+            )
 
 
 def _has_missed_datagrams(netns: str | None, subnets6: Subnets6) -> bool:
@@ -157,16 +173,16 @@ def _enter(netns: str | None) -> contextlib.AbstractContextManager[None]:
     return contextlib.nullcontext() if netns is None else namespaces.entered(netns)
 
 
-def _list_flows(
-    kernel: Netlink, family: socket.AddressFamily, subnets6: Subnets6
-) -> Iterator[tuple[TrackedFlow, bytes]]:
+def _list_flows(kernel: Netlink, subnets6: Subnets6) -> Iterator[tuple[TrackedFlow, bytes]]:
     @cache
     def decode(packed: bytes) -> str:
-        address = socket.inet_ntop(family, packed)
-        return address if family == socket.AF_INET else ipv4_on(subnets6, address) or address
+        if len(packed) == 4:
+            return socket.inet_ntoa(packed)
+        address = socket.inet_ntop(socket.AF_INET6, packed)
+        return ipv4_on(subnets6, address) or address
 
-    unpack = _TUPLES[family].unpack_from
-    for entry in kernel.dump(_GET, struct.pack("B3x", family)):
+    for entry in ctnetlink.list_entries(kernel, socket.AF_UNSPEC if subnets6 else socket.AF_INET):
+        unpack = ctnetlink.TUPLES[entry[0]].unpack_from
         source, destination, protocol, _, port = unpack(entry, 4)
         if protocol not in _PROTOCOLS:
             continue
@@ -175,11 +191,5 @@ def _list_flows(
         if backend == destination and client != source:
             continue  # masqueraded egress: the destination port is another machine's
         translated = decode(backend) if backend != destination else ""
-        yield TrackedFlow(_PROTOCOLS[protocol], decode(destination), port, translated, backend_port), entry
-
-
-def _build_deletion(entry: bytes) -> Message:
-    found = attributes(entry[4:])
-    body = entry[:4] + nested(_CTA_TUPLE_ORIG, found[_CTA_TUPLE_ORIG])
-    body += b"".join(attribute(kind, found[kind]) for kind in (_CTA_ID, _CTA_ZONE) if kind in found)
-    return Message(_DELETE, 0, body, "delete", "tracked connection", ignore=(errno.ENOENT,))
+        name = _PROTOCOLS[protocol]
+        yield TrackedFlow(name, decode(destination), port, translated, backend_port, decode(source)), entry

@@ -7,15 +7,16 @@ from __future__ import annotations
 
 import contextlib
 import logging
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 
-from swarm_agent.network.kernel import namespaces
+from swarm_agent.network.kernel import namespaces, veth
 from swarm_agent.network.kernel.links import PORT
 from swarm_agent.network.kernel.namespace_handles import Spaces
 from swarm_agent.network.kernel.netlink import Netlink
 from swarm_agent.network.kernel.netlink_format import Link, Route
-from swarm_agent.network.model.contract import NODE_NETNS
+from swarm_agent.network.model.contract import NODE_NETNS, NODE_NETWORK_ID, netns_of
+from swarm_agent.network.model.plan import Plan
 from swarm_agent.network.state_files import EndpointEntry
 from swarm_agent.objects.ipv6 import NODE_SUBNET, ipv6_of
 
@@ -117,6 +118,18 @@ def _in_container(link: Link, endpoint: EndpointEntry | None) -> Iterator[tuple[
     with namespaces.entered_at(Path((endpoint and endpoint.sandbox) or "/nowhere")), Netlink() as inside:
         ends = (name for name, end in inside.links().items() if end.index == link.peer and end.up)
         yield inside, next(ends, "")
+
+
+def list_lost(spaces: Spaces, current: Plan, endpoints: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the ids of the networks that lack a container's link. ``endpoints``: its ids by network id."""
+    found = []
+    for network_id, endpoint in endpoints.items():
+        is_node = network_id == NODE_NETWORK_ID
+        if not (current.node is not None if is_node else network_id in current.overlays):
+            continue  # not set up yet
+        if veth.port_name(endpoint) not in ports_in(spaces, NODE_NETNS if is_node else netns_of(network_id)):
+            found.append(network_id)
+    return tuple(found)
 
 
 def ports_in(spaces: Spaces, netns: str) -> frozenset[str]:

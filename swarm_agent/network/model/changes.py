@@ -268,7 +268,7 @@ def _overlay_changes(old: OverlayPlan, new: OverlayPlan) -> tuple[list[Change], 
 def _orphans(old: OverlayPlan, new: OverlayPlan) -> tuple[Cut, ...]:
     """A stopping task is no longer a backend but keeps its connections; they are cut when it disappears."""
     left = {*diff_dicts(old.remotes, new.remotes)[1], *old.locals}.difference(new.locals)
-    return tuple(Cut("tcp", backend=a) for a in in_order(left) if old.vips and a not in new.remotes)
+    return tuple(Cut("tcp", backend=a) for a in in_order(left) if a not in new.remotes)
 
 
 def _vip_cuts(old: OverlayPlan, new: OverlayPlan, vips: tuple[str, ...]) -> tuple[Cut, ...]:

@@ -176,6 +176,13 @@ class NodeNetwork(Protocol):
     async def apply(self, view: NetworkView) -> None:
         """Make the host match the view. Idempotent; the cost depends on the size of the change. Parts that failed are retried by the next call."""
 
+    async def sync_engine(self) -> bool:
+        """Remove the engine's networks that the applied view lacks, and read the engine's own if in doubt.
+
+        Separate from ``apply``, which never waits for the engine. Returns whether to apply the view again.
+        """
+        ...
+
     async def attach(self, req: AttachRequest) -> ContainerNetwork:
         """Prepare a task's networks; call it before ``docker create``. The overlays must be in the applied view."""
 
@@ -245,7 +252,7 @@ class NodeNetwork(Protocol):
         ...
 
     def engine_changed(self) -> None:
-        """The engine's own networks have changed: the next ``apply`` reads them again."""
+        """The engine's own networks have changed: the next ``sync_engine`` reads them again."""
 
     async def stop(self) -> None:
         """Stop managing the network; the data path stays as it is."""

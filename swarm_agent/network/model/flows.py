@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache
 from typing import NamedTuple
 
@@ -20,21 +20,49 @@ class TrackedFlow(NamedTuple):
     port: int
     backend: str  # the destination after DNAT; "" if it was not translated
     backend_port: int
+    client: str = ""
 
 
 FlowFilter = Callable[[TrackedFlow], bool]
 
 
 def match_cuts(cuts: Sequence[Cut]) -> FlowFilter:
-    """Match the flows that any of the cuts names."""
+    """Match the flows that any of the cuts names, and all TCP flows from or to a vanished task."""
+    vanished = _list_vanished(cuts)
     keys = {(cut.protocol, cut.vip or cut.port or "", cut.backend) for cut in cuts}
     # A virtual IP serves SCTP as it does TCP.
     keys |= {("sctp", cut.vip, cut.backend) for cut in cuts if not cut.port and cut.protocol == "tcp"}
-    return lambda flow: any(
-        (flow.protocol, frontend, backend) in keys
-        for frontend in (flow.destination, flow.port, "")
-        for backend in (flow.backend, "")
-    )
+
+    def matches(flow: TrackedFlow) -> bool:
+        if flow.protocol == "tcp" and not vanished.isdisjoint(
+            (flow.client, flow.backend or flow.destination)
+        ):
+            return True
+        return any(
+            (flow.protocol, frontend, backend) in keys
+            for frontend in (flow.destination, flow.port, "")
+            for backend in (flow.backend, "")
+        )
+
+    return matches
+
+
+def _list_vanished(cuts: Sequence[Cut]) -> set[str]:
+    return {cut.backend for cut in cuts if cut.backend and not cut.vip and not cut.port}
+
+
+def find_stranded(cuts: Sequence[Cut], flows: Iterable[TrackedFlow]) -> dict[str, set[str]]:
+    """Return the containers whose sockets name a vanished task itself: its addresses, by theirs.
+
+    These are its direct clients, and the servers that it was connected to.
+    """
+    vanished, stranded = _list_vanished(cuts), dict[str, set[str]]()
+    for flow in flows:
+        if flow.client in vanished:
+            stranded.setdefault(flow.backend or flow.destination, set()).add(flow.client)
+        elif not flow.backend and flow.destination in vanished:
+            stranded.setdefault(flow.client, set()).add(flow.destination)
+    return stranded
 
 
 def match_draining_ports(ports: Mapping[PortKey, PortPlan]) -> FlowFilter:

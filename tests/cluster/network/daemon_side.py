@@ -104,6 +104,11 @@ async def main(engine: str, state: str, library: str, cut: str) -> None:
         try:
             result: Any = None
             if call == "apply":
+                view = msgspec.convert(argument, NetworkView)
+                await network.apply(view)
+                if await network.sync_engine():
+                    await network.apply(view)
+            elif call == "apply_only":  # as the agent does, which syncs the engine in the background
                 await network.apply(msgspec.convert(argument, NetworkView))
             elif call == "attach":
                 result = await network.attach(msgspec.convert(argument, AttachRequest))

@@ -213,7 +213,7 @@ def test_leaving_leaves_nothing(two: Cluster) -> None:
     assert "swarm" not in host.space.run("nft", "list", "tables")
     assert "swarm" not in host.space.run("iptables-save")
     assert "10.240" not in host.space.run("ip", "route")
-    kept = {"resolver.json", "ports.json", "holds.json"}
+    kept = {"resolver.json", "ports.json", "holds.json", "engine.json"}
     assert [str(path) for path in host.state.rglob("*.json") if path.name not in kept] == []
     until(lambda: StateFiles(host.state).get_holds() == HoldsEntry(), "netd holds no port any more")
     two.apply(1)  # and it may come back

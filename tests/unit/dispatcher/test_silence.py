@@ -11,6 +11,7 @@ import pytest
 
 from swarm_agent.dispatcher.dispatcher import Dispatcher
 from swarm_agent.objects import defaults
+from swarm_agent.objects.conditions import ADDRESS_LOST, NodeCondition
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.records import (
     Cluster,
@@ -175,3 +176,18 @@ def test_slow_leader_does_not_report_late_heartbeats(monkeypatch):
     assert is_reported()
     monkeypatch.setattr("swarm_agent.slowness.get_own", lambda: 4)
     assert not is_reported()
+
+
+def test_node_that_lost_its_address_is_reported_for_probing() -> None:
+    async def readdressed() -> AsyncIterator[Up]:
+        lost = NodeCondition(type=ADDRESS_LOST, message="the host no longer has 10.0.0.1")
+        yield Hello(NodeDescription(conditions=(lost,)), "10.0.0.1")
+        while True:
+            yield Beat()
+            await asyncio.sleep(0.5)
+
+    async def main() -> None:
+        told = await silences(Log(), 10, {"n1": readdressed(), "n2": beating("n2", 0.5)})
+        assert told[-1][1].nodes == ("n1",)
+
+    run(main())

@@ -158,6 +158,8 @@ class ScriptedEngine:
                 return 409, {"message": "exists"}
             self.networks[body["Name"]] = {"Id": f"id-{body['Name']}", **body}
             return 201, {"Id": f"id-{body['Name']}"}
+        if parts == ["info"]:
+            return 200, {"DockerRootDir": "/srv/docker"}
         if parts == ["networks"]:
             return 200, list(self.networks.values())
         if parts[1] not in self.networks:

@@ -19,7 +19,7 @@ class Network:
     def __init__(self, latencies):
         self.latencies, self.probes, self.changes, self._responses = latencies, [], [], {}
         self.reports = asyncio.Queue()
-        self.prober = Prober(lambda: self, self.changes.append)
+        self.prober = Prober(lambda: self, lambda peers: self.changes.append(peers.avoided))
 
     def ask(self, address, size=0):
         self.probes.append(address)

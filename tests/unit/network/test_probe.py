@@ -8,7 +8,17 @@ import msgspec
 import pytest
 
 from swarm_agent.network.host.paths import measure
-from swarm_agent.network.host.probe import EVERY_S, MISSES, RARELY, EchoSocket, Prober, Suspects, avoiding
+from swarm_agent.network.host.probe import (
+    EVERY_S,
+    MISSES,
+    RARELY,
+    EchoSocket,
+    Prober,
+    Suspects,
+    UnreachablePeers,
+    avoiding,
+    exclude_peers,
+)
 from swarm_agent.network.model.contract import Endpoint, NetworkView, Peer, PublishedPort
 from swarm_agent.objects.examination import PathReport
 from swarm_agent.objects.underlay import Underlay
@@ -69,6 +79,36 @@ def test_our_own_tasks_are_never_avoided() -> None:
     assert avoiding(view(1, 2), frozenset({"n1"})) == view(1, 2)
 
 
+N2 = frozenset({"n2"})
+
+
+def replaced() -> NetworkView:
+    """The leader has replaced the task on node 2 by one on node 3."""
+    port = PublishedPort("web", "tcp", 80, 8080, "ingress", (address(3),), (address(2),))
+    return msgspec.structs.replace(view(), endpoints=(endpoint(2, ready=False), endpoint(3)), ports=(port,))
+
+
+def test_replaced_task_on_an_unreachable_peer_is_dropped() -> None:
+    assert exclude_peers(replaced(), UnreachablePeers(N2, N2)) == view(3)
+
+
+@pytest.mark.parametrize("peers", [UnreachablePeers(), UnreachablePeers(N2)], ids=["responds", "heartbeats"])
+def test_replaced_task_stays_unless_leader_and_probe_agree(peers: UnreachablePeers) -> None:
+    assert exclude_peers(replaced(), peers) == replaced()
+
+
+def test_task_without_replacement_is_dropped_only_from_a_lost_peer() -> None:
+    assert shown(exclude_peers(view(2, 3), UnreachablePeers(N2, N2)))[1] == (address(2),)
+    assert exclude_peers(view(2, 3), UnreachablePeers(N2, N2, N2)) == view(3)
+
+
+def test_last_backend_and_plain_containers_stay_on_a_lost_peer() -> None:
+    lost = UnreachablePeers(N2, N2, N2)
+    assert exclude_peers(view(2), lost) == view(2)
+    plain = msgspec.structs.replace(view(), endpoints=(endpoint(2, service=""), endpoint(3, service="")))
+    assert len(exclude_peers(plain, lost).endpoints) == 2
+
+
 def test_misses_are_counted_not_timed() -> None:
     suspects = Suspects()
     suspects.are({Underlay().gateway(2): "n2", Underlay().gateway(3): "n3"})
@@ -124,7 +164,14 @@ def test_only_those_the_managers_do_not_hear_are_asked() -> None:
     async def main() -> None:
         echoes = Echoes()
         seen: list[frozenset[str]] = []
-        prober = Prober(lambda: echoes, seen.append)
+        lost: list[frozenset[str]] = []
+
+        def changed(peers: UnreachablePeers) -> None:
+            lost.append(peers.lost)
+            if seen[-1:] != [peers.gone]:
+                seen.append(peers.gone)
+
+        prober = Prober(lambda: echoes, changed)
         task = asyncio.create_task(prober.run())
         prober.peers(view())
         await asyncio.sleep(10)
@@ -139,6 +186,7 @@ def test_only_those_the_managers_do_not_hear_are_asked() -> None:
         echoes.asked.clear()
         await asyncio.sleep(60)
         assert 10 <= len(echoes.asked) <= 13  # down for good, perhaps: not four times a second for ever
+        assert lost == [frozenset(), {"n2"}]
         echoes.dead.clear()
         await asyncio.sleep((RARELY + 3) * EVERY_S)
         assert seen[1:] == [frozenset()]

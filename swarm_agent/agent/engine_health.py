@@ -1,7 +1,7 @@
-"""Keeps the node's three conditions about its engine: unavailable, out of disk space, and failing.
+"""Keeps the node's conditions about its engine: unavailable, out of disk space, failing, and without netd.
 
-An idle node only pings the engine and reads the free space. The costlier checks run when an operation is
-slow or has failed, and while a condition lasts.
+An idle node only pings the engine and netd, and reads the free space. The costlier checks run when an
+operation is slow or has failed, and while a condition lasts.
 """
 
 from __future__ import annotations
@@ -19,7 +19,12 @@ from swarm_agent.agent.conditions import LocalConditions
 from swarm_agent.agent.engine_client import Engine, EngineError
 from swarm_agent.agent.engine_disks import DiskStatistics
 from swarm_agent.http.client import EngineUnreachable
-from swarm_agent.objects.conditions import ENGINE_DISK, ENGINE_FAILING, ENGINE_UNAVAILABLE
+from swarm_agent.objects.conditions import (
+    ENGINE_DISK,
+    ENGINE_FAILING,
+    ENGINE_UNAVAILABLE,
+    NETWORK_UNAVAILABLE,
+)
 from swarm_agent.objects.records import NODE_FAULT, UNFIT
 
 log = logging.getLogger(__name__)
@@ -50,7 +55,14 @@ ReadDisks = Callable[[Mapping[str, Any]], Awaitable[DiskStatistics]]
 class EngineHealth:
     """``run`` checks until it is cancelled."""
 
-    def __init__(self, engine: Engine, conditions: LocalConditions, read_disks: ReadDisks) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        conditions: LocalConditions,
+        read_disks: ReadDisks,
+        check_netd: Callable[[], Awaitable[str]] | None = None,
+    ) -> None:
+        self._check_netd = check_netd
         self._engine = engine
         self._conditions = conditions
         self._read_disks = read_disks
@@ -116,6 +128,8 @@ class EngineHealth:
             suspicious = starting or cause.status >= 500 or any(sign in text for sign in HOST_ERRORS)
             async with self._checking:
                 await self._check_disks(write_failed=NO_SPACE in text)
+                if suspicious and not self._conditions.blocking:
+                    await self._check_network()
                 if suspicious and self._probed_at < failed_at and not self._conditions.blocking:
                     await self._probe()
                     self.suspect()  # which cleans up
@@ -131,6 +145,7 @@ class EngineHealth:
                 await self._check_response(thorough=thorough)
                 async with self._checking:
                     await self._check_disks()
+                    await self._check_network()
                     if self._needs_probe():
                         await self._probe()
                     if not (self._clean or self.unavailable):
@@ -178,6 +193,10 @@ class EngineHealth:
         if now >= self._flapping_until and self._conditions.get(ENGINE_UNAVAILABLE):
             self._cleared_at = now
             self._conditions.set(ENGINE_UNAVAILABLE, "")
+
+    async def _check_network(self) -> None:
+        if self._check_netd is not None:
+            self._conditions.set(NETWORK_UNAVAILABLE, await self._check_netd())
 
     async def _check_disks(self, *, write_failed: bool = False) -> None:
         if self._info is None:

@@ -20,7 +20,11 @@ _MOVES_RUNNING: Final = {
     conditions.ENGINE_UNAVAILABLE: BRIEF,
 }
 """By condition, how long it must have lasted before running tasks move."""
-_MOVES_STARTING: Final = {**_MOVES_RUNNING, conditions.ENGINE_FAILING: BRIEF}
+_MOVES_STARTING: Final = {
+    **_MOVES_RUNNING,
+    conditions.ENGINE_FAILING: BRIEF,
+    conditions.NETWORK_UNAVAILABLE: BRIEF,
+}
 
 
 def is_impaired(node: Node | None) -> bool:

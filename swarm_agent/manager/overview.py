@@ -33,6 +33,7 @@ WORST: Final = (
     "ENGINE_AWAY",
     "ENGINE_FAILING",
     "ENGINE_DISK_FULL",
+    "NAMES_AWAY",
     "ADDRESS_LOST",
     "NODE_DUPLICATED",
 )

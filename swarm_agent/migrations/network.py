@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import logging
+from typing import Any
 
 from swarm_agent import slowness
 from swarm_agent.network.host.engine_networks import EngineApi
@@ -15,7 +16,7 @@ from swarm_agent.objects.errors import SwarmError
 
 log = logging.getLogger(__name__)
 
-TIMEOUT_S = 10.0
+TIMEOUT_S = 2.0  # for each call: the agent has no session yet
 
 
 def has_unzoned_connections(spaces: Spaces) -> bool:
@@ -35,15 +36,19 @@ async def record_sandboxes(engine: EngineApi, files: StateFiles) -> None:
     incomplete = {entry.endpoint for entry in entries if entry is not None and not entry.sandbox}
     if not incomplete:
         return
-    try:
+
+    async def fetch(path: str) -> tuple[int, Any]:
         async with slowness.timeout(TIMEOUT_S):
-            status, containers = await engine.request("GET", "/containers/json")
-            for container in containers if status == 200 else ():
-                networks = container["NetworkSettings"]["Networks"] or {}
-                for endpoint in incomplete & {network.get("EndpointID") for network in networks.values()}:
-                    status, details = await engine.request("GET", f"/containers/{container['Id']}/json")
-                    if status == 200 and (entry := files.get(EndpointEntry, endpoint)):
-                        sandbox = details["NetworkSettings"]["SandboxKey"]
-                        files.put(endpoint, dataclasses.replace(entry, sandbox=sandbox))
+            return await engine.request("GET", path)
+
+    try:
+        status, containers = await fetch("/containers/json")
+        for container in containers if status == 200 else ():
+            networks = container["NetworkSettings"]["Networks"] or {}
+            for endpoint in incomplete & {network.get("EndpointID") for network in networks.values()}:
+                status, details = await fetch(f"/containers/{container['Id']}/json")
+                if status == 200 and (entry := files.get(EndpointEntry, endpoint)):
+                    sandbox = details["NetworkSettings"]["SandboxKey"]
+                    files.put(endpoint, dataclasses.replace(entry, sandbox=sandbox))
     except (OSError, SwarmError) as error:
         log.warning("cannot inspect containers of an earlier release; the next start retries: %r", error)

@@ -152,7 +152,7 @@ class LocalMember:
             environment.files,
             environment.now,
             Lease(engine, environment.guard(config.engine_socket), environment.boottime),
-            EngineHealth(engine, self.conditions, environment.engine_disks()),
+            EngineHealth(engine, self.conditions, environment.engine_disks(), network.check_netd),
             environment.processes,
             environment.port_is_free,
             environment.connections,

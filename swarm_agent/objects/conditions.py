@@ -15,6 +15,7 @@ STATE_DISK: Final = "StateDiskPressure"
 ENGINE_UNAVAILABLE: Final = "EngineUnavailable"
 ENGINE_DISK: Final = "EngineDiskPressure"
 ENGINE_FAILING: Final = "EngineFailing"
+NETWORK_UNAVAILABLE: Final = "NetworkUnavailable"
 ADDRESS_LOST: Final = "AddressLost"
 SHUTTING_DOWN: Final = "ShuttingDown"
 MANAGER_FAILED: Final = "ManagerFailed"
@@ -44,6 +45,7 @@ TYPES: Final[dict[str, ConditionEffect]] = {
     ENGINE_UNAVAILABLE: ConditionEffect("ENGINE_AWAY", "Docker Engine", blocks_tasks=True),
     ENGINE_DISK: ConditionEffect("ENGINE_DISK_FULL", "engine's disk", blocks_tasks=True),
     ENGINE_FAILING: ConditionEffect("ENGINE_FAILING", "Docker Engine", blocks_tasks=True),
+    NETWORK_UNAVAILABLE: ConditionEffect("NAMES_AWAY", "swarm-agent-net", blocks_tasks=True),
     ADDRESS_LOST: ConditionEffect("ADDRESS_LOST", "address", blocks_tasks=True),
     MANAGER_FAILED: ConditionEffect("MANAGER_BROKEN", "manager", blocks_manager=True),
     MANAGER_UNREACHABLE: ConditionEffect("MANAGER_UNREACHABLE", "Raft", blocks_manager=True, by_leader=True),

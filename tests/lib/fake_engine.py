@@ -67,6 +67,8 @@ class EngineFaults(msgspec.Struct, kw_only=True):
     """Only start hangs."""
     start_error: str = ""
     """No container starts, whatever its image."""
+    netd_error: str = ""
+    """No container with a network starts."""
     disk_free: int = DISK_SIZE // 2
     """Bytes; pulls and creates fail below a megabyte."""
     read_only: bool = False
@@ -391,6 +393,8 @@ class FakeEngine:
                     500, f'error gathering device information while adding custom device "{path}"'
                 )
         await asyncio.sleep(program.start_s)
+        if self.faults.netd_error and container.body["HostConfig"].get("NetworkMode") != "none":
+            return _message(500, self.faults.netd_error)
         if error := self.faults.start_error or program.start_error.format(*container.body.get("Cmd") or ()):
             container.exit_code, container.error = 127, error
             return _message(400, error)

@@ -34,6 +34,7 @@ class FakeNodeNetwork:
         self.view: NetworkView | None = None
         self.plan = Plan()
         self.started = False
+        self.netd_error: Callable[[], str] = lambda: ""
         self.own_net = HostNet()
         self.lost: set[str] = set()  # networks that ``missing`` finds lost
         self.troubles: dict[str, str] = {}
@@ -139,6 +140,9 @@ class FakeNodeNetwork:
 
     def tell(self, told: Callable[[frozenset[str], frozenset[str]], None]) -> None:
         self.told = told
+
+    async def check_netd(self) -> str:
+        return self.netd_error()
 
     async def examine(self) -> tuple[Trouble, ...]:
         broken = (Trouble(code="NETWORK_BROKEN", entry=n, what=text) for n, text in self.troubles.items())

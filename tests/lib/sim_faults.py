@@ -2,7 +2,12 @@
 
 from typing import NamedTuple
 
-from swarm_agent.objects.conditions import ENGINE_DISK, ENGINE_FAILING, ENGINE_UNAVAILABLE
+from swarm_agent.objects.conditions import (
+    ENGINE_DISK,
+    ENGINE_FAILING,
+    ENGINE_UNAVAILABLE,
+    NETWORK_UNAVAILABLE,
+)
 
 
 class HostFault(NamedTuple):
@@ -36,6 +41,7 @@ FAULTS = {
     "pids-exhausted": HostFault(
         {"start_error": "fork/exec: resource temporarily unavailable"}, ENGINE_FAILING, idle=False
     ),
+    "netd-down": HostFault({"netd_error": "swarm.sock: connection refused"}, NETWORK_UNAVAILABLE),
     "disk-full": HostFault({"disk_free": 200 << 10}, ENGINE_DISK),
     "disk-read-only": HostFault({"read_only": True}, ENGINE_DISK),
 }

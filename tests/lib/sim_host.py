@@ -328,6 +328,7 @@ class Process:
         host.network = (
             FakeNodeNetwork()
         )  # what the real one keeps on disk it derives anew from the first view
+        host.network.netd_error = lambda: host.engine.faults.netd_error
         random_ = random.Random(host.rng.getrandbits(64))
         endpoint = self.endpoint = RpcEndpoint(host.net, host.addr, host.now, self.spawn)
         environment = Environment(

@@ -44,7 +44,7 @@ def findings(
         yield from _node(view, node, now)
         if examined is not None and node.status.state != NodeState.DOWN:
             found = _examined(name(node), examined.get(node.id), now, away)
-            yield from (one for one in found if one.code != "TUNNEL_CLOSED" or _is_addressable(node))
+            yield from (one for one in found if not _is_explained(one, node))
     yield None
     yield from _releases(nodes)
     yield from _managers(nodes)
@@ -66,6 +66,13 @@ def findings(
 
 def name(node: Node) -> str:
     return node.description.hostname or node.id
+
+
+def _is_explained(found: Finding, node: Node) -> bool:
+    """Whether a condition of the node already reports the cause of an examination's finding."""
+    if found.code == "NAMES_AWAY":
+        return node.get_condition(conditions.NETWORK_UNAVAILABLE) is not None
+    return found.code == "TUNNEL_CLOSED" and not _is_addressable(node)
 
 
 def _is_addressable(node: Node) -> bool:

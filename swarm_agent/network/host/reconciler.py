@@ -24,7 +24,7 @@ import msgspec
 from swarm_agent.migrations.network import has_unzoned_connections, record_sandboxes
 from swarm_agent.network.dns import hosts_file, resolvconf
 from swarm_agent.network.dns.dnsserver import answers as dns_answers
-from swarm_agent.network.host import address_report, entries
+from swarm_agent.network.host import address_report, entries, netd_check
 from swarm_agent.network.host.engine_networks import (
     EngineApi,
     EngineNetworks,
@@ -300,6 +300,10 @@ class HostNetwork:
             tunnel_key=key,
             tunnel_port=self._encryption.port if key else 0,
         )
+
+    async def check_netd(self) -> str:
+        node = self._current.node
+        return await netd_check.check_netd(node.gateway if node is not None else "")
 
     async def examine(self) -> tuple[Trouble, ...]:
         with contextlib.suppress(TimeoutError):  # a change that takes long holds the lock: tell what is known

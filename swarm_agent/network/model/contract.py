@@ -247,6 +247,10 @@ class NodeNetwork(Protocol):
         ids of networks whose faults have appeared, changed or been repaired."""
         ...
 
+    async def check_netd(self) -> str:
+        """Return why the engine's network plugin is unavailable, or "" if it responds."""
+        ...
+
     async def examine(self) -> tuple[Trouble, ...]:
         """Check everything now, repairing it if possible. Returns what is wrong, and what was within the last hour."""
         ...

@@ -15,6 +15,7 @@ import pytest
 from swarm_agent.control.diagnostics.doctor import findings
 from swarm_agent.control.diagnostics.findings import CODES, Finding, finding
 from swarm_agent.control.scheduler.usage import ClusterUsage
+from swarm_agent.objects.conditions import NETWORK_UNAVAILABLE, NodeCondition
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.examination import Examination, PathReport, Trouble
@@ -263,6 +264,16 @@ def test_a_global_service_has_a_task_on_every_node() -> None:
     assert found(replace(WEB, spec=spec)) == []
     missing = replace(WAITING, id="other", slot=0, preset="n2")
     assert found(replace(WEB, spec=spec), missing) == [("SERVICE_SHORT", "", "service web")]
+
+
+def test_unavailable_netd_is_reported_once() -> None:
+    stopped = NodeCondition(type=NETWORK_UNAVAILABLE, message="swarm-agent-net does not respond")
+    node = replace(DOWN, status=NodeStatus(state=NodeState.READY))
+    node = replace(node, description=replace(node.description, conditions=(stopped,)))
+    silent = Trouble(code="NAMES_AWAY", entry="name server 10.240.8.1", what="")
+    examined = {**EXAMINED, node.id: examination(2, troubles=(silent,))}
+    entries = [entry for code, _, entry in found(node, examined=examined) if code == "NAMES_AWAY"]
+    assert entries == ["swarm-agent-net"]
 
 
 def test_a_host_that_is_down_need_not_answer_in_the_tunnel() -> None:

@@ -10,7 +10,7 @@ import pytest
 
 from swarm_agent.network.host.reconciler import HostNetwork
 from swarm_agent.network.model.contract import NetworkView
-from swarm_agent.network.state_files import StateFiles
+from swarm_agent.network.state_files import EndpointEntry, StateFiles
 from swarm_agent.objects.errors import SwarmError
 
 pytestmark = pytest.mark.host  # subscribes to nftables events
@@ -45,6 +45,34 @@ def test_an_engine_that_is_away_holds_up_neither_a_view_nor_leaving(
 
     asyncio.run(main())
     assert done == ["applied", "left"]
+
+
+def test_frozen_engine_blocks_neither_start_nor_apply(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("swarm_agent.network.kernel.sysctl_conntrack.prepare_kernel", lambda: None)
+    monkeypatch.setattr("swarm_agent.network.host.reconciler.START_S", 0.01)
+    monkeypatch.setattr("swarm_agent.migrations.network.TIMEOUT_S", 0.01)
+    monkeypatch.setattr(HostNetwork, "_apply", lambda _, wanted: (wanted, []))
+    calls: list[str] = []
+
+    class Frozen:
+        async def request(self, method: str, path: str, body: object = None) -> tuple[int, object]:
+            calls.append(path)
+            return await asyncio.Future()
+
+    async def main() -> None:
+        files = StateFiles(tmp_path)
+        files.prepare()
+        files.put("old", EndpointEntry("old", "app", "10.0.9.2", ""))  # without a sandbox
+        network = HostNetwork(Frozen(), files)
+        await network.start()
+        calls.clear()
+        await network.apply(NetworkView(node_id="n", number=1, data_addr="192.0.2.1"))
+        assert calls == []
+        await network.stop()
+
+    asyncio.run(main())
 
 
 def test_a_network_that_could_not_be_set_up_is_found_by_the_doctor(

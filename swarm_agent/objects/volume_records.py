@@ -33,6 +33,7 @@ class VolumeBackup(_Part, frozen=True, kw_only=True):
     id: str  # of the restic snapshot
     at: int = 0
     size: int = 0
+    group: str = ""  # the same for volumes that were backed up together; only in reports
 
 
 class VolumeOperation(_Part, frozen=True, kw_only=True):

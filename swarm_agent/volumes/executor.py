@@ -19,6 +19,8 @@ from swarm_agent.volumes.transfers import Identity, Progress, TransferServer
 
 log = logging.getLogger(__name__)
 
+RETRY_S = (0.1, 15.0)  # first and longest
+
 
 class VolumeExecutor:
     """``changed`` is called when the node's list of volumes may have changed."""
@@ -39,6 +41,9 @@ class VolumeExecutor:
             return await self._measure(step)
         if not self._enabled and step.action not in ("seal", "prune"):
             raise VolumeError("managed volumes are off: set swarm_agent_volumes to true and run site.yml")
+        if step.action in ("activate", "adopt"):
+            await self._install(step)
+            return None
         if step.volume:
             await storage.recover(step.volume)
         match step.action:
@@ -56,7 +61,7 @@ class VolumeExecutor:
             case "pull":
                 async with storage.lock(step.volume):
                     await transfers.pull(step, storage, self._identity, progress)
-            case "activate" | "adopt" | "prune":
+            case "prune":
                 await self._change(step)
             case "fetch":
                 async with storage.lock(step.volume):
@@ -88,6 +93,25 @@ class VolumeExecutor:
             require("btrfs" if step.replicated else "rsync")
         if step.operation != "backup" or (step.backup and step.backup.consistency == "stop"):
             await storage.check_stopped(step.volume, except_tasks=True)
+
+    async def _install(self, step: VolumeStep) -> None:
+        """Install new data, or fail with the volume unchanged.
+
+        Whoever next uses the volume would complete a journalled installation, so its errors are retried.
+        """
+        delay = RETRY_S[0]
+        while True:
+            try:
+                await self._change(step)
+            except (SwarmError, OSError) as err:
+                unconfirmed = self._storage.is_installed(step) and not isinstance(err, VolumeError)
+                if not (unconfirmed or self._storage.is_installing(step)):
+                    raise
+                log.warning("cannot install the data of volume %s yet: %s", step.volume, err)
+            else:
+                return
+            await asyncio.sleep(delay)
+            delay = min(2 * delay, RETRY_S[1])
 
     async def _change(self, step: VolumeStep) -> None:
         storage = self._storage

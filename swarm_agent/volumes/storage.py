@@ -147,6 +147,14 @@ class VolumeStorage:
             async with self.lock(name):
                 pass
 
+    def is_installing(self, step: VolumeStep) -> bool:
+        """Whether the journal has the decision to install the operation's data, which is not in place yet."""
+        pending = self._read(step.volume).pending
+        return pending is not None and pending.operation_id == step.operation_id
+
+    def is_installed(self, step: VolumeStep) -> bool:
+        return self._read(step.volume).installed == step.operation_id
+
     @contextlib.asynccontextmanager
     async def stage(self, step: VolumeStep, *, empty: bool, complete: bool = True) -> AsyncIterator[Path]:
         """Yield the staging directory. If ``complete``, it can be activated once the block has succeeded."""
@@ -270,18 +278,18 @@ class VolumeStorage:
     async def _install(self, name: str, installation: _Installation) -> None:
         await self._record(name, pending=installation)
         await self._complete_installation(name)
+        if self._read(name).installed != installation.operation_id:
+            raise VolumeError(f"the staged copy of volume {name} was deleted before it was activated")
 
     async def _complete_installation(self, name: str) -> None:
         journal = self._read(name)
         pending = journal.pending
         if pending is None:
             return
-        try:
-            staged = await self._find_staged(name, pending.replicated)
-        except VolumeError:
-            if not pending.replicated:  # docker volume prune took it; do not block the volume for good
-                await self._record(name, pending=None, staged="")
-            raise
+        if not pending.replicated and await self.volumes.find(STAGING_PREFIX + name) is None:
+            await self._abandon_installation(name, pending)  # docker volume prune took the staged data
+            return
+        staged = await self._find_staged(name, pending.replicated)
         if not pending.retired:
             await self._retire(name, pending)
             await self._record(name, pending=msgspec.structs.replace(pending, retired=True))
@@ -293,6 +301,20 @@ class VolumeStorage:
             await files.rename(staged, path)
         await files.sync(volume.mountpoint.parent)  # the engine does not sync a volume's options
         await self._record(name, pending=None, installed=pending.operation_id, staged=pending.operation_id)
+
+    async def _abandon_installation(self, name: str, pending: _Installation) -> None:
+        """End an installation whose staging volume is gone. Data that was moved aside is put back."""
+        volume = await self.volumes.find(name)
+        if volume is not None and not volume.in_pool and files.is_empty(volume.mountpoint):
+            kept = await self.volumes.find(pending.keep_as) if pending.keep_as else None
+            if kept is not None and not files.is_empty(kept.mountpoint):
+                await files.rename(kept.mountpoint, volume.mountpoint)
+            elif not volume.mountpoint.exists():
+                await self.volumes.remove(volume)  # so that the leader sees it as missing
+        elif volume is not None and not volume.in_pool and pending.retired:  # the new data is in place
+            await self._record(name, pending=None, installed=pending.operation_id, staged="")
+            return
+        await self._record(name, pending=None, staged="")
 
     async def _retire(self, name: str, pending: _Installation) -> None:
         """Move the previous data aside, and remove a Docker volume that cannot take the new data."""

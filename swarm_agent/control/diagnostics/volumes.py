@@ -23,18 +23,29 @@ def find_moves(view: View, service: Service) -> Iterator[Finding]:
         nodes = (
             node for copy in kept for node in _list_hosts(view, copy) if node.id != claim.current.node_id
         )
-        back = (_name_uniquely(view, n) for n in nodes if volumes.has_copy(n, claim.volume))
+        back = [_name_uniquely(view, n) for n in nodes if volumes.has_copy(n, claim.volume)]
+        older = [] if back else _list_kept(view, claim.volume)
+        hosts = ", ".join(node.description.hostname for node in older)
+        back += [_name_uniquely(view, node) for node in older]
         yield finding(
             "VOLUME_MOVED",
             claim.current.hostname,
             f"volume {claim.volume} of {slot}",
-            f"{slot}: {claims.format_warning([claim])}",
+            f"{slot}: {claims.format_warning([claim])}"
+            + (f"; an older copy is kept on {hosts}" if older else ""),
             degree=len(claim.previous),
             service=claim.service,
             name=claim.volume,
-            previous=next(back, "NODE"),
+            previous=next(iter(back), "NODE"),
             scope="" if alone else f" --service {claim.service} --slot {claim.slot}",
         )
+
+
+def _list_kept(view: View, name: str) -> list[Node]:
+    """The former owners that still have a copy, the latest first."""
+    volume = view.volumes.get(name)
+    nodes = (view.nodes.get(c.node_id) for c in reversed(volume.copies if volume else ()) if c.name == name)
+    return [node for node in nodes if node and volumes.has_copy(node, name)]
 
 
 def _list_hosts(view: View, copy: VolumeCopy) -> list[Node]:

@@ -81,9 +81,7 @@ def _find_obstacle(view: View, service: Service, task: Task, volume: ManagedVolu
     if not volume.epoch:
         errors = (f": {result.error}" for result in volume.results.values() if result.error)
         return f'volume "{name}" has not been created{next(errors, " yet")}'
-    chosen = next(
-        (c for c in view.volume_claims.by("volume", name) if c.pending and claims.is_active(view, c)), None
-    )
+    chosen = next((c for c in claims.list_deciding(view, name) if c.pending), None)
     if chosen is not None and chosen.current.node_id != volume.owner:
         return f'volume "{name}" is switching to the copy on {chosen.current.hostname}'
     may_be_empty = chosen is not None and not chosen.confirmed and not volume.replicated

@@ -101,6 +101,14 @@ def is_active(view: View, claim: VolumeClaim) -> bool:
     return bool(list_tasks(view, claim)) or not any(view.tasks.by("service", service.id))
 
 
+def list_deciding(view: View, volume: str) -> list[VolumeClaim]:
+    """The active claims on a volume. Without any, an operator's choice for a removed service counts."""
+    stored = list(view.volume_claims.by("volume", volume))
+    latest = sorted(stored, key=lambda c: (c.used_at, c.id))[-1:]
+    chosen = (c for c in latest if c.pending and find_service(view, c) is None)
+    return [c for c in stored if is_active(view, c)] or list(chosen)
+
+
 def make_copy(view: View, node_id: str) -> VolumeCopy:
     node = view.nodes.get(node_id)
     return VolumeCopy(node_id=node_id, hostname=(node and node.description.hostname) or node_id)

@@ -13,6 +13,7 @@ from swarm_agent.control.transaction import RESCHEDULE, Key, KeyKind, Transactio
 from swarm_agent.control.volumes import claims
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.records import Cluster, Node, Reason, Service, Task, VolumeClaim
+from swarm_agent.objects.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import VOLUME_MOVED, list_mounts
 from swarm_agent.store import Change
 
@@ -113,7 +114,7 @@ class VolumeController(Controller):
     """Reconciles all claims on one volume with the nodes and services that exist."""
 
     kind = KeyKind.VOLUME
-    watches = (Node, Service, VolumeClaim)
+    watches = (ManagedVolume, Node, Service, VolumeClaim)
 
     def everything(self) -> Iterable[Wanted]:
         return [Key(self.kind, name) for name in self.store.volume_claims.keys("volume")]
@@ -129,6 +130,8 @@ class VolumeController(Controller):
                 or not claims.find_service(self.store, row)
             ):
                 names = {row.volume}
+        elif isinstance(row, ManagedVolume):
+            names = {row.id} if change.new is None else set()
         elif isinstance(row, Service):
             if change.new is None or change.old is None or change.old.spec != row.spec:
                 names = {claim.volume for claim in table.by("service", row.spec.name)}
@@ -170,4 +173,8 @@ def _is_obsolete(tx: Transaction, claim: VolumeClaim) -> bool:
         return True
     if service is None and tx.view.nodes.get(claim.current.node_id) is None and not claim.current.deleted:
         return False  # the data may still exist, and a redeployed service would start without it
+    if (volume := tx.view.volumes.get(claim.volume)) and (
+        claim.pending or volume.owner == claim.current.node_id
+    ):
+        return False  # the data can be recovered, so the next deployment must notice that it is missing
     return claim.volume not in tx.usage.volumes and not claims.is_declared(tx.view, claim)

@@ -138,7 +138,8 @@ def is_stopped(view: View, volume: ManagedVolume) -> bool:
 def is_missing(view: View, volume: ManagedVolume) -> bool:
     """Whether the owner's copy was deleted, even if an empty volume has taken its name since."""
     own = (c for c in view.volume_claims.by("volume", volume.id) if c.current.node_id == volume.owner)
-    return not has_copy(view.nodes.get(volume.owner), volume.id) or any(c.current.deleted for c in own)
+    latest = max(own, key=lambda c: (c.used_at, c.current.deleted), default=None)
+    return not has_copy(view.nodes.get(volume.owner), volume.id) or bool(latest and latest.current.deleted)
 
 
 def is_lost(view: View, volume: ManagedVolume) -> bool:
@@ -188,7 +189,10 @@ def format_recovery(view: View, volume: ManagedVolume) -> str:
             return f"a failover would exceed max-loss ({duration_text(policy.max_loss)}); {text}"
         return f"it fails over after the grace period ({duration_text(policy.grace_period)}); {text}"
     if find_backup(view, volume.id):
-        return f"to continue from the last backup, {run} swarmctl volume restore {volume.id}{force}"
+        text = f"to continue from the last backup, {run} swarmctl volume restore {volume.id}{force}"
+        if lost_node(view.nodes.get(volume.owner)):
+            return text
+        return f"{text}; to start empty, run swarmctl volume use {volume.id} {volume.hostname} --allow-empty"
     return "to continue without its data, choose another copy with swarmctl volume use"
 
 

@@ -68,7 +68,9 @@ def apply_report(view: View, volume: ManagedVolume, node_id: str, report: Volume
             return update(volume, replace(operation, error=error))
         if report.done and executes:
             if operation.steps[0] == "backup" and report.backups:
-                volume = replace(volume, last_backup=replace(report.backups[0], at=operation.started_at))
+                volume = replace(
+                    volume, last_backup=replace(report.backups[0], at=operation.started_at, group="")
+                )
             return update(volume, replace(operation, done=True, size=max(operation.size, report.total)))
     return volume
 
@@ -126,6 +128,8 @@ def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation, no
         return f"{operation.steps[0]} on {host} timed out: check its engine and its disk"
     if operation.kind == "failover" and not managed.is_lost(view, volume):
         return f"node {volume.hostname} is back with the current data"
+    if operation.kind == "prune" and not operation.done and managed.is_lost(view, volume):
+        return managed.format_location(view, volume)  # a kept copy may be the only one now
     if operation.kind == "replicate" and operation.done:
         return ""
     if operation.kind == "move" and managed.is_evacuating(view.nodes.get(operation.target)):
@@ -217,11 +221,14 @@ def keep_copy(volume: ManagedVolume, node_id: str, name: str, reason: str, now: 
 
 def mark_diverged(volume: ManagedVolume) -> ManagedVolume:
     """The owner's data no longer descends from the other copies, so none may be replaced or promoted."""
-    return replace(
-        volume,
-        copies=tuple(replace(c, reason="diverged") if c.name else c for c in volume.copies),
-        standbys=tuple(replace(standby, epoch=0) for standby in volume.standbys),
-    )
+    standbys = tuple(replace(standby, epoch=0) for standby in volume.standbys)
+    return replace(protect_copies(volume), standbys=standbys)
+
+
+def protect_copies(volume: ManagedVolume, since: int = 0) -> ManagedVolume:
+    """Mark the copies that were kept at or after ``since`` as diverged."""
+    copies = (replace(c, reason="diverged") if c.name and c.at >= since else c for c in volume.copies)
+    return replace(volume, copies=tuple(copies))
 
 
 def reset_restored(volume: ManagedVolume) -> ManagedVolume:
@@ -248,6 +255,8 @@ def _commit(view: View, old: ManagedVolume, operation: VolumeOperation, now: int
     kind, aside = operation.kind, make_kept_name(old, operation)
     volume = mark_diverged(old) if kind == "restore" else old
     reason = _classify_displaced(volume, operation)
+    if kind == "failover":  # the standby may be older than the source of the last move
+        volume = protect_copies(volume, since=operation.snapshot)
     volume = change_owner(view, volume, operation.target, "moved" if kind == "move" else "diverged", now)
     if has_copy(view.nodes.get(operation.target), aside):
         volume = keep_copy(volume, operation.target, aside, reason, now)

@@ -133,11 +133,21 @@ def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Manage
             changed = operations.advance(store, changed, operation, tx.now)
     if volume.operation is None:
         changed = _drop_missing_copies(tx, _follow_claim(tx, changed))
+    if _is_deleted(tx, changed):
+        changed = operations.protect_copies(changed)
     lost = changed.epoch and managed.is_lost(store, changed)
     changed = replace(changed, lost_at=(changed.lost_at or tx.now) if lost else 0)
     if changed != volume:
         tx.put(changed)
     return changed != volume
+
+
+def _is_deleted(tx: Transaction, volume: ManagedVolume) -> bool:
+    """Whether the owner's data is gone. A subvolume outlives its Docker volume, and an installation ends."""
+    operation = volume.operation
+    if volume.replicated or (operation is not None and operations.is_irrevocable(volume, operation)):
+        return False
+    return managed.is_missing(tx.view.base, volume)
 
 
 def _advance_group(tx: Transaction, group: list[ManagedVolume]) -> bool:
@@ -201,7 +211,7 @@ def _update_claims(
 def _follow_claim(tx: Transaction, volume: ManagedVolume) -> ManagedVolume:
     """Accept a change of copy by ``swarmctl volume use``, a host that rejoined, or an unpinned task."""
     view = tx.view.base
-    active = [c for c in view.volume_claims.by("volume", volume.id) if claims.is_active(view, c)]
+    active = claims.list_deciding(view, volume.id)
     if used := {c.current.node_id for c in active} & {
         c.node_id for c in volume.copies if (c.name, c.reason) == (volume.id, "moved")
     }:
@@ -251,4 +261,5 @@ def _is_obsolete(tx: Transaction, volume: ManagedVolume) -> bool:
         return True
     owner = tx.view.nodes.get(volume.owner)
     deleted = managed.is_ready(owner) and not has_copy(owner, volume.id)
-    return deleted and not (volume.replicated or volume.copies or managed.list_users(tx.view, volume.id))
+    recoverable = volume.replicated or volume.copies or volume.last_backup
+    return deleted and not (recoverable or managed.list_users(tx.view, volume.id))

@@ -1,0 +1,110 @@
+"""Without --force, a copy is deleted only while a newer one with the same history exists."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.objects.enums import NodeState
+from swarm_agent.objects.errors import UserError
+from swarm_agent.objects.volume_records import VolumeBackup
+from tests.unit.control.test_managed_volumes import MOVES, REPLICATED, ManagedSwarm, label
+
+BACKED_UP = label("backup.repository=/backups backup.secret=password backup.consistency=stop")
+
+
+@pytest.fixture
+def swarm():
+    return ManagedSwarm()
+
+
+@pytest.mark.parametrize("labels", [None, MOVES])
+@pytest.mark.parametrize("removed", [False, True])
+def test_prune_keeps_the_last_copy(swarm, labels, removed):
+    swarm.start(labels)
+    swarm.move("n2")
+    if removed:
+        swarm.undeploy()
+    else:
+        swarm.deploy(labels=labels, replicas=0)
+    swarm.report("n2", volumes=())
+    swarm.start(labels)
+    if labels:
+        assert swarm.hosts() == []
+        swarm.use("n2", allow_empty=True)
+    else:
+        assert "an older copy is kept on n1; to go back: swarmctl volume use data n1" in swarm.warnings()
+    assert swarm.hosts() == ["n2"]
+    with pytest.raises(UserError, match="data on n1 may have data that the current copy lacks"):
+        swarm.planner.plan_prune(swarm.volume, "", force=False)
+
+
+def test_prune_ends_when_the_owners_copy_is_deleted(swarm):
+    swarm.start()
+    swarm.move("n2")
+    swarm.undeploy()
+    swarm.write(*swarm.planner.plan_prune(swarm.volume, "", force=False))
+    swarm.report("n2", volumes=())
+    assert "missing on node n2" in swarm.volume.results["prune"].error
+
+
+def test_source_of_a_move_is_kept_after_a_failover_to_an_older_snapshot(swarm):
+    swarm.start(REPLICATED)
+    swarm.move("n3")
+    swarm.write(
+        replace(swarm.volume, operations=(), standbys=(replace(swarm.volume.standbys[0], snapshot=1),))
+    )
+    swarm.change("n3", state=NodeState.DOWN)
+    swarm.write(*swarm.planner.plan_failover(swarm.volume, "", 1 << 62, force=True))
+    swarm.complete()
+    assert swarm.volume.owner == "n2"
+    assert {c.node_id: c.reason for c in swarm.volume.copies if c.name} == {
+        "n1": "diverged",
+        "n3": "diverged",
+    }
+
+
+@pytest.fixture
+def pruned(swarm):
+    """After docker stack rm and docker volume prune."""
+    swarm.start(BACKED_UP)
+    swarm.write(replace(swarm.volume, last_backup=VolumeBackup(id="1", at=swarm.now)))
+    swarm.undeploy()
+    swarm.report("n1", volumes=())
+    return swarm
+
+
+@pytest.mark.parametrize("name", ["db", "renamed"])
+@pytest.mark.parametrize("node", ["n1", "n2"])
+def test_deleted_volume_with_a_backup_is_not_created_empty(pruned, name, node):
+    pruned.deploy(name, labels=BACKED_UP)
+    (task,) = pruned.tasks(pruned.find(name).id)
+    assert not task.node_id
+    assert "swarmctl volume restore data; to start empty, run" in task.reasons[0].text
+    pruned.use(node, allow_empty=True)
+    assert pruned.hosts(name) == [pruned.volume.owner] == [node]
+
+
+def test_claim_of_a_removed_service_does_not_override_a_later_one(swarm):
+    swarm.start()
+    swarm.undeploy()
+    swarm.move("n2")
+    swarm.deploy("renamed")
+    swarm.cycle("n2")
+    swarm.undeploy("renamed")
+    assert swarm.volume.owner == "n1"
+
+
+def test_removed_volume_starts_empty(pruned):
+    pruned.write(*pruned.planner.plan_removal(pruned.volume, force=True))
+    pruned.complete()
+    assert not len(pruned.store.volume_claims)
+    pruned.start(BACKED_UP)
+    assert (len(pruned.hosts()), pruned.warnings()) == (1, "")
+
+
+def test_deleted_volume_without_another_copy_is_forgotten(swarm):
+    swarm.start(MOVES)
+    swarm.undeploy()
+    swarm.report("n1", volumes=())
+    assert (swarm.volume, len(swarm.store.volume_claims)) == (None, 0)

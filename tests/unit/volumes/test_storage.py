@@ -1,0 +1,261 @@
+"""The executor and the storage on real directories, with an error before and after each outside call."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import shutil
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.agent.engine_client import EngineError
+from swarm_agent.agent.volume_support import STAGING_PREFIX
+from swarm_agent.config import AgentConfig
+from swarm_agent.objects.errors import SwarmError
+from swarm_agent.objects.volume_steps import VolumeStep
+from swarm_agent.volumes import btrfs, executor, files, storage
+from swarm_agent.volumes.processes import VolumeError
+
+KEPT = "data.kept-op"
+RESTORE = VolumeStep(
+    id="1",
+    action="activate",
+    volume="data",
+    operation="restore",
+    operation_id="op",
+    existing="keep",
+    keep_as=KEPT,
+)
+ADOPT = replace(RESTORE, action="adopt", operation="adopt")
+both_kinds = pytest.mark.parametrize("replicated", [False, True], ids=["plain", "pool"])
+
+
+class Crash(BaseException):
+    """The agent is killed."""
+
+
+class Node:
+    """An engine's local volumes, and a pool whose subvolumes are directories."""
+
+    def __init__(self, root, patch):
+        self.root, self.volumes = root, {}
+        self.fault = lambda: None  # called before and after each outside call
+        (root / "pool").mkdir(parents=True)
+        self.call = self._add_faults(self._call)
+        self.restart()
+
+        async def ignore(*_):
+            pass
+
+        async def create(path):
+            path.mkdir()
+
+        async def rename(source, target):
+            source.rename(target)
+
+        async def remove(path):
+            shutil.rmtree(path, ignore_errors=True)
+
+        def write(path, data):
+            self.fault()
+            path.write_bytes(data)
+            self.fault()
+
+        patch.setattr(executor, "RETRY_S", (0, 0))
+        patch.setattr(storage, "is_pool_mounted", bool)
+        patch.setattr(storage, "require", bool)
+        patch.setattr(storage, "write_atomically", write)
+        for module, name, function in (
+            (btrfs, "create", create),
+            (btrfs, "set_read_only", ignore),
+            (files, "rename", rename),
+            (files, "remove", remove),
+            (files, "sync", ignore),
+        ):
+            patch.setattr(module, name, self._add_faults(function))
+
+    def _add_faults(self, function):
+        async def call(*arguments, **options):
+            self.fault()
+            result = await function(*arguments, **options)
+            self.fault()
+            return result
+
+        return call
+
+    async def _call(self, method, path, body=None, **_):
+        if path == "/containers/json":
+            return []
+        if path == "/volumes/create":
+            return self.create(body["Name"], Labels=body["Labels"], Options=body.get("DriverOpts"))
+        name = path.rpartition("/")[2]
+        if name not in self.volumes:
+            raise EngineError(404, "no such volume")
+        return self.remove(name) if method == "DELETE" else self.volumes[name]
+
+    def restart(self):
+        config = AgentConfig(state_dir=str(self.root), volume_pool=str(self.root / "pool"), volume_port=7948)
+        self.executor = executor.VolumeExecutor(self, config, None, lambda: None)
+
+    def create(self, name, **fields):
+        data = self.root / "engine" / name / "_data"
+        data.mkdir(parents=True, exist_ok=True)
+        self.volumes[name] = {"Name": name, "Driver": "local", "Mountpoint": str(data), **fields}
+        return self.volumes[name]
+
+    def remove(self, name):
+        del self.volumes[name]
+        shutil.rmtree(self.root / "engine" / name)
+
+    def locate(self, name="data"):
+        found = self.volumes[name]
+        return self.root / ((found.get("Options") or {}).get("device") or found["Mountpoint"])
+
+    def read(self, name="data"):
+        return (self.locate(name) / "rows").read_text()
+
+    async def execute(self, step):
+        try:
+            await self.executor.execute(step, lambda *_: None)
+        finally:
+            await self.executor.close()
+
+    async def stage(self, step, text):
+        store = self.executor._storage
+        async with store.lock("data"), store.stage(step, empty=True) as path:
+            (path / "rows").write_text(text)
+
+    async def fill(self, replicated):
+        step = replace(RESTORE, operation_id="first", replicated=replicated)
+        await self.stage(step, "today")
+        await self.execute(step)
+
+    def fail_at(self, count, error):
+        """Returns a list that is not empty once the error was raised."""
+        calls, raised = itertools.count(1), []
+
+        def fault():
+            if next(calls) == count:
+                raised.append(error)
+                raise error
+
+        self.fault = fault
+        return raised
+
+
+def run_with_each_fault(tmp_path, error, prepare, check):
+    """Run the step that ``prepare`` returns and ``check`` its outcome, for each position of the error."""
+
+    async def attempt(node, count):
+        step = await prepare(node)
+        raised = node.fail_at(count, error)
+        try:
+            await node.execute(step)
+            succeeded = True
+        except (SwarmError, OSError, Crash):
+            succeeded = False
+        node.fault = lambda: None
+        node.restart()
+        await check(node, step, succeeded)
+        return raised
+
+    for count in itertools.count(1):
+        with pytest.MonkeyPatch.context() as patch:
+            if not asyncio.run(attempt(Node(tmp_path / str(count), patch), count)):
+                break
+    assert count > 10
+
+
+@both_kinds
+@pytest.mark.parametrize(
+    "error", [EngineError(500, "restarting"), OSError(5, "I/O error")], ids=["500", "EIO"]
+)
+def test_restore_replaces_the_data_only_if_it_reports_success(tmp_path, replicated, error):
+    async def prepare(node):
+        await node.fill(replicated)
+        step = replace(RESTORE, replicated=replicated)
+        await node.stage(step, "last week")
+        return step
+
+    async def check(node, _, succeeded):
+        await node.executor.prepare_start("data")
+        assert node.read() == ("last week" if succeeded else "today")
+        assert not succeeded or node.read(KEPT) == "today"
+
+    run_with_each_fault(tmp_path, error, prepare, check)
+
+
+@both_kinds
+def test_restore_continues_after_a_crash_and_an_error(tmp_path, replicated):
+    async def prepare(node):
+        await node.fill(replicated)
+        step = replace(RESTORE, replicated=replicated)
+        await node.stage(step, "last week")
+        return step
+
+    async def check(node, step, _):
+        node.fail_at(1, EngineError(500, "restarting"))
+        try:
+            await node.execute(step)
+            expected = "last week"
+        except EngineError:
+            expected = "today"
+        await node.executor.prepare_start("data")
+        assert node.read() == expected
+
+    run_with_each_fault(tmp_path, Crash(), prepare, check)
+
+
+def test_staging_volume_that_is_pruned_during_a_restore_leaves_no_empty_volume(tmp_path):
+    async def prepare(node):
+        await node.fill(False)
+        await node.stage(RESTORE, "last week")
+        return RESTORE
+
+    async def check(node, step, _):
+        if STAGING_PREFIX + "data" in node.volumes:
+            node.remove(STAGING_PREFIX + "data")
+        try:
+            await node.execute(step)
+            expected = "last week"
+        except VolumeError:
+            expected = "today"
+        await node.executor.prepare_start("data")
+        assert node.read() == expected
+
+    run_with_each_fault(tmp_path, Crash(), prepare, check)
+
+
+@both_kinds
+def test_prune_deletes_only_the_named_copies(tmp_path, replicated):
+    async def prepare(node):
+        await node.fill(replicated)
+        step = replace(RESTORE, replicated=replicated)
+        await node.stage(step, "last week")
+        await node.execute(step)
+        return replace(step, action="prune", operation="prune", operation_id="later", names=(KEPT,))
+
+    async def check(node, step, _):
+        assert node.read() == "last week"
+        await node.execute(step)
+        assert list(node.volumes) == ["data"]
+        assert [path.read_text() for path in node.root.rglob("rows")] == ["last week"]
+
+    run_with_each_fault(tmp_path, EngineError(500, "restarting"), prepare, check)
+
+
+@pytest.mark.parametrize(
+    ("changes", "error"),
+    [({"existing": "fail"}, "already exists"), ({"operation_id": "x"}, "no complete copy")],
+)
+def test_unexpected_data_is_not_replaced(tmp_path, monkeypatch, changes, error):
+    async def main():
+        node = Node(tmp_path, monkeypatch)
+        await node.fill(False)
+        await node.stage(RESTORE, "last week")
+        with pytest.raises(VolumeError, match=error):
+            await node.execute(replace(RESTORE, **changes))
+        assert node.read() == "today"
+
+    asyncio.run(main())

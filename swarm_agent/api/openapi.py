@@ -178,7 +178,7 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("POST", "/swarm-agent/volumes/{id}/failover"): Operation(
         "Promote a standby of a lost volume", VolumeStartedView, volume_operations.FailoverVolumeRequest),
     ("POST", "/swarm-agent/volumes/{id}/backup"): Operation(
-        "Back up a volume now", VolumeStartedView, volume_operations.VolumeOperationRequest),
+        "Back up a volume now", VolumeStartedView, volume_operations.BackupVolumeRequest),
     ("POST", "/swarm-agent/volumes/{id}/restore"): Operation(
         "Restore a volume from a backup", VolumeStartedView, volume_operations.RestoreVolumeRequest),
     ("POST", "/swarm-agent/volumes/{id}/prune"): Operation(

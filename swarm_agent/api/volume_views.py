@@ -64,9 +64,12 @@ class KeptCopyView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class VolumeBackupView(ApiAnswer, frozen=True, kw_only=True):
+    """``History``: in a list of backups, the group that retention applies to."""
+
     id: str = msgspec.field(name="ID")
     at: str
     size: int
+    history: str = ""
 
 
 class BackupPolicyView(ApiAnswer, frozen=True, kw_only=True):
@@ -131,7 +134,7 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
 
 
 def show_backup(backup: VolumeBackup) -> VolumeBackupView:
-    return VolumeBackupView(id=backup.id, at=time_text(backup.at), size=backup.size)
+    return VolumeBackupView(id=backup.id, at=time_text(backup.at), size=backup.size, history=backup.history)
 
 
 def _show_backup_policy(store: Store, name: str) -> BackupPolicyView | None:

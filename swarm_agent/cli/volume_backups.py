@@ -18,7 +18,7 @@ def _build_target(arguments: argparse.Namespace) -> str:
 
 
 def back_up(path: str, arguments: argparse.Namespace) -> None:
-    if run_operation(path, arguments, "backup", {}):
+    if run_operation(path, arguments, "backup", {"NewRepository": True} if arguments.new_repository else {}):
         backup = call(path, "GET", _build_target(arguments))["LastBackup"]
         print(f"stored as {backup['ID']} ({format_bytes(backup['Size'])})")
 
@@ -34,8 +34,11 @@ def list_backups(path: str, arguments: argparse.Namespace) -> None:
     if arguments.json:
         print(json.dumps(backups, indent=2))
     else:
-        rows = ((one["ID"], f"{one['At'][:19]}Z", format_bytes(one["Size"])) for one in backups)
-        print_table(("ID", "CREATED", "SIZE"), rows)
+        rows = (
+            (one["ID"], f"{one['At'][:19]}Z", format_bytes(one["Size"]), one.get("History") or "-")
+            for one in backups
+        )
+        print_table(("ID", "CREATED", "SIZE", "HISTORY"), rows)
 
 
 def restore(path: str, arguments: argparse.Namespace) -> None:
@@ -55,8 +58,10 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
 
 
 def register(verbs: Any) -> None:
-    add_operation_arguments(
-        add_command(verbs, "backup", "back up a volume now, as its service's labels configure", back_up)
+    verb = add_command(verbs, "backup", "back up a volume now, as its service's labels configure", back_up)
+    add_operation_arguments(verb)
+    verb.add_argument(
+        "--new-repository", action="store_true", help="create the repository again if it no longer exists"
     )
     verb = add_command(verbs, "backups", "list the backups in a volume's repository", list_backups)
     verb.add_argument("volume", metavar="VOLUME", help="name of the volume")

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from swarm_agent.control.volumes import managed, operations
+from swarm_agent.control.volumes import backups, managed, operations
 from swarm_agent.control.volumes.claims import sketch_task
 from swarm_agent.control.volumes.planning import read_secret
 from swarm_agent.dispatcher import assignments, claims
@@ -80,9 +80,8 @@ def _build_step(
     if name in ("image", "fetch"):
         step = _add_image(store, step)
     if operation.backup is not None and name not in ("image", "seal", "activate"):
-        return replace(
-            add_credentials(store, step, operation.backup), container=_find_container(store, volume)
-        )
+        step = backups.complete_step(store, volume, operation, add_credentials(store, step, operation.backup))
+        return replace(step, container=_find_container(store, volume))
     return step
 
 
@@ -150,8 +149,10 @@ class VolumeDispatcher:
             step = (session.volume_steps or {}).get(raw.id)
             if step is None:
                 continue
-            backups = tuple(replace(backup, id=claims.line(backup.id)) for backup in raw.backups)
-            report = replace(raw, error=claims.line(raw.error), backups=backups)
+            stored = tuple(
+                replace(b, id=claims.line(b.id), history=claims.line(b.history)) for b in raw.backups
+            )
+            report = replace(raw, error=claims.line(raw.error), backups=stored)
             if not report.done and not report.error:
                 if step.operation not in ("", "replicate") and step.action != "serve":
                     self.progress[step.volume] = VolumeReport(

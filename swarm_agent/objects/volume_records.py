@@ -34,6 +34,13 @@ class VolumeBackup(_Part, frozen=True, kw_only=True):
     at: int = 0
     size: int = 0
     group: str = ""  # the same for volumes that were backed up together; only in reports
+    history: str = ""  # only in a listing
+
+
+class BackupRepository(_Part, frozen=True, kw_only=True):
+    """The repository of a volume's last backup (feature level 6)."""
+
+    location: str  # as in ``BackupPolicy``
 
 
 class VolumeOperation(_Part, frozen=True, kw_only=True):
@@ -77,6 +84,9 @@ class ManagedVolume(Record, frozen=True, kw_only=True, tag="managedvolume"):
     last_snapshot: int = 0
     last_backup: VolumeBackup | None = None  # the last successful one
     backup_due: int = 0  # scheduled backups up to this time have been started
+    # Level 6. Tags the backups of the present data. Cleared when other data replaces it.
+    history: str = ""
+    repository: BackupRepository | None = None
 
     @property
     def operation(self) -> VolumeOperation | None:

@@ -63,6 +63,9 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     backup_id: str = ""
     backup_of: str = ""
     cluster_id: str = ""  # retention applies only to the backups of this swarm
+    history: str = ""  # level 6, like the next two: retention applies only to the backups with this tag
+    repository_exists: bool = False  # it has stored a backup, so it must not be created
+    started_at: int = 0  # of the operation
     password: bytes = b""  # the content of ``backup.secret``
     environment: bytes = b""  # the content of ``backup.env_secret``
     container: str = ""  # id of the running task's container, for a dump

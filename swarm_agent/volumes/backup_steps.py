@@ -13,6 +13,8 @@ from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import IO
 
+from msgspec.structs import replace
+
 from swarm_agent.agent.engine_client import EngineClient, EngineError
 from swarm_agent.agent.images import Images
 from swarm_agent.objects.backup_credentials import parse_password, parse_variables
@@ -23,7 +25,7 @@ from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.state_writer import defer_cancellation
 from swarm_agent.volumes import files, processes
 from swarm_agent.volumes.processes import VolumeError
-from swarm_agent.volumes.restic import DUMP, ResticRepository, ResticSnapshot
+from swarm_agent.volumes.restic import DUMP, RepositoryMissing, ResticRepository, ResticSnapshot
 from swarm_agent.volumes.storage import VolumeStorage
 
 RESTORE_MOUNT = "/volume"
@@ -49,6 +51,7 @@ async def run(step: VolumeStep, storage: VolumeStorage, progress: Progress) -> V
     except TimeoutError:
         raise VolumeError(
             f"timed out after {duration_text(step.backup.timeout)} (label {PREFIX}backup.timeout)"
+            + runner.repository.format_last_errors()
         ) from None
 
 
@@ -65,17 +68,28 @@ class _Runner:
             variables = parse_variables(step.environment)
         except ValueError as error:
             raise VolumeError(f"secret {policy.env_secret}: {error}") from None
-        self._repository = ResticRepository(
+        self.repository = ResticRepository(
             policy.repository, step.backup_of or step.volume, password, variables, storage.folder / "restic"
         )
 
     async def check(self) -> None:
-        if self._step.operation == "backup":  # a restore must not create the repository
-            await self._repository.prepare()
+        if self._step.operation != "backup":  # a restore must not create the repository
+            return
+        try:
+            await self.repository.prepare(create=not self._step.repository_exists)
+        except RepositoryMissing as error:
+            raise VolumeError(
+                f"{error}, but the volume has been backed up before: check that the storage is mounted, or "
+                f"start a new repository with: swarmctl volume backup {self._step.volume} --new-repository"
+            ) from None
 
     async def list_backups(self) -> VolumeReport:
-        snapshots = await self._repository.list_snapshots()
-        return VolumeReport(id=self._step.id, backups=tuple(map(_describe, snapshots)))
+        snapshots = await self.repository.list_snapshots()
+        backups = (
+            replace(_describe(one), group=one.tags.get("group", ""), history=one.tags.get("history", ""))
+            for one in snapshots
+        )
+        return VolumeReport(id=self._step.id, backups=tuple(backups))
 
     async def back_up(self) -> VolumeReport:
         started = time.time_ns()
@@ -84,14 +98,22 @@ class _Runner:
         async with self._open_source(root) as source:
             size = await files.measure(source) if isinstance(source, Path) else os.fstat(source).st_size
             tags = {
-                "swarm": self._step.cluster_id,
+                **self._get_scope(),
+                "group": self._step.operation_id,
                 "consistency": self._policy.consistency,
                 "size": str(size),
             }
+            if self._step.started_at:
+                tags["started"] = str(self._step.started_at)
             if self._policy.consistency == "dump":
                 tags["root"] = f"{status.st_uid}:{status.st_gid}:{stat.S_IMODE(status.st_mode):o}"
-            saved = await self._repository.back_up(source, tags, self._progress)
+            saved = await self.repository.back_up(source, tags, self._progress)
         return VolumeReport(id=self._step.id, backups=(_describe(ResticSnapshot(saved, started, tags)),))
+
+    def _get_scope(self) -> dict[str, str]:
+        """Return the tags of the backups that a new one may displace."""
+        history = {"history": self._step.history} if self._step.history else {}
+        return {"swarm": self._step.cluster_id, **history}
 
     @contextlib.asynccontextmanager
     async def _open_source(self, root: Path) -> AsyncIterator[Path | int]:
@@ -120,12 +142,12 @@ class _Runner:
     async def forget(self) -> None:
         try:
             if self._policy.keep:
-                await self._repository.forget(self._policy.keep, f"swarm={self._step.cluster_id}")
+                await self.repository.forget(self._policy.keep, *map("=".join, self._get_scope().items()))
         except VolumeError as error:
             raise VolumeError(f"the backup was stored, but old ones were not deleted: {error}") from None
 
     async def fetch(self) -> VolumeReport:
-        snapshot = await self._repository.find_snapshot(
+        snapshot = await self.repository.find_snapshot(
             self._step.backup_id or "latest", self._step.cluster_id
         )
         backup = _describe(snapshot)
@@ -137,7 +159,7 @@ class _Runner:
             if is_dump:
                 await self._load_dump(snapshot, target)
             else:
-                await self._repository.restore(snapshot.id, target)
+                await self.repository.restore(snapshot.id, target)
         return VolumeReport(id=self._step.id, backups=(backup,))
 
     @property
@@ -149,7 +171,7 @@ class _Runner:
             raise VolumeError(
                 f"backup {backup.id} is a dump: give the volume's service the label "
                 f"{PREFIX}backup.restore-command, or read it with: "
-                f"restic -r {self._repository.location} dump {backup.id} {DUMP}"
+                f"restic -r {self.repository.location} dump {backup.id} {DUMP}"
             )
         await self._remove_loader()  # it survives a killed agent
         await Images(self._storage.engine).ensure(self._step.image, self._step.logins)
@@ -167,7 +189,7 @@ class _Runner:
         ]
         with tempfile.TemporaryFile(dir=self._storage.folder, buffering=0) as dump:
             async with files.guard_disk(self._storage.folder):
-                await self._repository.read_dump(snapshot.id, dump.fileno())
+                await self.repository.read_dump(snapshot.id, dump.fileno())
             dump.seek(0)
             try:
                 await self._run_docker(
@@ -202,5 +224,9 @@ class _Runner:
 
 
 def _describe(snapshot: ResticSnapshot) -> VolumeBackup:
-    size = snapshot.tags.get("size", "")
-    return VolumeBackup(id=snapshot.id[:8], at=snapshot.at, size=int(size) if size.isdecimal() else 0)
+    size, started = (snapshot.tags.get(key, "") for key in ("size", "started"))
+    return VolumeBackup(
+        id=snapshot.id[:8],
+        at=int(started) if started.isdecimal() else snapshot.at,
+        size=int(size) if size.isdecimal() else 0,
+    )

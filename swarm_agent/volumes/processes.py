@@ -32,6 +32,14 @@ class VolumeError(SwarmError):
     """An operation on a volume failed on this node. The text is for the user."""
 
 
+class ProgramFailed(VolumeError):
+    """A program ended with an unexpected exit code."""
+
+    def __init__(self, program: str, exit_code: int, errors: Sequence[str]) -> None:
+        super().__init__(f"{program} failed with exit code {exit_code}: {'; '.join(errors)}")
+        self.exit_code = exit_code
+
+
 def require(program: str) -> None:
     if shutil.which(program) is None:
         raise VolumeError(f"{program} is not installed: set swarm_agent_volumes to true and run site.yml")
@@ -77,18 +85,22 @@ async def run(
     stdout: int | None = None,
     pass_fds: Sequence[int] = (),
     on_line: Callable[[str], None] | None = None,
+    on_error: Callable[[str], None] | None = None,
     accept: Sequence[int] = (0,),
     prefix: Sequence[str | Path] = (),
 ) -> str:
     """Return a program's output, unless ``stdout`` or ``on_line`` takes it. Raises VolumeError.
 
     ``env`` is added to a minimal environment. ``accept``: the exit codes that mean success.
+    ``on_error`` receives every line of the error output, of which the exception has only both ends.
     """
     require(str(argv[0]))
     output: list[str] = []
     errors: list[str] = []
 
     def keep_error(line: str) -> None:
+        if on_error is not None:
+            on_error(line)
         errors.append(line[:ERROR_WIDTH])
         del errors[ERROR_LINES:-ERROR_LINES]
 
@@ -119,7 +131,7 @@ async def run(
                 asyncio.gather(_wait_for_exit(process.pid), *readers, return_exceptions=True)
             )
     if process.returncode not in accept:
-        raise VolumeError(f"{argv[0]} failed with exit code {process.returncode}: {'; '.join(errors)}")
+        raise ProgramFailed(str(argv[0]), process.returncode, errors)
     return "\n".join(output)
 
 

@@ -12,6 +12,7 @@ import os
 import re
 import shutil
 import tempfile
+from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
@@ -20,17 +21,25 @@ from typing import Any, NamedTuple
 from swarm_agent.objects.backup_credentials import build_environment, locate_repository, redact
 from swarm_agent.state_writer import defer_cancellation
 from swarm_agent.volumes import processes
-from swarm_agent.volumes.processes import VolumeError
+from swarm_agent.volumes.processes import ProgramFailed, VolumeError
 
 TAG = "swarm-agent"
 DUMP = "dump"
 OPEN_TIMEOUT_S = 60.0  # restic itself retries an unavailable backend for up to 15 minutes
 _UNPROTECTED = ("choom", "-n", "1000", "--")  # under memory pressure, restic goes before a task
-_NOT_FOUND = re.compile("does not exist|no such file|not ?found", re.IGNORECASE)
+_OLDEST = (0, 14)
+_EXIT_MISSING, _EXIT_LOCKED, _EXIT_PASSWORD = 10, 11, 12  # since restic 0.17.1
+# How each backend of an older restic reports a missing file. S3 words an unknown access key similarly.
+_NO_CONFIG = re.compile(
+    r"unable to open config file: .*"
+    r"(does not exist(?! in our records)|no such file|(object|blob|container) ?not ?found"
+    r"|\b404\b.*not.?found|object doesn't exist)",
+    re.IGNORECASE,
+)
 
 
-class RepositoryUnavailable(VolumeError):
-    """restic 0.14 does not distinguish a missing repository from an unreachable one."""
+class RepositoryMissing(VolumeError):
+    """The backend has confirmed that there is no repository. Any other error leaves that open."""
 
 
 class RepositoryLocked(VolumeError):
@@ -51,6 +60,7 @@ class ResticRepository:
     ) -> None:
         self.location = locate_repository(base, volume)
         self._base = base
+        self._errors: deque[str] = deque(maxlen=200)  # of the latest command
         self._environment = {
             "HOME": str(Path.home()),  # for the configuration of ssh and rclone
             "RESTIC_CACHE_DIR": str(cache),
@@ -59,14 +69,24 @@ class ResticRepository:
             **build_environment(self.location, password, variables),
         }
 
-    async def prepare(self) -> None:
+    async def prepare(self, *, create: bool = True) -> None:
         """Check the password and the locks, or create the repository."""
+        await self._check_version()
         if self._base.startswith("/") and not await asyncio.to_thread(os.path.isdir, self._base):
             raise VolumeError(f"backup directory {self._base} does not exist: mount or create it")
         try:
             await self._query("cat", "config")
-        except RepositoryUnavailable:
-            await self._query("init")  # refuses to replace an existing one
+        except RepositoryMissing:
+            if not create:
+                raise
+            # Only here: the init of restic 0.14 overwrites a repository whose config it cannot read.
+            # It has no timeout of its own, because an interrupted init blocks the location.
+            await self._run("init")
+
+    async def _check_version(self) -> None:
+        version = re.search(r"restic (\d+)\.(\d+)", await self._run("version"))
+        if version and (int(version[1]), int(version[2])) < _OLDEST:
+            raise VolumeError(f"{version[0]} is too old: install {_OLDEST[0]}.{_OLDEST[1]} or later")
 
     async def list_snapshots(self) -> list[ResticSnapshot]:
         """Oldest first."""
@@ -124,10 +144,11 @@ class ResticRepository:
             raise VolumeError("restic reported no snapshot")
         return saved
 
-    async def forget(self, keep: Sequence[tuple[str, int]], tag: str) -> None:
-        """Apply a retention policy to the snapshots with ``tag``, whichever host made them."""
+    async def forget(self, keep: Sequence[tuple[str, int]], *tags: str) -> None:
+        """Apply a retention policy to the snapshots with all ``tags``, whichever host made them."""
         rules = [f"--keep-{period}={count}" for period, count in keep]
-        await self._run("forget", "--quiet", "--prune", "--group-by=", f"--tag={TAG},{tag}", *rules)
+        selection = ",".join((TAG, *tags))
+        await self._run("forget", "--quiet", "--prune", "--group-by=", f"--tag={selection}", *rules)
 
     async def restore(self, snapshot: str, target: Path) -> None:
         """Fill an empty directory. Takes no lock, because a lost host may have left one."""
@@ -139,14 +160,19 @@ class ResticRepository:
     async def read_dump(self, snapshot: str, output: int) -> None:
         await self._run("dump", "--no-lock", "--quiet", snapshot, f"/{DUMP}", stdout=output)
 
+    def format_last_errors(self) -> str:
+        """Describe the end of the latest command's error output, as the suffix of a timeout's message."""
+        lines = [line[: processes.ERROR_WIDTH] for line in self._errors][-2:]
+        return f"; restic's last errors: {redact('; '.join(lines), self._environment)}" if lines else ""
+
     async def _query(self, *argv: str) -> str:
         try:
             async with asyncio.timeout(OPEN_TIMEOUT_S):
                 return await self._run(*argv)
         except TimeoutError:
             raise VolumeError(
-                f"cannot open repository {self.location} within {OPEN_TIMEOUT_S:g} s: check its address "
-                "and credentials"
+                f"cannot open repository {self.location} within {OPEN_TIMEOUT_S:g} s: check its address, "
+                f"its credentials and that its bucket exists{self.format_last_errors()}"
             ) from None
 
     async def _run(self, *argv: str, **options: Any) -> str:
@@ -159,26 +185,36 @@ class ResticRepository:
     async def _run_once(self, *argv: str, **options: Any) -> str:
         ca = self._environment.get("RESTIC_CACERT")  # restic 0.14 has only the flag
         command = ["restic", *([f"--cacert={ca}"] if ca else []), *argv]
+        self._errors.clear()
         try:
-            return await processes.run(command, env=self._environment, prefix=_UNPROTECTED, **options)
-        except VolumeError as error:
-            raise self._translate(str(error)) from None
+            return await processes.run(
+                command, env=self._environment, prefix=_UNPROTECTED, on_error=self._errors.append, **options
+            )
+        except ProgramFailed as error:
+            raise self._translate(error) from None
 
-    def _translate(self, text: str) -> VolumeError:
-        if "wrong password" in text:
+    def _translate(self, error: ProgramFailed) -> VolumeError:
+        """Classify by all of the error output, because ssh can print a banner before restic's message."""
+        text = "\n".join(self._errors)
+        if error.exit_code == _EXIT_PASSWORD or "wrong password" in text:
             return VolumeError(f"wrong password for repository {self.location}")
-        if "already locked" in text:
+        if error.exit_code == _EXIT_LOCKED or "already locked" in text:
             holder = re.search(r"PID \d+ on \S+", text)
             return RepositoryLocked(
                 f"repository {self.location} is locked by {holder[0] if holder else 'another process'}; "
                 "the lock expires 30 minutes after that process has ended"
             )
-        detail = redact(text, self._environment)
-        if "unable to open config file" not in text:
-            return VolumeError(detail)
-        if _NOT_FOUND.search(text):
-            return RepositoryUnavailable(f"repository {self.location} does not exist")
-        return RepositoryUnavailable(f"cannot open repository {self.location}: {detail}")
+        if error.exit_code == _EXIT_MISSING or _NO_CONFIG.search(text):
+            return RepositoryMissing(f"repository {self.location} does not exist")
+        if "already contains keys" in text:
+            return VolumeError(
+                f"repository {self.location} has keys but no config file. If it has no snapshots either, its "
+                "creation was interrupted: delete its directory keys. Otherwise restore the config file"
+            )
+        detail = redact(str(error), self._environment)
+        if "unable to open config file" in text:
+            return VolumeError(f"cannot open repository {self.location}: {detail}")
+        return VolumeError(detail)
 
 
 def _unwrap(scratch: Path, target: Path) -> None:

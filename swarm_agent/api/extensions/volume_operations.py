@@ -43,6 +43,10 @@ class FailoverVolumeRequest(ForceVolumeRequest, frozen=True, kw_only=True):
     accept_loss: str | None = None
 
 
+class BackupVolumeRequest(VolumeOperationRequest, frozen=True, kw_only=True):
+    new_repository: bool | None = None
+
+
 class RestoreVolumeRequest(ForceVolumeRequest, frozen=True, kw_only=True):
     node: str | None = None
     backup: str | None = None
@@ -71,7 +75,8 @@ async def parse_failover(backend: Backend, request: Request, wanted: str) -> Sta
 
 
 async def parse_backup(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
-    return _build(wanted, "backup", await _read(backend, request, VolumeOperationRequest))
+    body = await _read(backend, request, BackupVolumeRequest)
+    return msgspec.structs.replace(_build(wanted, "backup", body), force=bool(body.new_repository))
 
 
 async def parse_restore(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:

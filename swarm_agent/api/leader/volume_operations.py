@@ -57,7 +57,7 @@ def _plan(backend: Backend, command: StartVolumeOperation, id_: str) -> list[Man
         case "failover":
             return planner.plan_failover(planner.load(name), node_id, command.max_loss, force=force)
         case "backup":
-            return planner.plan_backup(planner.load(name))
+            return planner.plan_backup(planner.load(name), force=force)
         case "restore":
             backup_of = command.backup_of or name
             backup = _complete_backup(store, command.backup, name, backup_of)

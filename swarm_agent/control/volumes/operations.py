@@ -11,7 +11,7 @@ from hashlib import blake2b
 from msgspec.structs import replace
 
 from swarm_agent.control.tasks import MINUTE, lost_node
-from swarm_agent.control.volumes import managed
+from swarm_agent.control.volumes import backups, managed
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.volume_records import KeptCopy, ManagedVolume, VolumeOperation, VolumeStandby
 from swarm_agent.objects.volume_steps import VolumeReport
@@ -67,10 +67,7 @@ def apply_report(view: View, volume: ManagedVolume, node_id: str, report: Volume
             error = f"{operation.steps[0]} on {managed.get_hostname(view, node_id)}: {report.error}"
             return update(volume, replace(operation, error=error))
         if report.done and executes:
-            if operation.steps[0] == "backup" and report.backups:
-                volume = replace(
-                    volume, last_backup=replace(report.backups[0], at=operation.started_at, group="")
-                )
+            volume = backups.apply_report(view, volume, operation, report)
             return update(volume, replace(operation, done=True, size=max(operation.size, report.total)))
     return volume
 
@@ -222,7 +219,7 @@ def keep_copy(volume: ManagedVolume, node_id: str, name: str, reason: str, now: 
 def mark_diverged(volume: ManagedVolume) -> ManagedVolume:
     """The owner's data no longer descends from the other copies, so none may be replaced or promoted."""
     standbys = tuple(replace(standby, epoch=0) for standby in volume.standbys)
-    return replace(protect_copies(volume), standbys=standbys)
+    return replace(protect_copies(volume), standbys=standbys, history="")
 
 
 def protect_copies(volume: ManagedVolume, since: int = 0) -> ManagedVolume:

@@ -134,7 +134,7 @@ def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Manage
     if volume.operation is None:
         changed = _drop_missing_copies(tx, _follow_claim(tx, changed))
     if _is_deleted(tx, changed):
-        changed = operations.protect_copies(changed)
+        changed = replace(operations.protect_copies(changed), history="")
     lost = changed.epoch and managed.is_lost(store, changed)
     changed = replace(changed, lost_at=(changed.lost_at or tx.now) if lost else 0)
     if changed != volume:

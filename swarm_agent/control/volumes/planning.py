@@ -14,7 +14,7 @@ from swarm_agent.control.scheduler.feasibility import demand_of, options_of, pre
 from swarm_agent.control.scheduler.rejections import reasons, refusal_of
 from swarm_agent.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.control.volumes import claims, managed, operations
+from swarm_agent.control.volumes import backups, claims, managed, operations
 from swarm_agent.objects import defaults, features
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
@@ -192,7 +192,7 @@ class VolumePlanner:
         names = (other for user in managed.list_writers(self._view, name) for other in user.written)
         return [v for v in map(self._view.volumes.get, names) if v and managed.find_backup(self._view, v.id)]
 
-    def plan_backup(self, volume: ManagedVolume) -> list[ManagedVolume]:
+    def plan_backup(self, volume: ManagedVolume, *, force: bool = False) -> list[ManagedVolume]:
         backup = managed.find_backup(self._view, volume.id)
         if backup is None:
             raise FailedPrecondition(
@@ -207,9 +207,10 @@ class VolumePlanner:
         changed = []
         for member in (volume, *(v for v in self.list_backed_up(volume.id) if v.id != volume.id)):
             self._check_source(member, "restic")
-            changed.append(
-                self._begin(member, kind="backup", target=member.owner, steps=steps, backup=backup)
+            begun = self._begin(
+                member, kind="backup", target=member.owner, steps=steps, backup=backup, forced=force
             )
+            changed.append(backups.assign_history(self._view, begun, self._blank.id))
         return changed
 
     def plan_restore(

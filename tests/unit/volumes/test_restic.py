@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import functools
 import os
+import shutil
 import socket
 import subprocess
 
@@ -139,3 +140,18 @@ async def test_dump_on_a_server_with_a_login(connect, tmp_path, monkeypatch):
     monkeypatch.setattr(restic, "OPEN_TIMEOUT_S", 0.5)
     with socket.create_server(("127.0.0.1", 0)) as silent, pytest.raises(VolumeError, match="cannot open"):
         await connect(f"rest:http://127.0.0.1:{silent.getsockname()[1]}", **login).prepare()
+
+
+@run_in_loop
+async def test_stale_lock_is_removed_despite_a_banner(connect, source, tmp_path, monkeypatch):
+    repository = connect()
+    await repository.prepare()
+    await repository.back_up(source, {}, ignore)
+    with hold_lock(tmp_path / "db"):
+        pass
+    wrapper = tmp_path / "restic"
+    wrapper.write_text(f'#!/bin/sh\nseq 5 >&2\nexec {shutil.which("restic")} "$@"\n')
+    wrapper.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    await repository.forget([("last", 1)])
+    assert not any((tmp_path / "db/locks").iterdir())

@@ -1,0 +1,98 @@
+"""What the leader asks of a volume's repository, with real daemons."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.control.volumes import backups
+from swarm_agent.objects.volume_records import VolumeOperation
+from tests.sim.test_sim_volumes import BACKED_UP, PREFIX, simulate
+
+LABELS = BACKED_UP | {f"{PREFIX}backup.schedule": "@yearly", f"{PREFIX}backup.keep": "daily=7"}
+
+
+def record_steps(world):
+    """Return a list that receives every step with a repository."""
+    steps = []
+    for storage in world.storages.values():
+
+        async def execute(step, progress, original=storage.execute):
+            if step.backup is not None:
+                steps.append(step)
+            return await original(step, progress)
+
+        storage.execute = execute
+    return steps
+
+
+async def back_up(world, steps, **body):
+    """Return the backup's steps by action."""
+    steps.clear()
+    assert await world.run("backup", **body) == ""
+    return {step.action: step for step in steps}
+
+
+async def keep_histories_apart(world):
+    _, target = await world.deploy(LABELS)
+    steps = record_steps(world)
+    first = await back_up(world, steps)
+    assert first["backup"].history == first["forget"].history != ""
+    assert not first["check"].repository_exists
+
+    assert await world.run("move", Node=target) == ""
+    moved = await back_up(world, steps)
+    assert (moved["forget"].history, moved["check"].repository_exists) == (first["forget"].history, True)
+    assert not (await back_up(world, steps, NewRepository=True))["check"].repository_exists
+
+    world.max_loss_s = 60
+    assert await world.run("restore") == ""
+    restored = await back_up(world, steps)
+    assert restored["forget"].history not in ("", first["forget"].history)
+    assert restored["check"].repository_exists
+
+    step, store = restored["forget"], world.cluster.store
+    operation = VolumeOperation(id="1", kind="backup", target="")
+    assert backups.complete_step(store, world.record, operation, step).backup.keep
+    assert not backups.complete_step(store, replace(world.record, history=""), operation, step).backup.keep
+
+
+async def back_up_an_empty_volume(world):
+    source, _ = await world.deploy(LABELS)
+    steps = record_steps(world)
+    histories = [(await back_up(world, steps))["forget"].history]
+    await world.cluster.api("DELETE", "/services/db")
+    await world.until("the task is gone", lambda: not world.cluster[source].engine.containers)
+    world.cluster[source].engine._drop_volume("data")
+    await asyncio.sleep(30)
+    world.history.clear()
+    mounts = [{"Type": "volume", "Source": "data", "Target": "/data"}]
+    await world.cluster.create("db", 1, "slow:1", Labels=LABELS, Container={"Mounts": mounts})
+    await asyncio.sleep(10)
+    if not world.owner:
+        await world.request("use", Node=source, AllowEmpty=True)
+    await world.settle()
+    histories.append((await back_up(world, steps))["forget"].history)
+    assert len(set(histories)) == 2
+
+
+async def back_up_after_choosing_an_empty_volume(world):
+    source, _ = await world.deploy(LABELS)
+    steps = record_steps(world)
+    old = (await back_up(world, steps))["forget"].history
+    await world.cluster.scale("db", 0)
+    await world.until("the task is gone", lambda: not world.owner)
+    world.cluster[source].engine._drop_volume("data")
+    await asyncio.sleep(30)
+    world.history.clear()
+    await world.cluster.scale("db", 1)
+    await world.request("use", Node=source, AllowEmpty=True)
+    await world.settle()
+    assert (await back_up(world, steps))["forget"].history != old
+
+
+@pytest.mark.parametrize(
+    "scenario", [keep_histories_apart, back_up_an_empty_volume, back_up_after_choosing_an_empty_volume]
+)
+def test_backups(scenario):
+    simulate(scenario)

@@ -1,0 +1,113 @@
+"""The steps of a backup, with restic 0.14 and 0.18 and an S3 server that refuses, stalls and fails."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.objects.volume_options import BackupPolicy
+from swarm_agent.objects.volume_steps import VolumeStep
+from swarm_agent.volumes import backup_steps, restic
+from swarm_agent.volumes.processes import VolumeError
+from tests.cluster import backup_programs
+from tests.lib import fake_s3
+
+pytestmark = pytest.mark.part("volume-backups")
+
+
+@pytest.fixture(autouse=True, params=["bookworm", "trixie"])
+def release(request, monkeypatch):
+    monkeypatch.setenv("PATH", str(backup_programs.require(request.param, "restic")), prepend=":")
+    return request.param
+
+
+class Node:
+    """The storage of one stopped volume."""
+
+    def __init__(self, root, s3):
+        self.folder, self.data, self.s3 = root / "state", root / "_data", s3
+        self.data.mkdir()
+        (self.data / "rows").write_text("1")
+        self.policy = BackupPolicy(repository=s3.location, secret="password", consistency="stop")
+        self.step = VolumeStep(
+            id="1",
+            action="",
+            volume="db",
+            operation="backup",
+            operation_id="1",
+            cluster_id="this",
+            password=b"correct horse",
+            environment="\n".join(map("=".join, fake_s3.CREDENTIALS.items())).encode(),
+        )
+
+    async def locate(self, name):
+        return self.data
+
+    async def check_stopped(self, name):
+        pass
+
+    def run(self, action, **fields):
+        step = replace(self.step, action=action, backup=self.policy, **fields)
+        return asyncio.run(backup_steps.run(step, self, lambda *_: None))
+
+    def list_ids(self, **fields):
+        return [backup.id for backup in self.run("list-backups", **fields).backups]
+
+
+@pytest.fixture
+def node(tmp_path):
+    with fake_s3.serve_s3() as s3:
+        yield Node(tmp_path, s3)
+
+
+@pytest.mark.parametrize("fault", ["AccessDenied", "SlowDown", fake_s3.STALL, "NoSuchKey"])
+def test_unreadable_repository_is_not_replaced(node, fault, monkeypatch):
+    node.run("check")
+    before = dict(node.s3.objects)
+    node.s3.fault = lambda method, key: fault if key == "db/config" and method != "PUT" else None
+    monkeypatch.setattr(restic, "OPEN_TIMEOUT_S", 10)
+    false_absence = fault == "NoSuchKey"
+    with pytest.raises(VolumeError, match="--new-repository" if false_absence else "cannot open repository"):
+        node.run("check", repository_exists=false_absence)
+    assert node.s3.objects == before
+
+
+def test_unmounted_directory_gets_no_repository(node, tmp_path):
+    (tmp_path / "mnt").mkdir()
+    node.policy = replace(node.policy, repository=str(tmp_path / "mnt"))
+    with pytest.raises(VolumeError, match="check that the storage is mounted"):
+        node.run("check", repository_exists=True)
+    assert not any((tmp_path / "mnt").iterdir())
+
+
+def test_retention_keeps_each_history(node):
+    node.policy = replace(node.policy, keep=(("daily", 1),))
+    node.run("check")
+    saved = [
+        node.run("backup", history=history, started_at=index + 1).backups[0].id
+        for index, history in enumerate(("", "old", "new", "new"))
+    ]
+    node.run("forget", history="new")
+    listed = [(one.id, one.history, one.at) for one in node.run("list-backups").backups]
+    assert listed == [(saved[0], "", 1), (saved[1], "old", 2), (saved[3], "new", 4)]
+
+
+def test_missing_bucket_and_interrupted_creation_are_explained(node, release, monkeypatch):
+    if release == "bookworm":
+        pytest.skip("not applicable: restic 0.14 creates the bucket, and ignores earlier keys")
+    node.run("check")
+    del node.s3.objects["db/config"]
+    with pytest.raises(VolumeError, match="has keys but no config file"):
+        node.run("check")
+    node.s3.fault = lambda method, key: "NoSuchBucket"
+    monkeypatch.setattr(restic, "OPEN_TIMEOUT_S", 10)
+    with pytest.raises(VolumeError, match=r"its bucket exists; restic's last errors: .*retrying"):
+        node.run("check", environment=node.step.environment.rpartition(b"\n")[0])  # it asks for the region
+
+
+def test_old_restic_is_rejected(node, tmp_path, monkeypatch):
+    (tmp_path / "restic").write_text("#!/bin/sh\necho restic 0.12.1 compiled with go1.18.1\n")
+    (tmp_path / "restic").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    with pytest.raises(VolumeError, match=r"restic 0\.12 is too old"):
+        node.run("check")

@@ -38,6 +38,7 @@ PROBE_INTERVAL_S = 10.0
 FLAPPING_S = 60.0  # an engine that fails again within this time ...
 STABLE_S = 10.0  # ... must respond for this long before its condition clears
 FAILED_WRITE_S = 300.0  # how long a failed write counts against a disk that gains no space
+NO_RESPONSE = "the Docker Engine or containerd does not respond"
 NO_SPACE = "no space left on device"
 HOST_ERRORS = (
     NO_SPACE,
@@ -88,6 +89,12 @@ class EngineHealth:
     def suspect(self) -> None:
         """Have the engine checked now."""
         self._suspected.set()
+
+    def record_missed_exit(self, at: float) -> None:
+        """The engine has not collected a process that ended at this time: keep its successor away."""
+        if self._succeeded_at < at:
+            self.set_unavailable(NO_RESPONSE)
+        self.suspect()
 
     def _suspect_unless_busy(self, began: float) -> None:
         if self._succeeded_at < began:
@@ -170,7 +177,7 @@ class EngineHealth:
                     await self._engine.call("GET", "/_ping")
         except TimeoutError:
             if self._succeeded_at < began:
-                error = "the Docker Engine or containerd does not respond"
+                error = NO_RESPONSE
         except EngineUnreachable as err:
             if not thorough:  # one lost connection is no outage
                 return await self._check_response(thorough=True)

@@ -69,14 +69,17 @@ class ProcessWatch:
             await self._wait_for_engine(REPORT_S)
         code = await self._processes.read_exit_code(container)
         if code is None:  # the engine may have collected it, and be slow to clean up
-            await self._wait_for_engine(DECISIVE_REPORT_S if self._decisive else REPORT_S)
+            seconds = DECISIVE_REPORT_S if self._decisive else REPORT_S * slowness.get_load_factor()
+            await self._wait_for_engine(seconds)
+        else:
+            self._health.record_missed_exit(at)
         self.exit = ProcessExit(code, at)
         self._exited.set()
 
     async def _wait_for_engine(self, seconds: float) -> None:
         """The engine's report cancels this wait, through ``follow``."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds * slowness.get_load_factor()):
+            async with asyncio.timeout(seconds):
                 await self._health.wait_unavailable()
 
     async def run_until_exit(self, operation: Coroutine[Any, Any, None]) -> ProcessExit | None:

@@ -7,6 +7,7 @@ import signal
 
 import pytest
 
+from swarm_agent import slowness
 from swarm_agent.dashboard.status import get_node_state
 from swarm_agent.manager import overview
 from swarm_agent.objects import conditions, features
@@ -106,6 +107,18 @@ def test_crashed_task_runs_elsewhere_and_an_update_completes(name):
         await wait_for(c, "scaled", lambda: is_whole(c, "web", 6), HEAL_S)
         assert "w1" not in list_hosts(c, "web")
         assert list_types(c, "w1") == [fault.condition]
+
+    run(story)
+
+
+def test_exit_is_reported_as_quickly_on_a_loaded_host(monkeypatch):
+    monkeypatch.setattr(slowness, "get_load_factor", lambda: 8)
+
+    async def story(c):
+        await create_on(c, "w1", "web")
+        FAULTS["containerd-hung"].inject(c["w1"])
+        crash(c, "w1")
+        await wait_for(c, "healed", lambda: is_whole(c, "web", 1), 10)
 
     run(story)
 

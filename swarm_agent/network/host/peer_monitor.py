@@ -74,6 +74,9 @@ class PeerMonitor:
             log.warning(
                 "cannot monitor traffic: only the leader detects lost peers: %s", errors.exceptions[0]
             )
+            if self.unreachable:  # nothing would notice their recovery
+                self.unreachable = frozenset()
+                self._changed()
 
     async def _check(self, target: _Target, echoes: Echoes) -> None:
         self._collect(echoes)

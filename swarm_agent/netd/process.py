@@ -192,12 +192,13 @@ class Netd:
                 await self._refresh()
         finally:
             notify("STOPPING=1")
-            guard.stop()
             sweeping.cancel()
             await asyncio.gather(sweeping, return_exceptions=True)
-            await stand_in.close()
             await server.close()
-            await self._container_dns.close()  # first: its last queries return through the other server
+            # This takes seconds with many containers, so the rest keeps serving, also their last queries.
+            await self._container_dns.close()
+            guard.stop()
+            await stand_in.close()
             await self._names.close()
             self._holds.close()
             watcher.close()

@@ -24,6 +24,7 @@ from swarm_agent.objects.specs import STACK_LABEL
 from swarm_agent.store import View
 
 SETTLE = 10 * defaults.SECOND  # how long ``docker stack deploy`` may take to update a job after its dependent
+NO_NODE = "no node takes task"  # begins the cause of an update that cannot be placed
 
 
 def waits(p: Transaction, service: Service, task: Task) -> str:
@@ -126,11 +127,12 @@ def record_run(p: Transaction, task: Task) -> None:
 
 
 def apply_fallback(p: Transaction, service: Service) -> Service:
-    """Return the service with the revision that serves while the current one waits for a job, or else unchanged.
+    """Return the service with the revision that serves while the current one is held back, or else unchanged.
 
+    A revision that has never run is held back while it waits for a job, or is paused for lack of a node.
     The result is for decisions about tasks and must not be stored.
     """
-    if not _list_awaited(service) or defaults.is_job(service.spec):
+    if not (_list_awaited(service) or _is_unplaceable(service)) or defaults.is_job(service.spec):
         return service
     if service.revision_id not in p.fallbacks:
         p.fallbacks[service.revision_id] = _find_fallback(p, service)
@@ -141,10 +143,17 @@ def apply_fallback(p: Transaction, service: Service) -> Service:
     return replace(service, spec=spec, revision_id=revision.id, update_status=None)
 
 
+def _is_unplaceable(service: Service) -> bool:
+    status = service.update_status
+    return status is not None and status.message.startswith(f"update paused because {NO_NODE}")
+
+
 def _find_fallback(p: Transaction, service: Service) -> str:
     view = p.view
     _charge(p, service)
-    waiting = any(_unmet(view, service, wanted) for wanted in _list_awaited(service))
+    waiting = _is_unplaceable(service) or any(
+        _unmet(view, service, wanted) for wanted in _list_awaited(service)
+    )
     if not (waiting or p.now < get_settle_time(view, service, p.now)) or not _is_gated(view, service):
         return ""
     tasks = list(view.tasks.by("service", service.id))

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from swarm_agent.control.orchestrator.dependencies import NO_NODE
 from swarm_agent.control.orchestrator.slot import is_blocked_by, starts_first
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
 from swarm_agent.control.orchestrator.update_progress import (
@@ -85,7 +86,7 @@ def describe_unplaced(p: Transaction, service: Service, task: Task) -> str:
     """Return why a task has no node. The scheduler may blame the old task although another reason remains."""
     old = [one for one in p.at(service.id, task.slot_key) if live(one) and one.node_id]
     if is_blocked_by(p, service, task, old):
-        return f"no node takes task {task.id} beside the one it replaces: {task.status.err}"
+        return f"{NO_NODE} {task.id} beside the one it replaces: {task.status.err}"
     reasons, revision = task.status.err, p.view.revisions.get(task.revision_id)
     if (
         old
@@ -96,7 +97,7 @@ def describe_unplaced(p: Transaction, service: Service, task: Task) -> str:
         for one in old:
             forecast.release(one)
         reasons = f"no suitable node ({forecast.describe_refusals(list_candidates(p.view, p.usage, task))})"
-    return f"no node takes task {task.id}: {reasons}"
+    return f"{NO_NODE} {task.id}: {reasons}"
 
 
 def _list_pending(slots: list[SlotProgress], settled: Settled) -> Iterator[_Pending]:

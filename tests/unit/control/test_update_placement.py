@@ -111,6 +111,12 @@ def test_impossible_update_is_reported_and_fails_early(
     assert reason in get_status(c, web).message
     assert reason in explain(c, web)
     assert c.running(web) == before
+    if state == "paused" and new.get("labels") != old.get("labels"):
+        return  # labels apply to every revision
+    for task in before:
+        c.fail(task)
+    c.advance(10)
+    assert [task.revision_id for task in c.running(web)] == [task.revision_id for task in before]
 
 
 @pytest.mark.parametrize("limit", ONE_PER_NODE)

@@ -86,6 +86,10 @@ class HostShutdown:
         runners = self._member.worker.runners.values() if self._member is not None else ()
         return [runner for runner in runners if not runner.status.state.terminal]
 
+    def _has_processes(self) -> bool:
+        """Runners stop the processes that they know also without the engine."""
+        return any(runner.controller.container.pid for runner in self._list_active())
+
     def _halt(self, selects: Callable[[Runner], bool]) -> None:
         for runner in self._list_active():
             if runner.desired < TaskState.SHUTDOWN and selects(runner):
@@ -108,7 +112,7 @@ class HostShutdown:
             await asyncio.sleep(POLL_S)
 
     async def _stop_all(self) -> None:
-        """Return when no container of the swarm runs, or when the engine is unavailable."""
+        """Return when no container of the swarm runs, or none that is known without the engine."""
         self._halt(lambda _runner: True)
         now = asyncio.get_running_loop().time
         responded_at = now()
@@ -130,8 +134,8 @@ class HostShutdown:
                 if not running and not self._list_active():
                     log.info("all tasks have stopped")
                     return
-            elif now() - responded_at >= ENGINE_S:
-                log.error("the Docker Engine is unavailable: systemd will end the tasks with SIGTERM")
+            elif now() - responded_at >= ENGINE_S and not self._has_processes():
+                log.warning("the Docker Engine is unavailable: systemd will end any other containers")
                 return
             await asyncio.sleep(POLL_S)
 

@@ -142,13 +142,14 @@ def test_tasks_are_killed_at_the_limit(monkeypatch):
     play(scenario)
 
 
-def test_unavailable_engine_does_not_hold_up_the_shutdown():
+def test_tasks_get_their_grace_period_without_the_engine():
     async def scenario(cluster):
-        await create(cluster, "db", on="w1", grace_s=3600)
+        await create(cluster, "db", on="w1", stop_s=100, grace_s=3600)
         host = cluster["w1"]
         host.engine.go_down()
-        _, took = await power_off(host)
-        assert took < shutdown.ORDERS_S + 2 * shutdown.ENGINE_S
+        codes, took = await power_off(host)
+        assert codes == [0]
+        assert took < 100 + shutdown.ENGINE_S
         host.engine.come_up()
         host.start()
 

@@ -137,7 +137,7 @@ def test_containers_are_removed_when_the_engine_returns_after_a_leave(restart):
         if restart:
             await host.kill()
             host.start()
-        assert host.engine.running()
+        assert host.engine.containers
         host.engine.come_up()
         await asyncio.sleep(10)
         assert not host.engine.containers
@@ -150,7 +150,8 @@ def test_container_created_after_its_service_was_removed_is_removed(monkeypatch)
     async def story(c):
         engine = c.leader().engine
         actions = []
-        monkeypatch.setattr(engine, "_emit", lambda _, action: actions.append(action))  # events are lost
+        # events are lost
+        monkeypatch.setattr(engine, "_emit", lambda one, action: one.task_id and actions.append(action))
         engine.registry["web:1"] = Program(create_s=200)  # longer than the agent waits for the response
         await c.create("web", 1)
         await asyncio.sleep(5)

@@ -61,7 +61,9 @@ def scale(p: Transaction, service: Service, seen: SlotIndex) -> None:
 
 
 def _has_stopping_writer(p: Transaction, service: Service, slot: int) -> bool:
-    """Whether a task that was scaled away may still write to its mounts."""
+    """Whether a removed task may still write to its mounts. The scheduler guards claimed volumes."""
+    if any(p.view.volume_claims.by("slot", (service.spec.name, slot))):
+        return False
     return any(not stopped(p.view, t) and list_writable_mounts(p.view, t) for t in p.at(service.id, slot))
 
 

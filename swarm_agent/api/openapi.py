@@ -179,6 +179,8 @@ CALLS: dict[tuple[str, str], Operation] = {
         "Promote a standby of a lost volume", VolumeStartedView, volume_operations.FailoverVolumeRequest),
     ("POST", "/swarm-agent/volumes/{id}/backup"): Operation(
         "Back up a volume now", VolumeStartedView, volume_operations.BackupVolumeRequest),
+    ("POST", "/swarm-agent/volumes/{id}/rekey"): Operation(
+        "Update the keys of a volume's repository", VolumeStartedView, volume_operations.RekeyVolumeRequest),
     ("POST", "/swarm-agent/volumes/{id}/restore"): Operation(
         "Restore a volume from a backup", VolumeStartedView, volume_operations.RestoreVolumeRequest),
     ("POST", "/swarm-agent/volumes/{id}/prune"): Operation(

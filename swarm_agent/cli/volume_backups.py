@@ -1,4 +1,4 @@
-"""``swarmctl volume backup``, ``backups`` and ``restore``."""
+"""``swarmctl volume backup``, ``backups``, ``rekey`` and ``restore``."""
 
 from __future__ import annotations
 
@@ -21,6 +21,10 @@ def back_up(path: str, arguments: argparse.Namespace) -> None:
     if run_operation(path, arguments, "backup", {"NewRepository": True} if arguments.new_repository else {}):
         backup = call(path, "GET", _build_target(arguments))["LastBackup"]
         print(f"stored as {backup['ID']} ({format_bytes(backup['Size'])})")
+
+
+def rekey(path: str, arguments: argparse.Namespace) -> None:
+    run_operation(path, arguments, "rekey", {"RemoveOld": arguments.remove_old})
 
 
 def list_backups(path: str, arguments: argparse.Namespace) -> None:
@@ -67,6 +71,11 @@ def register(verbs: Any) -> None:
     verb.add_argument("volume", metavar="VOLUME", help="name of the volume")
     verb.add_argument("--json", action="store_true", help="print the response as JSON")
     _add_repository(verb)
+    verb = add_command(verbs, "rekey", "add the newest password to a volume's repository", rekey)
+    add_operation_arguments(verb)
+    verb.add_argument(
+        "--remove-old", action="store_true", help="also remove the keys of the secret's earlier versions"
+    )
     verb = add_command(verbs, "restore", "restore a volume from a backup; its present data is kept", restore)
     add_operation_arguments(verb)
     verb.add_argument("--node", metavar="NODE", help="the target; by default the owner, if it is available")

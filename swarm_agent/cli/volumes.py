@@ -27,6 +27,7 @@ _STEPS = {
     "activate": "activating",
     "backup": "backing up",
     "forget": "applying the retention policy",
+    "rekey": "updating the repository's keys",
     "fetch": "downloading",
     "prune": "deleting",
 }

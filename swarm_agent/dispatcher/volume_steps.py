@@ -26,6 +26,7 @@ log = logging.getLogger(__name__)
 def add_credentials(store: Store, step: VolumeStep, backup: BackupPolicy) -> VolumeStep:
     password, environment = (read_secret(store, name) or b"" for name in (backup.secret, backup.env_secret))
     cluster_id = store.cluster.id if store.cluster else ""
+    step = replace(step, former_passwords=backups.list_former_passwords(store, backup))
     return replace(step, cluster_id=cluster_id, backup=backup, password=password, environment=environment)
 
 

@@ -77,7 +77,7 @@ LEVELS: dict[int, Level] = {
             "moving tasks off impaired nodes",
             "whether a revision that depends on a job has run",
             "retrying the waiting tasks of a service",
-            "the history and the repository of a volume's backups",
+            "histories, checks and password changes of volume backups",
         ),
     ),
 }

@@ -41,6 +41,8 @@ class BackupRepository(_Part, frozen=True, kw_only=True):
     """The repository of a volume's last backup (feature level 6)."""
 
     location: str  # as in ``BackupPolicy``
+    checks: int = 0  # how many it has passed
+    checked_at: int = 0
 
 
 class VolumeOperation(_Part, frozen=True, kw_only=True):

@@ -27,6 +27,8 @@ either side, so it must be idempotent. Success is reported only once the result 
     Delete the Docker volumes ``names``, staged data, and all snapshots except ``retain``.
 ``backup``, ``forget``, ``fetch``
     Back up, apply the retention policy, and restore ``backup_id`` into the staging directory.
+``rekey``
+    Add a key for ``password`` to the repository. With ``remove_keys``, remove those of ``former_passwords``.
 ``image``
     Pull ``image``, so that the task does not have to while it is stopped.
 ``measure``, ``list-backups``
@@ -63,9 +65,12 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     backup_id: str = ""
     backup_of: str = ""
     cluster_id: str = ""  # retention applies only to the backups of this swarm
-    history: str = ""  # level 6, like the next two: retention applies only to the backups with this tag
+    history: str = ""  # level 6, like the next five: retention applies only to the backups with this tag
     repository_exists: bool = False  # it has stored a backup, so it must not be created
     started_at: int = 0  # of the operation
+    check_number: int = 0  # ``forget`` first checks the repository and this part of its data
+    former_passwords: tuple[bytes, ...] = ()  # earlier versions of ``backup.secret``, newest first
+    remove_keys: bool = False
     password: bytes = b""  # the content of ``backup.secret``
     environment: bytes = b""  # the content of ``backup.env_secret``
     container: str = ""  # id of the running task's container, for a dump
@@ -85,4 +90,5 @@ class VolumeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     transferred: int = 0  # bytes
     total: int = 0
     backups: tuple[VolumeBackup, ...] = ()  # ``backup``: the new one; ``list-backups``: all, oldest first
+    check_number: int = 0  # ``forget``: the check that the repository has passed
     sizes: dict[str, int] = {}  # ``measure``: bytes on disk, by volume

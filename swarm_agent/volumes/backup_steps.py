@@ -25,7 +25,14 @@ from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.state_writer import defer_cancellation
 from swarm_agent.volumes import files, processes
 from swarm_agent.volumes.processes import VolumeError
-from swarm_agent.volumes.restic import DUMP, RepositoryMissing, ResticRepository, ResticSnapshot
+from swarm_agent.volumes.restic import (
+    DUMP,
+    RepositoryDamaged,
+    RepositoryMissing,
+    ResticRepository,
+    ResticSnapshot,
+    WrongPassword,
+)
 from swarm_agent.volumes.storage import VolumeStorage
 
 RESTORE_MOUNT = "/volume"
@@ -37,6 +44,15 @@ async def run(step: VolumeStep, storage: VolumeStorage, progress: Progress) -> V
         raise VolumeError(f"step {step.action} has no backup repository")
     storage.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     runner = _Runner(step, step.backup, storage, progress)
+    try:
+        return await _run_action(step, step.backup, runner)
+    except WrongPassword as error:
+        raise VolumeError(
+            f"{error}: store its password as a version of secret {step.backup.secret} (swarmctl secret set)"
+        ) from None
+
+
+async def _run_action(step: VolumeStep, policy: BackupPolicy, runner: _Runner) -> VolumeReport | None:
     if step.action == "fetch":  # no timeout: it stops nothing, and may move far more data than a backup
         return await runner.fetch()
     actions = {
@@ -44,13 +60,14 @@ async def run(step: VolumeStep, storage: VolumeStorage, progress: Progress) -> V
         "backup": runner.back_up,
         "forget": runner.forget,
         "list-backups": runner.list_backups,
+        "rekey": runner.rekey,
     }
     try:
-        async with asyncio.timeout(step.backup.timeout / SECOND):
+        async with asyncio.timeout(policy.timeout / SECOND):
             return await actions[step.action]()
     except TimeoutError:
         raise VolumeError(
-            f"timed out after {duration_text(step.backup.timeout)} (label {PREFIX}backup.timeout)"
+            f"timed out after {duration_text(policy.timeout)} (label {PREFIX}backup.timeout)"
             + runner.repository.format_last_errors()
         ) from None
 
@@ -68,8 +85,17 @@ class _Runner:
             variables = parse_variables(step.environment)
         except ValueError as error:
             raise VolumeError(f"secret {policy.env_secret}: {error}") from None
+        former = []
+        for data in step.former_passwords:
+            with contextlib.suppress(ValueError):  # it cannot have opened a repository
+                former.append(parse_password(data))
         self.repository = ResticRepository(
-            policy.repository, step.backup_of or step.volume, password, variables, storage.folder / "restic"
+            policy.repository,
+            step.backup_of or step.volume,
+            password,
+            variables,
+            storage.folder / "restic",
+            former=former,
         )
 
     async def check(self) -> None:
@@ -82,6 +108,9 @@ class _Runner:
                 f"{error}, but the volume has been backed up before: check that the storage is mounted, or "
                 f"start a new repository with: swarmctl volume backup {self._step.volume} --new-repository"
             ) from None
+
+    async def rekey(self) -> None:
+        await (self.repository.remove_former_keys() if self._step.remove_keys else self.repository.add_key())
 
     async def list_backups(self) -> VolumeReport:
         snapshots = await self.repository.list_snapshots()
@@ -107,7 +136,9 @@ class _Runner:
                 tags["started"] = str(self._step.started_at)
             if self._policy.consistency == "dump":
                 tags["root"] = f"{status.st_uid}:{status.st_gid}:{stat.S_IMODE(status.st_mode):o}"
-            saved = await self.repository.back_up(source, tags, self._progress)
+            watchers = [self.repository.detect_stall()] if self._policy.consistency == "stop" else []
+            async with processes.supervise(*watchers):
+                saved = await self.repository.back_up(source, tags, self._progress)
         return VolumeReport(id=self._step.id, backups=(_describe(ResticSnapshot(saved, started, tags)),))
 
     def _get_scope(self) -> dict[str, str]:
@@ -139,12 +170,30 @@ class _Runner:
             raise VolumeError("the dump command wrote nothing to its standard output")
         dump.seek(0)
 
-    async def forget(self) -> None:
+    async def forget(self) -> VolumeReport:
+        """Check the repository if that is due, and apply the retention policy unless it is damaged."""
         try:
+            unchecked = await self._verify() if self._step.check_number else ""
             if self._policy.keep:
                 await self.repository.forget(self._policy.keep, *map("=".join, self._get_scope().items()))
         except VolumeError as error:
             raise VolumeError(f"the backup was stored, but old ones were not deleted: {error}") from None
+        if unchecked:
+            raise VolumeError(f"the backup was stored, but the repository was not checked: {unchecked}")
+        return VolumeReport(id=self._step.id, check_number=self._step.check_number)
+
+    async def _verify(self) -> str:
+        """Return why the check could not be completed. It leaves half of the timeout to retention."""
+        try:
+            async with asyncio.timeout(self._policy.timeout / SECOND / 2):
+                await self.repository.check(self._step.check_number)
+        except RepositoryDamaged:
+            raise
+        except TimeoutError:
+            return f"that takes more than half of {PREFIX}backup.timeout"
+        except VolumeError as error:
+            return str(error)
+        return ""
 
     async def fetch(self) -> VolumeReport:
         snapshot = await self.repository.find_snapshot(

@@ -86,6 +86,7 @@ async def run(
     pass_fds: Sequence[int] = (),
     on_line: Callable[[str], None] | None = None,
     on_error: Callable[[str], None] | None = None,
+    on_start: Callable[[int], None] | None = None,
     accept: Sequence[int] = (0,),
     prefix: Sequence[str | Path] = (),
 ) -> str:
@@ -93,6 +94,7 @@ async def run(
 
     ``env`` is added to a minimal environment. ``accept``: the exit codes that mean success.
     ``on_error`` receives every line of the error output, of which the exception has only both ends.
+    ``on_start`` receives the process id.
     """
     require(str(argv[0]))
     output: list[str] = []
@@ -120,6 +122,8 @@ async def run(
             asyncio.create_task(_read_lines(process.stderr, keep_error)),
         ]
         try:
+            if on_start is not None:
+                on_start(process.pid)
             await asyncio.gather(*readers)
             await _wait_for_exit(process.pid)
         finally:
@@ -133,6 +137,15 @@ async def run(
     if process.returncode not in accept:
         raise ProgramFailed(str(argv[0]), process.returncode, errors)
     return "\n".join(output)
+
+
+def count_io(pid: int) -> int | None:
+    """Return the bytes that a process has read and written, also on sockets; None if that is unknown."""
+    try:
+        fields = Path(f"/proc/{pid}/io").read_text().split()
+    except OSError:
+        return None
+    return int(fields[fields.index("rchar:") + 1]) + int(fields[fields.index("wchar:") + 1])
 
 
 async def wait_until_ready(descriptor: int, *, write: bool = False) -> None:

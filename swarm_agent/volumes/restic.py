@@ -27,6 +27,10 @@ TAG = "swarm-agent"
 DUMP = "dump"
 OPEN_TIMEOUT_S = 60.0  # restic itself retries an unavailable backend for up to 15 minutes
 _UNPROTECTED = ("choom", "-n", "1000", "--")  # under memory pressure, restic goes before a task
+STALL_TIMEOUT_S = 120.0
+STALL_BYTES = 256 * 1024  # more than restic's own progress messages within that time
+CHECK_PARTS = 52  # weekly checks read all data in a year
+MAX_KEYS = 20  # restic tries no more
 _OLDEST = (0, 14)
 _EXIT_MISSING, _EXIT_LOCKED, _EXIT_PASSWORD = 10, 11, 12  # since restic 0.17.1
 # How each backend of an older restic reports a missing file. S3 words an unknown access key similarly.
@@ -46,6 +50,14 @@ class RepositoryLocked(VolumeError):
     """Another restic process holds a conflicting lock, or was killed while it did."""
 
 
+class WrongPassword(VolumeError):
+    """No key of the repository matches."""
+
+
+class RepositoryDamaged(VolumeError):
+    """A check has found missing or corrupt data."""
+
+
 class ResticSnapshot(NamedTuple):
     id: str
     at: int  # nanoseconds since the epoch
@@ -53,13 +65,29 @@ class ResticSnapshot(NamedTuple):
 
 
 class ResticRepository:
-    """Credentials reach restic only through its environment, and are removed from its errors."""
+    """Credentials reach restic only through its environment, and are removed from its errors.
+
+    ``former``: earlier passwords, newest first. They are tried if ``password`` has no key.
+    """
 
     def __init__(
-        self, base: str, volume: str, password: str, variables: Mapping[str, str], cache: Path
+        self,
+        base: str,
+        volume: str,
+        password: str,
+        variables: Mapping[str, str],
+        cache: Path,
+        *,
+        former: Sequence[str] = (),
     ) -> None:
         self.location = locate_repository(base, volume)
         self._base = base
+        self._cache = cache
+        self._password, self._former = password, [old for old in former if old != password]
+        self._untried = list(self._former)
+        self._pid = 0
+        self._retries = 0
+        self._progress: object = None  # of the running backup
         self._errors: deque[str] = deque(maxlen=200)  # of the latest command
         self._environment = {
             "HOME": str(Path.home()),  # for the configuration of ssh and rclone
@@ -87,6 +115,58 @@ class ResticRepository:
         version = re.search(r"restic (\d+)\.(\d+)", await self._run("version"))
         if version and (int(version[1]), int(version[2])) < _OLDEST:
             raise VolumeError(f"{version[0]} is too old: install {_OLDEST[0]}.{_OLDEST[1]} or later")
+
+    async def add_key(self, *, limit: int = MAX_KEYS - 1) -> None:
+        """Make the current password open the repository. One key stays free for ``remove_former_keys``."""
+        keys = json.loads(await self._query("key", "list", "--json", "--no-lock"))
+        if self._environment["RESTIC_PASSWORD"] == self._password:
+            return
+        if len(keys) >= limit:
+            raise VolumeError(f"repository {self.location} has {len(keys)} keys: remove the old ones")
+        with open(os.memfd_create("password"), "wb", buffering=0) as file:  # noqa: ASYNC230
+            file.write(self._password.encode())
+            path = f"/proc/self/fd/{file.fileno()}"
+            await self._run("key", "add", f"--new-password-file={path}", pass_fds=(file.fileno(),))
+        self._environment["RESTIC_PASSWORD"], self._untried = self._password, []
+        await self._query("cat", "config")
+
+    async def remove_former_keys(self) -> None:
+        """Remove the keys of the earlier passwords, using the current one. Other keys stay."""
+        await self.add_key(limit=MAX_KEYS)
+        for password in self._former:
+            while key := await self._find_key(password):
+                await self._run("key", "remove", key)
+
+    async def _find_key(self, password: str) -> str:
+        try:
+            keys = json.loads(await self._run_once("key", "list", "--json", "--no-lock", password=password))
+        except WrongPassword:
+            return ""
+        return next(str(key["id"]) for key in keys if key["current"])
+
+    async def check(self, number: int) -> None:
+        """Check the structure, and the ``number``th part of the data. Raises RepositoryDamaged."""
+        part = f"--read-data-subset={(number - 1) % CHECK_PARTS + 1}/{CHECK_PARTS}"
+        await self._run("check", "--quiet", f"--cache-dir={self._cache}", part)
+
+    async def detect_stall(self) -> None:
+        """Raise once a backup has made no progress for a while.
+
+        restic reports what it reads, not what it uploads. So its I/O counts too, unless it is retrying.
+        """
+        loop = asyncio.get_running_loop()
+        since, progress, pid, moved, retries = loop.time(), self._progress, 0, 0, 0
+        while loop.time() - since < STALL_TIMEOUT_S:
+            await asyncio.sleep(1)
+            now = processes.count_io(self._pid)
+            advanced = (progress, pid) != (self._progress, self._pid)
+            if advanced or now is None or (now - moved >= STALL_BYTES and retries == self._retries):
+                since, progress, pid, moved = loop.time(), self._progress, self._pid, now or 0
+                retries = self._retries
+        raise VolumeError(
+            f"repository {self.location} has accepted no data for {STALL_TIMEOUT_S:g} s"
+            + self.format_last_errors()
+        )
 
     async def list_snapshots(self) -> list[ResticSnapshot]:
         """Oldest first."""
@@ -122,6 +202,7 @@ class ResticRepository:
             with contextlib.suppress(ValueError):  # restic mixes notices into its JSON
                 message = json.loads(line[line.index("{") :])
                 saved = message.get("snapshot_id", saved)
+                self._progress = [message.get(key) for key in ("bytes_done", "files_done", "total_files")]
                 if "bytes_done" in message:
                     progress(message["bytes_done"], message.get("total_bytes", 0))
 
@@ -176,19 +257,42 @@ class ResticRepository:
             ) from None
 
     async def _run(self, *argv: str, **options: Any) -> str:
+        while True:
+            try:
+                return await self._run_unlocked(*argv, **options)
+            except WrongPassword:
+                if not self._untried:
+                    raise
+                self._environment["RESTIC_PASSWORD"] = self._untried.pop(0)
+
+    async def _run_unlocked(self, *argv: str, **options: Any) -> str:
         try:
             return await self._run_once(*argv, **options)
         except RepositoryLocked:
             await self._run_once("unlock")  # only stale locks: an operator may be using the repository
             return await self._run_once(*argv, **options)
 
-    async def _run_once(self, *argv: str, **options: Any) -> str:
+    async def _run_once(self, *argv: str, password: str = "", **options: Any) -> str:
         ca = self._environment.get("RESTIC_CACERT")  # restic 0.14 has only the flag
         command = ["restic", *([f"--cacert={ca}"] if ca else []), *argv]
+        environment = self._environment | ({"RESTIC_PASSWORD": password} if password else {})
         self._errors.clear()
+
+        def read_error(line: str) -> None:
+            self._errors.append(line)
+            self._retries += "retrying after" in line
+
+        def keep_pid(pid: int) -> None:
+            self._pid = pid
+
         try:
             return await processes.run(
-                command, env=self._environment, prefix=_UNPROTECTED, on_error=self._errors.append, **options
+                command,
+                env=environment,
+                prefix=_UNPROTECTED,
+                on_error=read_error,
+                on_start=keep_pid,
+                **options,
             )
         except ProgramFailed as error:
             raise self._translate(error) from None
@@ -197,7 +301,7 @@ class ResticRepository:
         """Classify by all of the error output, because ssh can print a banner before restic's message."""
         text = "\n".join(self._errors)
         if error.exit_code == _EXIT_PASSWORD or "wrong password" in text:
-            return VolumeError(f"wrong password for repository {self.location}")
+            return WrongPassword(f"wrong password for repository {self.location}")
         if error.exit_code == _EXIT_LOCKED or "already locked" in text:
             holder = re.search(r"PID \d+ on \S+", text)
             return RepositoryLocked(
@@ -212,6 +316,8 @@ class ResticRepository:
                 "creation was interrupted: delete its directory keys. Otherwise restore the config file"
             )
         detail = redact(str(error), self._environment)
+        if re.search("repository contains errors|LoadIndex returned errors", text):
+            return RepositoryDamaged(f"repository {self.location} is damaged: {detail}")
         if "unable to open config file" in text:
             return VolumeError(f"cannot open repository {self.location}: {detail}")
         return VolumeError(detail)

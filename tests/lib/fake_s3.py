@@ -24,6 +24,7 @@ class FakeS3(ThreadingHTTPServer):
         self.location = f"s3:http://127.0.0.1:{self.server_port}/bucket"
         self.objects = {}
         self.fault = lambda method, key: None
+        self.rate = float("inf")  # of uploads, in bytes per second
         self.closing = threading.Event()
 
     def handle_error(self, request, client_address):
@@ -74,7 +75,10 @@ class _Handler(BaseHTTPRequestHandler):
     do_GET = do_HEAD = do_PUT = do_DELETE = _serve  # noqa: N815
 
     def _read_body(self):
-        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        body, length = b"", int(self.headers.get("Content-Length", 0))
+        while chunk := self.rfile.read(min(100_000, length - len(body))):
+            body += chunk
+            self.server.closing.wait(len(chunk) / self.server.rate)
         if not self.headers.get("X-Amz-Content-Sha256", "").startswith("STREAMING"):
             return body
         chunks, start = [], 0

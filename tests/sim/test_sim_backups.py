@@ -91,8 +91,50 @@ async def back_up_after_choosing_an_empty_volume(world):
     assert (await back_up(world, steps))["forget"].history != old
 
 
+async def retry_a_scheduled_backup(world):
+    source, _ = await world.deploy(BACKED_UP | {f"{PREFIX}backup.schedule": "*/5 * * * *"})
+    world.storages[source].errors["check"] = "connection refused"
+    while "backup" not in world.record.results:
+        await asyncio.sleep(5)
+    due = world.record.backup_due
+    world.storages[source].errors.clear()
+    await world.until("the retry", lambda: world.record.last_backup)
+    await world.settle()
+    assert (world.record.backup_due, await world.list_findings()) == (due, {})
+
+
+async def change_the_password(world):
+    source, _ = await world.deploy(LABELS)
+    steps = record_steps(world)
+    assert (await back_up(world, steps))["forget"].check_number == 1
+    steps.clear()
+    world.storages[source].errors["rekey"] = "connection refused"
+    await world.cluster.api("POST", "/swarm-agent/secrets/password/versions", {"Data": "eQ=="})
+    await asyncio.sleep(40)
+    assert [(s.action, s.password, s.former_passwords, s.remove_keys) for s in steps] == [
+        ("rekey", b"y", (b"x",), False)
+    ]
+    assert list(await world.list_findings()) == ["VOLUME_BACKUP_OLD_PASSWORD"]
+    world.storages[source].errors.clear()
+    assert await world.run("rekey", RemoveOld=True) == ""
+    await asyncio.sleep(20)
+    assert [step.remove_keys for step in steps] == [False, True]
+    assert await world.list_findings() == {}
+
+    world.storages[source].errors["forget"] = "repository /repository/data is damaged: a pack is missing"
+    await world.run("backup")
+    assert "VOLUME_BACKUP_DAMAGED" in await world.list_findings()
+
+
 @pytest.mark.parametrize(
-    "scenario", [keep_histories_apart, back_up_an_empty_volume, back_up_after_choosing_an_empty_volume]
+    "scenario",
+    [
+        keep_histories_apart,
+        back_up_an_empty_volume,
+        back_up_after_choosing_an_empty_volume,
+        retry_a_scheduled_backup,
+        change_the_password,
+    ],
 )
 def test_backups(scenario):
     simulate(scenario)

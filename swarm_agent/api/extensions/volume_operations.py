@@ -47,6 +47,10 @@ class BackupVolumeRequest(VolumeOperationRequest, frozen=True, kw_only=True):
     new_repository: bool | None = None
 
 
+class RekeyVolumeRequest(VolumeOperationRequest, frozen=True, kw_only=True):
+    remove_old: bool | None = None
+
+
 class RestoreVolumeRequest(ForceVolumeRequest, frozen=True, kw_only=True):
     node: str | None = None
     backup: str | None = None
@@ -77,6 +81,13 @@ async def parse_failover(backend: Backend, request: Request, wanted: str) -> Sta
 async def parse_backup(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
     body = await _read(backend, request, BackupVolumeRequest)
     return msgspec.structs.replace(_build(wanted, "backup", body), force=bool(body.new_repository))
+
+
+async def parse_rekey(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
+    body = await _read(backend, request, RekeyVolumeRequest)
+    if backend.store.feature_level < features.LEVEL_6:
+        raise Unimplemented("changing a repository's keys needs feature level 6: upgrade every manager")
+    return msgspec.structs.replace(_build(wanted, "rekey", body), force=bool(body.remove_old))
 
 
 async def parse_restore(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:

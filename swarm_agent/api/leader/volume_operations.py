@@ -58,6 +58,8 @@ def _plan(backend: Backend, command: StartVolumeOperation, id_: str) -> list[Man
             return planner.plan_failover(planner.load(name), node_id, command.max_loss, force=force)
         case "backup":
             return planner.plan_backup(planner.load(name), force=force)
+        case "rekey":
+            return planner.plan_rekey(planner.load(name), remove=force)
         case "restore":
             backup_of = command.backup_of or name
             backup = _complete_backup(store, command.backup, name, backup_of)

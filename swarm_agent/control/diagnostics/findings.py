@@ -252,8 +252,16 @@ CODES: Final[dict[str, Code]] = {
         "export what you need from that Docker volume, then: swarmctl volume prune {name} --force",
     ),
     "VOLUME_BACKUP_FAILED": Code(
-        "there is no further attempt before the next scheduled backup",
+        "a scheduled backup is retried for a while, a manual one is not",
         "fix the cause, then: swarmctl volume backup {name}",
+    ),
+    "VOLUME_BACKUP_DAMAGED": Code(
+        "some backups may not be restorable, and retention is suspended",
+        "run restic check on the repository and follow its advice, then: swarmctl volume backup {name}",
+    ),
+    "VOLUME_BACKUP_OLD_PASSWORD": Code(
+        "outside the swarm, only an earlier password may open the repository",
+        "keep the earlier password, fix the cause, then: swarmctl volume rekey {name}",
     ),
     "VOLUME_BACKUP_OVERDUE": Code(
         "a restore would lose more data than the schedule allows", "swarmctl volume backup {name}"

@@ -43,6 +43,8 @@ def list_notes(view: View, service: Service, now: int) -> list[str]:
         if operation := volume.operation:
             host = managed.get_hostname(view, operation.target)
             notes.append(f'volume "{volume.id}": {operation.kind} ({host}) is at step {operation.steps[0]}')
+            if operation.kind == "backup" and operation.holds:
+                notes.append(f"to start the task without this backup: swarmctl volume cancel {volume.id}")
         # a pending task has the same text as its reason
         notes += [text for code, text in _list_problems(view, volume, now) if code != "VOLUME_UNAVAILABLE"]
     return notes
@@ -82,6 +84,17 @@ def _list_backup_problems(view: View, volume: ManagedVolume, now: int) -> Iterat
         return
     if error := backups.get_error(volume):
         yield "VOLUME_BACKUP_FAILED", f'the last backup of volume "{volume.id}" failed: {error}'
+    if backups.DAMAGED in error:
+        yield "VOLUME_BACKUP_DAMAGED", f'the repository of volume "{volume.id}" did not pass its check'
+    if (
+        (rekey := volume.results.get("rekey"))
+        and rekey.error
+        and backups.find_rekey_time(view, volume, backup)
+    ):
+        yield (
+            "VOLUME_BACKUP_OLD_PASSWORD",
+            f'the keys of the repository of volume "{volume.id}" were not updated: {rekey.error}',
+        )
     if backups.is_overdue(volume, backup, now):
         last = volume.last_backup
         state = (

@@ -9,13 +9,22 @@ from msgspec.structs import replace
 from swarm_agent.control.names import meant
 from swarm_agent.objects import features
 from swarm_agent.objects.options import options
-from swarm_agent.objects.records import Service
+from swarm_agent.objects.records import Content, Service
 from swarm_agent.objects.specs import Mount
 from swarm_agent.objects.timetable import Timetable
-from swarm_agent.objects.volume_options import PREFIX, BackupPolicy
+from swarm_agent.objects.volume_options import PREFIX, SECOND, BackupPolicy
 from swarm_agent.objects.volume_records import BackupRepository, ManagedVolume, VolumeOperation
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.store import View
+
+MINUTE = 60 * SECOND
+HOUR = 60 * MINUTE
+CHECK_INTERVAL = 7 * 24 * HOUR - HOUR  # a weekly backup does not start on the second
+STOP_RETRY_DELAY = 10 * MINUTE
+STOP_RETRY_WINDOW = 2 * HOUR  # the schedule also states when the service may be stopped
+REKEY_RETRY = 10 * MINUTE
+FORMER_PASSWORDS = 20
+DAMAGED = " is damaged: "  # in the error of ``forget``
 
 
 def resolve_policy(view: View, service: Service) -> BackupPolicy | None:
@@ -54,13 +63,13 @@ def find_problem(view: View, service: Service, backup: BackupPolicy, written: Ma
     return ""
 
 
-def _has_level_6(view: View) -> bool:
+def has_level_6(view: View) -> bool:
     return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_6
 
 
 def assign_history(view: View, volume: ManagedVolume, operation_id: str) -> ManagedVolume:
     """Begin a history with the first backup of a volume's present data."""
-    return replace(volume, history=volume.history or operation_id[:8]) if _has_level_6(view) else volume
+    return replace(volume, history=volume.history or operation_id[:8]) if has_level_6(view) else volume
 
 
 def complete_step(
@@ -68,15 +77,19 @@ def complete_step(
 ) -> VolumeStep:
     """Add what protects the repository's earlier backups."""
     node, backup = view.nodes.get(volume.owner), step.backup
-    if operation.kind != "backup" or backup is None or not _has_level_6(view):
+    if operation.kind == "rekey":
+        return replace(step, remove_keys=operation.forced)
+    if operation.kind != "backup" or backup is None or not has_level_6(view):
         return step
     if node is None or node.feature_level < features.LEVEL_6 or not volume.history:
         step = replace(step, backup=replace(backup, keep=()))  # retention would apply to all histories
     known = volume.repository
     # An earlier release did not record the location.
     exists = known.location == backup.repository if known else volume.last_backup is not None
+    known = known or BackupRepository(location="")
     return replace(
         step,
+        check_number=known.checks + 1 if operation.started_at >= known.checked_at + CHECK_INTERVAL else 0,
         history=volume.history,
         repository_exists=exists and not operation.forced,
         started_at=operation.started_at,
@@ -87,12 +100,62 @@ def apply_report(
     view: View, volume: ManagedVolume, operation: VolumeOperation, report: VolumeReport
 ) -> ManagedVolume:
     """Record what a successful step has stored."""
+    known = volume.repository
+    if operation.steps[0] == "forget" and report.check_number and known is not None:
+        return replace(
+            volume, repository=replace(known, checks=known.checks + 1, checked_at=operation.started_at)
+        )
     if operation.backup is None or operation.steps[0] != "backup" or not report.backups:
         return volume
     volume = replace(volume, last_backup=replace(report.backups[0], at=operation.started_at))
-    if _has_level_6(view):
-        volume = replace(volume, repository=BackupRepository(location=operation.backup.repository))
+    location = operation.backup.repository
+    if has_level_6(view) and (known is None or known.location != location or operation.forced):
+        volume = replace(volume, repository=BackupRepository(location=location))
     return volume
+
+
+def _list_passwords(view: View, backup: BackupPolicy) -> list[Content]:
+    """Return the versions of the password's secret, newest first."""
+    secret = next(view.secrets.by("name", backup.secret.lower()), None)
+    return sorted(view.contents.by("owner", secret.id), key=lambda c: -c.number) if secret else []
+
+
+def list_former_passwords(view: View, backup: BackupPolicy) -> tuple[bytes, ...]:
+    distinct = tuple(dict.fromkeys(content.data for content in _list_passwords(view, backup)))
+    return distinct[1 : FORMER_PASSWORDS + 1] if has_level_6(view) else ()
+
+
+def find_rekey_time(view: View, volume: ManagedVolume, backup: BackupPolicy) -> int:
+    """Return when to add the password's newest version to the repository; 0: it needs no key."""
+    versions, known, last = _list_passwords(view, backup), volume.repository, volume.results.get("rekey")
+    if len(versions) < 2 or not has_level_6(view) or volume.last_backup is None:
+        return 0
+    if known is not None and known.location != backup.repository:
+        return 0
+    if last is None or last.started_at < versions[0].created_at:
+        return versions[0].created_at
+    return last.finished_at + REKEY_RETRY if last.error else 0
+
+
+def find_retry_time(volume: ManagedVolume, backup: BackupPolicy, now: int) -> int:
+    """Return when to repeat a scheduled backup that stored nothing; 0: not before the next one.
+
+    The delay is the time since the scheduled start, so it doubles with each attempt.
+    """
+    last = volume.results.get("backup")
+    if last is None or not last.automatic or last.error in ("", "cancelled"):
+        return 0
+    if last.started_at < volume.backup_due or (
+        volume.last_backup and volume.last_backup.at >= last.started_at
+    ):
+        return 0
+    delay = min(max(last.finished_at - volume.backup_due, MINUTE), HOUR)
+    if backup.consistency != "stop":
+        return last.finished_at + delay
+    if last.holds and last.started_at > volume.backup_due:
+        return 0  # a retry has already interrupted the service
+    at = last.finished_at + (max(delay, STOP_RETRY_DELAY) if last.holds else delay)
+    return at if max(at, now) <= volume.backup_due + STOP_RETRY_WINDOW else 0
 
 
 def get_error(volume: ManagedVolume) -> str:

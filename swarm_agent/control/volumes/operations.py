@@ -25,6 +25,7 @@ STEPS = {
     "failover": ("stop", "activate"),
     "backup": ("check", "stop", "seal", "backup", "forget"),
     "restore": ("fetch", "image", "stop", "seal", "activate"),
+    "rekey": ("rekey",),
     "prune": ("prune",),
     "remove": ("prune",),
 }
@@ -109,7 +110,7 @@ def _compute_deadline(operation: VolumeOperation, now: int) -> int:
 
 def may_replicate(volume: ManagedVolume, node_id: str) -> bool:
     operation = volume.operation
-    if operation is None or operation.kind == "backup":
+    if operation is None or operation.kind in ("backup", "rekey"):
         return True
     return operation.kind in ("move", "restore") and not operation.holds and operation.target != node_id
 

@@ -16,7 +16,7 @@ from swarm_agent.control.volumes import claims, managed, operations
 from swarm_agent.control.volumes.policies import VolumePolicyPass
 from swarm_agent.objects import volume_options
 from swarm_agent.objects.enums import TaskState
-from swarm_agent.objects.records import Node, Service, VolumeClaim
+from swarm_agent.objects.records import Node, Secret, Service, VolumeClaim
 from swarm_agent.objects.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.objects.volumes import has_copy, list_mounts
 from swarm_agent.store import Change, Store
@@ -26,7 +26,7 @@ _GROUP = f"{KeyKind.MANAGED_VOLUME}/"  # one for all volumes: those of a task mu
 
 class ManagedVolumeController(Controller):
     kind = KeyKind.MANAGED_VOLUME
-    watches = (ManagedVolume, Node, Service, VolumeClaim)
+    watches = (ManagedVolume, Node, Secret, Service, VolumeClaim)
 
     def __init__(self, store: Store, memory: Memory) -> None:
         super().__init__(store, memory)
@@ -63,6 +63,9 @@ class ManagedVolumeController(Controller):
                 # a task may no longer be waiting for its volume to move
                 owners = dict.fromkeys(volume.owner for volume in self.store.volumes.all())
                 yield from (Key(KeyKind.DRAIN, node_id) for node_id in owners)
+        elif isinstance(row, Secret):
+            if self._labelled and old is not None and new is not None:  # a password may have changed
+                yield from self.everything()
         elif isinstance(row, VolumeClaim):
             if self.heeds_tasks:
                 yield Key(self.kind, row.volume)

@@ -192,13 +192,24 @@ class VolumePlanner:
         names = (other for user in managed.list_writers(self._view, name) for other in user.written)
         return [v for v in map(self._view.volumes.get, names) if v and managed.find_backup(self._view, v.id)]
 
-    def plan_backup(self, volume: ManagedVolume, *, force: bool = False) -> list[ManagedVolume]:
+    def _require_backup(self, volume: ManagedVolume) -> BackupPolicy:
         backup = managed.find_backup(self._view, volume.id)
         if backup is None:
             raise FailedPrecondition(
                 f"no service configures backups of volume {volume.id}: set the labels {PREFIX}backup.*"
             )
         check_secrets(self._view, backup)
+        return backup
+
+    def plan_rekey(self, volume: ManagedVolume, *, remove: bool = False) -> list[ManagedVolume]:
+        backup = self._require_backup(volume)
+        self._check_source(volume, "restic")
+        if self._usage.rows[volume.owner].feature_level < features.LEVEL_6:
+            raise FailedPrecondition(f"node {volume.hostname} is below feature level 6: upgrade it")
+        return [self._begin(volume, kind="rekey", target=volume.owner, backup=backup, forced=remove)]
+
+    def plan_backup(self, volume: ManagedVolume, *, force: bool = False) -> list[ManagedVolume]:
+        backup = self._require_backup(volume)
         if backup.consistency == "snapshot" and not volume.replicated:
             raise FailedPrecondition(f"volume {volume.id} is not in a btrfs pool yet: see swarmctl doctor")
         if backup.consistency == "dump" and not any(t.ready for t in managed.list_tasks(self._view, volume)):

@@ -9,12 +9,12 @@ from msgspec.structs import replace
 from swarm_agent.control.scheduler.feasibility import demand_of, static_refusal
 from swarm_agent.control.tasks import MINUTE, lost_node
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
-from swarm_agent.control.volumes import managed, operations
+from swarm_agent.control.volumes import backups, managed, operations
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.errors import UserError
 from swarm_agent.objects.timetable import Timetable
-from swarm_agent.objects.volume_options import VolumePolicy
+from swarm_agent.objects.volume_options import BackupPolicy, VolumePolicy
 from swarm_agent.objects.volume_records import ManagedVolume, VolumeOperation, VolumeStandby
 from swarm_agent.objects.volumes import is_shared
 
@@ -62,7 +62,14 @@ class VolumePolicyPass:
         owner = view.nodes.get(self._volume.owner)
         if not managed.is_ready(owner) and not lost_node(owner):
             return  # it is reconnecting
-        for part in (self._reattach, self._fail_over, self._evacuate, self._adopt, self._back_up):
+        for part in (
+            self._reattach,
+            self._fail_over,
+            self._evacuate,
+            self._adopt,
+            self._back_up,
+            self._rekey,
+        ):
             if self._volume.operation is None:
                 part()
         if self._volume.replicated and not managed.is_lost(view, self._volume):
@@ -94,7 +101,7 @@ class VolumePolicyPass:
                 tx.put(operations.finish(volume, refused, tx.now))
             return
         for member in changed:
-            tx.put(replace(member, backup_due=tx.now) if kind == "backup" else member)
+            tx.put(member)
 
     def _reattach(self) -> None:
         """``docker volume rm`` and ``prune`` leave the subvolume, so look for it once before giving it up."""
@@ -146,16 +153,32 @@ class VolumePolicyPass:
         elif not volume.backup_due:
             tx.put(replace(volume, backup_due=tx.now))
         elif self._is_due(Timetable.parse(backup.schedule, backup.timezone).after(volume.backup_due)):
-            starting = any(not task.ready for task in managed.list_tasks(tx.view, volume))
-            if (
-                any(other.operation for other in self._planner.list_backed_up(self._name))
-                or volume.lost_at
-                or (starting and backup.consistency == "dump")
-            ):
-                self._is_due(tx.now + RETRY)
-                return
-            tx.put(replace(volume, backup_due=tx.now))
+            if self._can_back_up(backup):
+                for member in self._planner.list_backed_up(self._name):
+                    tx.put(replace(member, backup_due=tx.now))
+                self._start("backup", self._planner.plan_backup)
+        elif (
+            (at := backups.find_retry_time(volume, backup, tx.now))
+            and self._is_due(at)
+            and self._can_back_up(backup)
+        ):
             self._start("backup", self._planner.plan_backup)
+
+    def _can_back_up(self, backup: BackupPolicy) -> bool:
+        """Whether nothing has to be waited for. Otherwise the volume is reconciled again shortly."""
+        tx, volume = self._tx, self._volume
+        starting = any(not task.ready for task in managed.list_tasks(tx.view, volume))
+        busy = any(other.operation for other in self._planner.list_backed_up(self._name))
+        if busy or volume.lost_at or (starting and backup.consistency == "dump"):
+            return self._is_due(tx.now + RETRY)
+        return True
+
+    def _rekey(self) -> None:
+        view, volume = self._tx.view, self._volume
+        backup = managed.find_backup(view, self._name)
+        at = backups.find_rekey_time(view, volume, backup) if backup and not volume.lost_at else 0
+        if at and self._is_due(at):
+            self._start("rekey", self._planner.plan_rekey)
 
     def _choose_standbys(self) -> None:
         """An unsuitable standby stays until enough suitable ones have a snapshot."""

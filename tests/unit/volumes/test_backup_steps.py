@@ -1,11 +1,13 @@
 """The steps of a backup, with restic 0.14 and 0.18 and an S3 server that refuses, stalls and fails."""
 
 import asyncio
+import os
 
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.objects.volume_options import BackupPolicy
+from swarm_agent.control.volumes.backups import DAMAGED
+from swarm_agent.objects.volume_options import SECOND, BackupPolicy
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.volumes import backup_steps, restic
 from swarm_agent.volumes.processes import VolumeError
@@ -111,3 +113,60 @@ def test_old_restic_is_rejected(node, tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     with pytest.raises(VolumeError, match=r"restic 0\.12 is too old"):
         node.run("check")
+
+
+def test_new_password_is_added_and_the_old_one_removed_on_request(node):
+    node.run("check")
+    saved = [node.run("backup").backups[0].id]
+    new = {"password": b"new\n", "former_passwords": (b"never used", b"", node.step.password)}
+    assert node.list_ids(**new) == saved
+    node.run("rekey", **new)
+    node.run("rekey", **new)
+    assert sum(key.startswith("db/keys/") for key in node.s3.objects) == 2
+    assert node.list_ids(password=b"new") == node.list_ids() == saved
+
+    node.run("rekey", remove_keys=True, **new)
+    assert node.list_ids(password=b"new") == saved
+    with pytest.raises(VolumeError, match=r"wrong password .* version of secret password"):
+        node.list_ids()
+
+
+def test_old_key_stays_if_the_new_one_cannot_be_stored(node):
+    node.run("check")
+    node.s3.fault = lambda method, key: "AccessDenied" if method == "PUT" and "/keys/" in key else None
+    node.policy = replace(node.policy, timeout=10 * SECOND)
+    with pytest.raises(VolumeError):
+        node.run("rekey", password=b"new", former_passwords=(node.step.password,), remove_keys=True)
+    assert node.list_ids() == []
+
+
+def test_damaged_repository_is_reported_and_not_pruned(node):
+    node.policy = replace(node.policy, keep=(("last", 1),))
+    node.run("check")
+    node.run("backup")
+    assert node.run("forget", check_number=53).check_number == 53
+    node.run("backup")
+    packs = [key for key in node.s3.objects if key.startswith("db/data/")]
+    del node.s3.objects[min(packs, key=lambda key: len(node.s3.objects[key]))]
+    with pytest.raises(VolumeError, match=f"the backup was stored, .*{DAMAGED}"):
+        node.run("forget", check_number=54)
+    assert len(node.list_ids()) == 2
+
+
+@pytest.mark.parametrize("fault", [fake_s3.STALL, "SlowDown"])
+def test_unresponsive_target_ends_a_stop_backup(node, fault, monkeypatch):
+    node.run("check")
+    (node.data / "rows").write_bytes(os.urandom(1_000_000))
+    node.s3.fault = lambda method, key: fault if key.startswith("db/data/") else None
+    monkeypatch.setattr(restic, "STALL_TIMEOUT_S", 4)
+    with pytest.raises(VolumeError, match="has accepted no data for 4 s"):
+        node.run("backup")
+    assert node.list_ids() == []
+
+
+def test_slow_upload_is_no_stall(node, monkeypatch):
+    node.run("check")
+    (node.data / "rows").write_bytes(os.urandom(15_000_000))
+    node.s3.rate = 1_000_000
+    monkeypatch.setattr(restic, "STALL_TIMEOUT_S", 8)
+    assert node.run("backup").backups

@@ -343,9 +343,14 @@ _KEYS: dict[str, tuple[str, Callable[[str], Any]]] = {
     "secrets": ("secrets", _word("pin", "track")),
     "configs": ("configs", _word("pin", "track")),
 }
+SERVICE_LABELS = tuple(PREFIX + key for key in _KEYS)
 
 
 def _unknown(key: str) -> str:
+    if PREFIX + key in SWARM_LABELS:
+        return "it is a label of the swarm, not of services"
+    if key == "maintenance":
+        return "it is a label of nodes, not of services"
     if "socket" in key:
         return f"no such option; did you mean {SOCKET_LABEL}"
     close = difflib.get_close_matches(key, _KEYS, n=1)

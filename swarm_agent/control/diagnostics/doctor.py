@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 
 from swarm_agent.control import allocator, subnets
 from swarm_agent.control.admission import ingress_holders
-from swarm_agent.control.diagnostics import managed_volumes, volumes
+from swarm_agent.control.diagnostics import labels, managed_volumes, volumes
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import lost_node
@@ -61,7 +61,9 @@ def findings(
         yield from volumes.find_moves(view, service)
         yield from managed_volumes.find_problems(view, service, now)
         yield from volumes.find_ignored_options(view, service)
+        yield from labels.find_in_service(service)
         yield None
+    yield from labels.find_in_other_objects(view)
 
 
 def name(node: Node) -> str:

@@ -266,6 +266,7 @@ CODES: Final[dict[str, Code]] = {
     "VOLUME_BACKUP_OVERDUE": Code(
         "a restore would lose more data than the schedule allows", "swarmctl volume backup {name}"
     ),
+    "LABEL_IGNORED": Code("the option that it stands for is not in force", "set {label} on {place} instead"),
     "VOLUME_OPTIONS_DIFFER": Code(
         "Docker applies a volume's driver and options only when it creates the volume",
         "use a new volume name, or back up the data and run docker volume rm {name} on each of those nodes",

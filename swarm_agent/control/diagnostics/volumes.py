@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from swarm_agent.control.diagnostics import labels
 from swarm_agent.control.diagnostics.findings import Finding, finding
-from swarm_agent.control.volumes import claims
+from swarm_agent.control.volumes import backups, claims
 from swarm_agent.objects import defaults, volumes
 from swarm_agent.objects.constraints import node_matches
 from swarm_agent.objects.records import Node, Service, Task, VolumeCopy
@@ -98,9 +99,13 @@ def _defines_volume(mount: Mount) -> bool:
 
 
 def list_warnings(view: View, service: Service) -> list[str]:
-    """Both kinds of findings with their remedies, for ``why`` and the response to a deployment."""
-    found = (*find_moves(view, service), *find_ignored_options(view, service))
-    return [f"{one.what}; {one.do}" for one in found]
+    """Warnings about volumes and labels, with their remedies, for ``why`` and a deployment."""
+    found = (
+        *find_moves(view, service),
+        *find_ignored_options(view, service),
+        *labels.find_in_service(service),
+    )
+    return [f"{one.what}; {one.do}" for one in found] + backups.list_warnings(view, service)
 
 
 def format_task_warning(view: View, task: Task) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from swarm_agent.control.names import meant
-from swarm_agent.objects import features
+from swarm_agent.objects import defaults, features
 from swarm_agent.objects.options import options
 from swarm_agent.objects.records import Content, Service
 from swarm_agent.objects.specs import Mount
@@ -24,6 +24,7 @@ STOP_RETRY_DELAY = 10 * MINUTE
 STOP_RETRY_WINDOW = 2 * HOUR  # the schedule also states when the service may be stopped
 REKEY_RETRY = 10 * MINUTE
 FORMER_PASSWORDS = 20
+_SHELL_OPERATORS = ("|", "||", "&&", ">", ">>", "<", "2>&1")
 DAMAGED = " is damaged: "  # in the error of ``forget``
 
 
@@ -61,6 +62,32 @@ def find_problem(view: View, service: Service, backup: BackupPolicy, written: Ma
     if backup.command and sum(is_selected(service, backup.volumes, *item) for item in written.items()) > 1:
         return f"a dump belongs to one volume: set backup.volumes to one of {', '.join(written)}"
     return ""
+
+
+def list_warnings(view: View, service: Service) -> list[str]:
+    """Describe what a service's backups leave out, and commands that will not work as written."""
+    backup = resolve_policy(view, service)
+    if backup is None:
+        return []
+    warnings = [
+        f"backups leave out the bind mount {mount.source}: if it holds data, turn it into a named volume "
+        "(docs/volumes.md), and otherwise mount it read-only"
+        for mount in defaults.container(service.spec.task_template).mounts or ()
+        if (mount.type or "bind") == "bind"
+        and not mount.read_only
+        and not (mount.source or "").endswith(".sock")
+    ]
+    for key, command in (("command", backup.command), ("restore-command", backup.restore_command)):
+        if operator := next((word for word in command if word in _SHELL_OPERATORS), ""):
+            warnings.append(
+                f"{PREFIX}backup.{key} runs without a shell, so {operator} is an argument: "
+                "write bash -o pipefail -c '...'"
+            )
+    if backup.command and not backup.restore_command:
+        warnings.append(
+            f"swarmctl volume restore cannot load these dumps without {PREFIX}backup.restore-command"
+        )
+    return warnings
 
 
 def has_level_6(view: View) -> bool:

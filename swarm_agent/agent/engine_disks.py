@@ -36,13 +36,27 @@ def list_directories(info: Mapping[str, Any], config: Path = CONTAINERD_CONFIG) 
     return [root, CONTAINERD_ROOT]
 
 
-def read_statistics(directories: Iterable[Path]) -> DiskStatistics:
+def read_statistics(directories: Iterable[Path], root: Path = Path("/")) -> DiskStatistics:
     """Return the statistics of those directories that exist."""
     found = {}
     for directory in directories:
         with contextlib.suppress(OSError):
-            found[directory] = os.statvfs(directory)
+            found[directory] = status = os.statvfs(directory)
+            if _has_aborted(directory, root):
+                flags = status.f_flag | os.ST_RDONLY
+                found[directory] = os.statvfs_result((*status[:8], flags, status.f_namemax))
     return found
+
+
+def _has_aborted(directory: Path, root: Path) -> bool:
+    """Whether ext4 refuses writes after an error, which statvfs does not show on recent kernels.
+
+    Raises OSError for other file systems.
+    """
+    device = directory.stat().st_dev
+    name = (root / f"sys/dev/block/{os.major(device)}:{os.minor(device)}").readlink().name
+    options = (root / "proc/fs/ext4" / name / "options").read_text().split()
+    return "emergency_ro" in options or "shutdown" in options
 
 
 def find_pressure(disks: DiskStatistics, *, raised: bool = False, write_failed: bool = False) -> str:

@@ -33,7 +33,7 @@ class Fault:
     prepare: Step = ""  # before the services exist
     conditions: dict[str, str] | None = None  # the node has one of them, with its finding; empty: it has none
     finding: str = ""  # one that belongs to no condition
-    down: bool = False  # the node is marked down
+    down: bool | None = False  # the node is marked down
     stays: bool | None = True  # the host's running stateless task is kept, not replaced
     takes_tasks: bool | None = False  # new tasks run on the host
     resolves: bool = True  # the host's tasks still resolve service names
@@ -201,6 +201,7 @@ FAULTS = (
         ENGINE_28,
         "mount -o remount,abort /var/lib/docker",  # as after an I/O error
         FaultLab.reboot,
+        down=None,
         conditions=ENGINE_DISK,
     ),
     Fault(
@@ -236,12 +237,15 @@ FAULTS = (
     ),
     # The agent
     Fault("agent_frozen", WORKER, **freeze("swarm-agent"), down=True, stays=False, takes_tasks=None),
-    Fault("agent_out_of_files", WORKER, **limit_files("swarm-agent"), stays=None, takes_tasks=None),
+    Fault(
+        "agent_out_of_files", WORKER, **limit_files("swarm-agent"), down=None, stays=None, takes_tasks=None
+    ),
     Fault(
         "agent_restarted_without_engine",
         ENGINE_28,
         f"systemctl mask --runtime docker docker.socket; {STOP_ENGINE}; systemctl restart swarm-agent",
         f"systemctl unmask --runtime docker docker.socket; {START_ENGINE}",
+        down=None,
         conditions=UNAVAILABLE,
         stays=False,
     ),
@@ -263,8 +267,9 @@ FAULTS = (
         WORKER,
         set_address("$NEW_ADDRESS"),
         set_address("$ADDRESS"),
+        down=None,
         conditions={},
-        stays=None,  # it may be marked down before it reconnects
+        stays=None,
         takes_tasks=True,
     ),
     Fault(
@@ -273,6 +278,7 @@ FAULTS = (
         set_address("$NEW_ADDRESS"),
         f"{set_address('$ADDRESS')}; {configure('/^follow_address/d')}",
         prepare=configure("1a follow_address = false"),
+        down=None,
         conditions=ADDRESS_LOST,
         stays=False,
         resolves=False,

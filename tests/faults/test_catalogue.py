@@ -32,6 +32,7 @@ def lab():
             lab.hosts.down()
             lab.install()
         lab.read_node_ids()
+        lab.remove_services()  # of an interrupted run
         yield lab
     finally:
         if not keep:
@@ -59,6 +60,7 @@ class Trial:
         self.requests = []
         self.tasks = {}  # service -> id of its first task on the faulty host
         self.pids = {}
+        self.earlier_findings = set()  # a failed test may leave some
 
     def apply(self, step):
         if callable(step):
@@ -79,9 +81,10 @@ class Trial:
 
     def run(self):
         lab, fault = self.lab, self.fault
+        self.earlier_findings = lab.list_findings()
         self.apply(fault.prepare)
         # With the default affinity, the task of a node that is down starts on a new volume by design.
-        lab.deploy(fault.host, "require" if fault.down else "prefer")
+        lab.deploy(fault.host, "prefer" if fault.down is False else "require")
         for task_id, process in lab.find_processes().items():
             if process.host == fault.host:
                 self.tasks[process.service] = task_id
@@ -262,7 +265,8 @@ class Trial:
 
         def has_no_findings():
             # The doctor lists what the agent has repaired for some time.
-            if left := {found for found in lab.list_findings() if not found[0].endswith("_CHANGED")}:
+            found = lab.list_findings() - self.earlier_findings
+            if left := {(code, node) for code, node in found if not code.endswith("_CHANGED")}:
                 raise Failure(str(left))
             return True
 

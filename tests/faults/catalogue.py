@@ -17,6 +17,7 @@ ENGINE_DISK = {"EngineDiskPressure": "ENGINE_DISK_FULL"}
 STATE_DISK = {"StateDiskPressure": "NODE_FULL"}
 ADDRESS_LOST = {"AddressLost": "ADDRESS_LOST"}
 UNREACHABLE = {"ManagerUnreachable": "MANAGER_UNREACHABLE"}
+NETWORK = {"NetworkUnavailable": "NAMES_AWAY"}
 DUPLICATE = {"DuplicateIdentity": "NODE_DUPLICATED"}
 
 Step = str | Callable[[FaultLab, int], object]
@@ -32,7 +33,6 @@ class Fault:
     repair: Step
     prepare: Step = ""  # before the services exist
     conditions: dict[str, str] | None = None  # the node has one of them, with its finding; empty: it has none
-    finding: str = ""  # one that belongs to no condition
     down: bool | None = False  # the node is marked down
     stays: bool | None = True  # the host's running stateless task is kept, not replaced
     takes_tasks: bool | None = False  # new tasks run on the host
@@ -254,12 +254,12 @@ FAULTS = (
         ENGINE_20,
         "systemctl stop swarm-agent-net",
         "systemctl start swarm-agent-net",
-        finding="NAMES_AWAY",
+        conditions=NETWORK,
         stays=None,
         resolves=False,
     ),
     Fault(
-        "netd_frozen", ENGINE_26, **freeze("swarm-agent-net"), stays=None, takes_tasks=None, resolves=False
+        "netd_frozen", ENGINE_26, **freeze("swarm-agent-net"), conditions=NETWORK, stays=None, resolves=False
     ),
     # Identity
     Fault(

@@ -220,12 +220,10 @@ class Trial:
 
     def check_reports(self):
         lab, fault = self.lab, self.fault
-        codes = {fault.finding} - {""}
         if fault.down:
             self.expect(lambda: lab.read_status(fault.host)["State"] == "down", "the node to be down")
-        if not fault.brief:
-            codes |= {fault.conditions[found] for found in self.check_condition() or ()}
-        if codes:
+        if not fault.brief and (types := self.check_condition()):
+            codes = {fault.conditions[one] for one in types}
             wanted = {(code, lab.hosts.name(fault.host)) for code in codes}
             self.expect(lambda: wanted <= lab.list_findings(), f"the findings {codes}")
 

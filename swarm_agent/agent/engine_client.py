@@ -22,6 +22,7 @@ from swarm_agent.http.client import EngineConnection, EngineUnreachable
 from swarm_agent.objects.errors import UNDECODABLE, SwarmError
 
 Headers = Sequence[tuple[bytes, bytes]]
+OWN_CONNECTION = {"Connection": "close"}  # headers of a call that must not reuse a connection
 _IDLE_CONNECTIONS = 8
 _AROUND = b" \t\r\x1e"  # what may surround a JSON object on its line
 _VERSION_REJECTED = re.compile(r"client version \S+ is too (old|new)")
@@ -227,7 +228,7 @@ class EngineClient:
 
     async def _exchange(self, method: str, target: str, body: Any, headers: Mapping[str, str]) -> Answer:
         while True:
-            idle = self._take_idle()
+            idle = None if headers == OWN_CONNECTION else self._take_idle()
             fresh = idle is None
             connection = idle or await self._connect()
             done = False

@@ -16,7 +16,7 @@ from typing import Any
 from swarm_agent import slowness, ticks
 from swarm_agent.agent import engine_disks, engine_probe
 from swarm_agent.agent.conditions import LocalConditions
-from swarm_agent.agent.engine_client import Engine, EngineError
+from swarm_agent.agent.engine_client import OWN_CONNECTION, Engine, EngineError
 from swarm_agent.agent.engine_disks import DiskStatistics
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.objects.conditions import (
@@ -167,14 +167,14 @@ class EngineHealth:
                         await self._suspected.wait()
 
     async def _check_response(self, *, thorough: bool) -> None:
-        """Only ``/info`` needs containerd to respond."""
+        """Only ``/info`` needs containerd to respond. An open connection would hide a deleted socket."""
         began, error = _now(), ""
         try:
             async with asyncio.timeout(RESPONSE_S * slowness.get_load_factor()):
                 if thorough:
-                    self._info = await self._engine.call("GET", "/info")
+                    self._info = await self._engine.call("GET", "/info", headers=OWN_CONNECTION)
                 else:
-                    await self._engine.call("GET", "/_ping")
+                    await self._engine.call("GET", "/_ping", headers=OWN_CONNECTION)
         except TimeoutError:
             if self._succeeded_at < began:
                 error = NO_RESPONSE

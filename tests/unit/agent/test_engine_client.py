@@ -9,7 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.agent.engine_client import ApiVersions, EngineClient, EngineError, json_lines, parse_version
+from swarm_agent.agent.engine_client import (
+    OWN_CONNECTION,
+    ApiVersions,
+    EngineClient,
+    EngineError,
+    json_lines,
+    parse_version,
+)
 from swarm_agent.http.client import EngineUnreachable
 from tests.lib.fake_engine import FakeEngine
 from tests.unit.api.engine_double import Call, EngineDouble, engine_double
@@ -43,6 +50,18 @@ def test_connections_are_used_again(tmp_path: Path) -> None:
         assert double.asked() == ["POST /v1.41/x?q=a+b"] * 3
         assert double.connections == 1
         assert [c.target for c in double.calls].count("/version") == 1
+
+    play(tmp_path, story)
+
+
+def test_own_connection_reveals_a_deleted_socket(tmp_path: Path) -> None:
+    async def story(double: EngineDouble, client: EngineClient) -> None:
+        double.answers["/x"] = lambda call: call.whole(b"1")
+        assert await client.call("GET", "/x", headers=OWN_CONNECTION) == 1
+        (tmp_path / "engine.sock").unlink()
+        assert await client.call("GET", "/x") == 1
+        with pytest.raises(EngineUnreachable, match="No such file"):
+            await client.call("GET", "/x", headers=OWN_CONNECTION)
 
     play(tmp_path, story)
 

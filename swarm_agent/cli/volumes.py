@@ -25,6 +25,8 @@ _STEPS = {
     "seal": "checking for other writers",
     "sync": "copying the rest and verifying",
     "activate": "activating",
+    "start": "waiting for the task",
+    "return": "returning to the source",
     "backup": "backing up",
     "forget": "applying the retention policy",
     "rekey": "updating the repository's keys",

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from swarm_agent.control.volumes import backups, managed, operations
 from swarm_agent.control.volumes.claims import sketch_task
 from swarm_agent.control.volumes.planning import read_secret
+from swarm_agent.control.volumes.steps import get_rule
 from swarm_agent.dispatcher import assignments, claims
 from swarm_agent.dispatcher.node_session import NodeSession
 from swarm_agent.objects import defaults, features
@@ -21,6 +22,8 @@ from swarm_agent.rpc.messages import VolumeSteps
 from swarm_agent.store import ApplyResult, Change, Group, Put, Store
 
 log = logging.getLogger(__name__)
+
+RENEWAL_S = 600.0  # how often a transfer that makes progress postpones its deadline
 
 
 def add_credentials(store: Store, step: VolumeStep, backup: BackupPolicy) -> VolumeStep:
@@ -34,9 +37,9 @@ def list_steps(store: Store, node_id: str) -> Iterator[VolumeStep]:
     for volume in store.volumes.all():
         for operation in volume.operations:
             name = operation.steps[0]
-            if operation.done or operation.error or name == "stop":
+            if operation.done or operation.error or get_rule(operation).executor == "leader":
                 continue
-            serves = name in operations.TRANSFERS and node_id == volume.owner
+            serves = name in operations.TRANSFERS and node_id == volume.owner != operation.target
             if serves or node_id == operations.get_executor(volume, operation):
                 yield _build_step(store, volume, operation, serves=serves)
 
@@ -63,6 +66,8 @@ def _build_step(
         backup_id=operation.backup_id,
         backup_of=operation.backup_of,
     )
+    if name in operations.TRANSFERS and operation.kind == "adopt":
+        return replace(step, action="stage", final=name == "sync")
     if name in operations.TRANSFERS:
         peer_id = operation.target if serves else volume.owner
         peer = store.nodes.get(peer_id)
@@ -100,6 +105,10 @@ def _find_container(store: Store, volume: ManagedVolume) -> str:
     return next((task.status.container.container_id for task in running if task.status.container), "")
 
 
+def _list_step_ids(volume: ManagedVolume | None) -> set[str]:
+    return {operations.make_step_id(volume, o) for o in volume.operations} if volume else set()
+
+
 class VolumeDispatcher:
     """Lives for one term of leadership."""
 
@@ -113,6 +122,7 @@ class VolumeDispatcher:
         self._propose = propose
         self._sessions = sessions
         self._queries: dict[str, tuple[str, VolumeStep, asyncio.Future[VolumeReport]]] = {}
+        self._renewals: dict[str, tuple[float, int]] = {}  # by step: the last one's time and bytes
         self.progress: dict[str, VolumeReport] = {}  # by volume
 
     def apply(self, change: Change) -> None:
@@ -120,6 +130,8 @@ class VolumeDispatcher:
             for operation in volume.operations:
                 self._wake(volume.owner)
                 self._wake(operation.target)
+        for step_id in _list_step_ids(change.old) - _list_step_ids(change.new):
+            self._renewals.pop(step_id, None)
         old, new = change.old and change.old.operation, change.new and change.new.operation
         if old and (not new or new.steps != old.steps):
             self.progress.pop(change.row.id, None)
@@ -159,11 +171,24 @@ class VolumeDispatcher:
                     self.progress[step.volume] = VolumeReport(
                         id=step.id, transferred=raw.transferred, total=raw.total
                     )
+                await self._renew(step, raw.transferred)
             elif query := self._queries.get(step.id):
                 if not query[2].done():
                     query[2].set_result(report)
             else:
                 await self._store_result(step.volume, session.node_id, report)
+
+    async def _renew(self, step: VolumeStep, transferred: int) -> None:
+        volume, now = self._store.volumes.get(step.volume), asyncio.get_running_loop().time()
+        if volume is None or step.id not in _list_step_ids(volume):
+            return
+        since, before = self._renewals.setdefault(step.id, (now, transferred))
+        if now < since + RENEWAL_S or transferred == before:
+            return
+        changed = operations.postpone(volume, step.id, int((now - since) * defaults.SECOND))
+        write = Group(f"volume/{volume.id}", (Put(changed, volume.version),))
+        if changed != volume and (await self._propose((write,))).accepted[0] and step.id in self._renewals:
+            self._renewals[step.id] = (now, transferred)
 
     async def _store_result(self, name: str, node_id: str, report: VolumeReport) -> None:
         while volume := self._store.volumes.get(name):

@@ -78,6 +78,7 @@ LEVELS: dict[int, Level] = {
             "whether a revision that depends on a job has run",
             "retrying the waiting tasks of a service",
             "histories, checks and password changes of volume backups",
+            "volume moves that wait for their task, and copies into the pool while the task runs",
         ),
     ),
 }

@@ -66,7 +66,9 @@ class VolumeOperation(_Part, frozen=True, kw_only=True):
     backup_of: str = ""  # restore: the volume's name in the repository
     loss: int = 0  # failover: the period whose writes may be missing
     size: int = 0  # bytes in the first pass
-    deadline: int = 0  # of the current step; 0: none
+    source: str = ""  # move: the node to return to if the task cannot start (feature level 6)
+    failures: int = 0  # of the attempts just before this one (feature level 6)
+    deadline: int = 0  # of the current step; 0 in records of earlier releases
     started_at: int = 0
     finished_at: int = 0
 

@@ -15,12 +15,15 @@ either side, so it must be idempotent. Success is reported only once the result 
     ``snapshot`` into the pool. ``final``: the writer has stopped; compare content.
 ``seal``
     Fail if any running container can write to the volume. A missing volume is no error.
+``stage``
+    Copy the Docker volume into the staging directory of this node's pool (feature level 6). ``final``: as
+    for ``pull``.
 ``activate``
     Make the staged data, or else a writable clone of ``snapshot``, the Docker volume. After an error the
-    previous volume is unchanged.
+    previous volume is unchanged; once it has been touched, the node retries until it succeeds.
 ``adopt``
-    Turn the Docker volume into a subvolume of the pool; create an empty one if there is none. After an error
-    the previous volume is unchanged.
+    Turn the Docker volume into a subvolume of the pool, with the staged data if there is any; create an empty
+    one if there is no volume. Errors are as for ``activate``.
 ``reattach``
     Recreate the Docker volume of a subvolume; fail if there is no subvolume.
 ``prune``

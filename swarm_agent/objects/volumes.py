@@ -8,13 +8,15 @@ from hashlib import blake2b
 
 from swarm_agent.objects import defaults, templates
 from swarm_agent.objects.gotemplate import TemplateError, expand
-from swarm_agent.objects.records import Node, Task, VolumeDetails
+from swarm_agent.objects.records import Node, Service, Task, VolumeDetails
 from swarm_agent.objects.specs import Mount, NodeSpec, TaskTemplate
 
 MAINTENANCE_LABEL = "swarm-agent.maintenance"
 """Node label. While it is "true", tasks whose data is on the node wait for it instead of moving."""
 VOLUME_MOVED = "volume-moved"
 """Code of the reason of a task that runs on an empty or older copy."""
+TEMPLATED = "{{"
+"""Index key of the services whose volume names depend on the task."""
 
 # tmpfs is not shared, but has no data to leave behind either
 _SHARED_TYPES = frozenset(
@@ -60,6 +62,12 @@ def is_shared(node: Node | None, name: str, mount: Mount | None = None) -> bool:
 def list_mounts(template: TaskTemplate) -> list[Mount]:
     """The mounts of named volumes."""
     return [m for m in defaults.container(template).mounts or () if m.type == "volume" and m.source]
+
+
+def list_volume_keys(service: Service) -> set[str]:
+    """The index keys of a service: the names of its volumes."""
+    sources = (mount.source or "" for mount in list_mounts(service.spec.task_template))
+    return {TEMPLATED if TEMPLATED in source else source for source in sources}
 
 
 def resolve_mounts(template: TaskTemplate, task: Task) -> dict[str, Mount]:

@@ -26,6 +26,7 @@ from swarm_agent.objects.records import (
     VolumeClaim,
 )
 from swarm_agent.objects.volume_records import ManagedVolume
+from swarm_agent.objects.volumes import list_volume_keys
 
 _RUNNING, _COMPLETE = TaskState.RUNNING, TaskState.COMPLETE
 R = TypeVar("R", bound=Record)
@@ -59,7 +60,7 @@ INDEXES: dict[type[Record], dict[str, KeyOf]] = {
 }
 
 MULTI_INDEXES: dict[type[Record], dict[str, KeysOf]] = {
-    Service: {"port": published_ports},
+    Service: {"port": published_ports, "volume": list_volume_keys},
     Node: {"held-port": lambda n: {(p.protocol, p.number) for p in n.description.held_ports}},
 }
 """Indexes in which a row can have any number of keys."""

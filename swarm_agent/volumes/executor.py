@@ -61,6 +61,9 @@ class VolumeExecutor:
             case "pull":
                 async with storage.lock(step.volume):
                     await transfers.pull(step, storage, self._identity, progress)
+            case "stage":
+                async with storage.lock(step.volume):
+                    await storage.stage_adoption(step, progress)
             case "prune":
                 await self._change(step)
             case "fetch":

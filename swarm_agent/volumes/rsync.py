@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from swarm_agent.volumes import files
@@ -26,7 +26,8 @@ for name in usr bin lib lib64; do
 done
 mount -o "bind,nodev,$2" "$1" data
 mount -t proc -o ro,subset=pid proc proc
-mknod dev/null c 1 3
+touch dev/null
+mount -o bind /dev/null dev/null
 printf %s "$CONFIG" >rsyncd.conf
 shift 2
 exec unshare --root . "$@"
@@ -65,29 +66,40 @@ async def send(path: Path, stream: int) -> None:
 
 async def receive(path: Path, stream: int, *, final: bool, progress: Callable[[int], None]) -> None:
     """Make ``path`` a durable copy. A ``final`` pass compares content, and fails if it misses any file."""
+    arguments = ("--blocking-io", "--rsh", _REMOTE_SHELL, "source::volume/", "/data/")
+    prefix = (*_confine(path, "rw"), *_KEEP_CONNECTION)
+    await _run_pass(arguments, prefix, stream, path, final=final, progress=progress)
 
+
+async def copy(source: Path, target: Path, *, final: bool, progress: Callable[[int], None]) -> None:
+    """As :func:`receive`, from a directory on this host."""
+    await _run_pass((f"{source}/", f"{target}/"), ISOLATED, None, target, final=final, progress=progress)
+
+
+async def _run_pass(
+    arguments: Sequence[str],
+    prefix: Sequence[str | Path],
+    stdin: int | None,
+    target: Path,
+    *,
+    final: bool,
+    progress: Callable[[int], None],
+) -> None:
     def report(line: str) -> None:
         if (count := line.strip().partition(" ")[0]).isdigit():
             progress(int(count))
 
     if final:
-        await _drop_extra_links(path)
+        await _drop_extra_links(target)
     options = [*OPTIONS, *["--checksum"] * final, "--info=progress2", "--no-human-readable"]
-    async with files.guard_disk(path):
+    async with files.guard_disk(target):
         await run(
-            ["rsync", *options, "--blocking-io", "--rsh", _REMOTE_SHELL, "source::volume/", "/data/"],
-            prefix=(*_confine(path, "rw"), *_KEEP_CONNECTION),
-            stdin=stream,
+            ["rsync", *options, *arguments],
+            prefix=prefix,
+            stdin=stdin,
             on_line=report,
             accept=(0,) if final else (0, *_CHANGED_MEANWHILE),
         )
-
-
-async def copy(source: Path, target: Path) -> None:
-    """Copy a directory that nothing writes into an empty one on this host."""
-    files.check_space(target, await files.measure(source))
-    async with files.guard_disk(target):
-        await run(["rsync", *OPTIONS, f"{source}/", f"{target}/"], prefix=ISOLATED)
 
 
 async def _drop_extra_links(path: Path) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from pathlib import Path
 
 import msgspec
@@ -130,7 +130,8 @@ class VolumeStorage:
             reject_users(
                 volume, [u for u in await self.volumes.list_users(volume) if not u.is_task], "remove"
             )
-            files.check_space(pool.folder, await files.measure(await self.locate(name)))
+            staged = await files.measure(pool.staging) if pool.staging.exists() else 0
+            files.check_space(pool.folder, await files.measure(await self.locate(name)) - staged)
         return volume
 
     @contextlib.asynccontextmanager
@@ -205,27 +206,40 @@ class VolumeStorage:
             self._install(name, _Installation(step.operation_id, step.replicated, keep_as))
         )
 
-    async def adopt(self, step: VolumeStep) -> None:
+    async def stage_adoption(self, step: VolumeStep, progress: Callable[[int, int], None]) -> None:
+        """Copy a plain volume into the pool's staging subvolume. Only a final pass can be activated."""
         name = step.volume
-        await self._discard_staging(name)
-        volume = await self.check_adoptable(name)
-        pool = self.open_pool(name)
-        if volume.in_pool if volume else pool.live.exists():  # docker volume rm leaves the subvolume
-            await self.prepare_start(name)
+        volume, pool = await self.get(name), self.open_pool(name)
+        if volume.in_pool:
             return
         if pool.live.exists():
             raise VolumeError(
                 f"volume {name} exists both as a plain volume and as {pool.live}: remove the one you do not "
                 "need, with docker volume rm or btrfs subvolume delete"
             )
-        existing = "keep" if step.existing == "keep" else "replace"
-        step = msgspec.structs.replace(step, replicated=True, existing=existing)
-        async with self.stage(step, empty=False) as path:
-            if volume is not None:
-                await self.remember_labels(name, volume.labels)
+        source = await self.locate(name)
+        size = 0 if step.final else await files.measure(source)
+        progress(0, size)
+        async with self.stage(_as_pooled(step), empty=False, complete=step.final) as path:
+            await self.remember_labels(name, volume.labels)
+            if step.final:
                 await self.volumes.release(volume)
-                await rsync.copy(await self.locate(name), path)
-        await self.activate(step)
+            await rsync.copy(source, path, final=step.final, progress=lambda count: progress(count, size))
+
+    async def adopt(self, step: VolumeStep) -> None:
+        name = step.volume
+        volume, pool = await self.volumes.find(name), self.open_pool(name)
+        if volume.in_pool if volume else pool.live.exists():  # docker volume rm leaves the subvolume
+            await self.prepare_start(name)
+            return
+        if self._read(name).staged != step.operation_id:  # a new volume, or a swarm below feature level 6
+            await self._discard_staging(name)
+            if await self.check_adoptable(name):
+                await self.stage_adoption(msgspec.structs.replace(step, final=True), lambda *_: None)
+            else:
+                async with self.stage(_as_pooled(step), empty=False):
+                    pass
+        await self.activate(_as_pooled(step))
 
     async def prepare_start(self, name: str) -> None:
         """Make the owner's copy writable. Fail if it is missing: the engine would create an empty one."""
@@ -369,6 +383,11 @@ def check_plain(volume: EngineVolume) -> None:
         raise VolumeError(
             f"volume {volume.name} has a driver or driver_opts, so it cannot be moved, replicated or replaced"
         )
+
+
+def _as_pooled(step: VolumeStep) -> VolumeStep:
+    existing = "keep" if step.existing == "keep" else "replace"
+    return msgspec.structs.replace(step, replicated=True, existing=existing)
 
 
 def _must_recreate(volume: EngineVolume, replicated: bool) -> bool:

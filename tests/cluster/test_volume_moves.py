@@ -210,7 +210,7 @@ def test_no_acknowledged_row_is_lost_in_interrupted_moves(shop):
         print(
             f"{role} killed at {step}: {error or 'moved'}; {len(shop.list_acknowledged())} rows", flush=True
         )
-        assert after == ([source, target] if error else [target, source])
+        assert after == ([source, target] if error and "stays there" not in error else [target, source])
         source, target = after
     assert "complete" in shop.ctl("volume", "move", "shop_data", shop.ids[target])
     assert shop.verify() == [target, source]

@@ -57,6 +57,8 @@ class SimStorage:
                 await asyncio.sleep(STEP_S)  # it can be interrupted after it took effect
             case "reattach":
                 raise SwarmError("the subvolume is gone")
+            case "stage":
+                self.staged[name] = list(self.read(name))
             case "adopt":
                 self.host.engine._make_volume(name)
             case "prune":

@@ -310,7 +310,7 @@ async def interrupt(world, name, fault, seconds):
 def test_move_survives_a_fault_at_each_step(labels, victim, fault, seconds):
     async def scenario(world):
         await world.deploy(labels, managers=3 if victim == "leader" else 1)
-        for step in operations.STEPS["move"]:
+        for step in (*operations.STEPS["move"], "start"):
             names = {"source": world.owner, "target": world.other, "leader": world.cluster.leader().name}
             await world.request("move", Node=world.other)
             await world.reach(step)
@@ -318,7 +318,8 @@ def test_move_survives_a_fault_at_each_step(labels, victim, fault, seconds):
             await world.settle()
             await asyncio.sleep(5)
             await world.settle()
-            assert world.owner == names["source" if world.record.results["move"].error else "target"]
+            error = world.record.results["move"].error
+            assert world.owner == names["source" if error and "stays there" not in error else "target"]
             assert victim != "leader" or world.owner == names["target"]
         assert await world.run("move", Node=world.other) == ""
 

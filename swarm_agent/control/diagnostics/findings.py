@@ -239,6 +239,14 @@ CODES: Final[dict[str, Code]] = {
         "its task waits instead of starting without the data",
         "bring {node} back, or run the command that swarmctl why {service} shows",
     ),
+    "VOLUME_OPERATION_STUCK": Code(
+        "its task stays stopped, because it would start on partly replaced data",
+        "fix the engine or the disk of {node}; the step is retried until it succeeds",
+    ),
+    "VOLUME_READER_MISPLACED": Code(
+        "those tasks see an empty or older copy",
+        "let their services run on {node}, then restart them with docker service update --force",
+    ),
     "VOLUME_DRAIN_BLOCKED": Code(
         "its task keeps running on the drained node, and the move is retried",
         "fix the cause, then retry at once: swarmctl volume move {name} NODE",

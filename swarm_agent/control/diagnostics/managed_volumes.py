@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.tasks import MINUTE, lost_node
-from swarm_agent.control.volumes import backups, managed
+from swarm_agent.control.volumes import backups, managed, operations
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.records import Service
@@ -54,6 +54,8 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
     policy = managed.find_policy(view, volume.id) or VolumePolicy()
     name, move = f'volume "{volume.id}"', volume.results.get("move")
     yield from _list_backup_problems(view, volume, now)
+    if text := _find_stuck_installation(view, volume, now):
+        yield "VOLUME_OPERATION_STUCK", text
     if volume.lost_at:
         if managed.is_pinned(view, volume):
             yield (
@@ -70,12 +72,28 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
         yield "VOLUME_DRAIN_BLOCKED", f"{name} cannot leave drained node {volume.hostname}: {move.error}"
     if policy.standbys and (gaps := list(_list_replication_gaps(view, volume, policy, now))):
         yield "VOLUME_REPLICATION_DEGRADED", f"{name} is not fully replicated: {'; '.join(gaps)}"
+    if managed.is_pinned(view, volume) and (tasks := managed.list_misplaced(view, volume)):
+        where = ", ".join(
+            f"{t.service_name}.{t.slot} on {managed.get_hostname(view, t.node_id)}" for t in tasks[:10]
+        )
+        yield "VOLUME_READER_MISPLACED", f"{name} is on {volume.hostname}, but {where} reads another copy"
     diverged = [
         c for c in volume.copies if c.reason == "diverged" and has_copy(view.nodes.get(c.node_id), c.name)
     ]
     if diverged and "failover" in volume.results:
         where = ", ".join(f"{c.name} on {managed.get_hostname(view, c.node_id)}" for c in diverged)
         yield "VOLUME_COPY_DIVERGED", f"writes that {name} lacks may be in {where}"
+
+
+def _find_stuck_installation(view: View, volume: ManagedVolume, now: int) -> str:
+    operation = volume.operation
+    if operation is None or operation.done or not operations.is_irrevocable(volume, operation):
+        return ""
+    if not operation.error and now < operation.deadline:
+        return ""
+    host = managed.get_hostname(view, operation.target)
+    cause = operation.error or "the agent's log there has the cause"
+    return f'node {host} has not installed the new data of volume "{volume.id}" ({operation.kind}): {cause}'
 
 
 def _list_backup_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tuple[str, str]]:

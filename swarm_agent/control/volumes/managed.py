@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from swarm_agent.control.scheduler.feasibility import options_of, state_of
-from swarm_agent.control.tasks import live, lost_node, stopped
+from swarm_agent.control.tasks import at_work, live, lost_node, stopped
 from swarm_agent.control.volumes import backups, claims
 from swarm_agent.objects import defaults
 from swarm_agent.objects.defaults import SECOND
@@ -19,12 +19,12 @@ from swarm_agent.objects.volume_options import BackupPolicy, VolumePolicy
 from swarm_agent.objects.volume_records import ManagedVolume, VolumeStandby
 from swarm_agent.objects.volumes import (
     MAINTENANCE_LABEL,
+    TEMPLATED,
     classify_mount,
     has_copy,
-    list_mounts,
     resolve_mounts,
 )
-from swarm_agent.store import View
+from swarm_agent.store import View, slot_index_key
 
 
 class VolumeUser(NamedTuple):
@@ -57,20 +57,34 @@ def list_slots(view: View, service: Service) -> list[VolumeUser]:
 
 
 def list_users(view: View, name: str) -> list[VolumeUser]:
-    found = []
-    for service in view.services.all():
-        sources = (mount.source or "" for mount in list_mounts(service.spec.task_template))
-        if any(source == name or "{{" in source for source in sources):
-            found += [user for user in list_slots(view, service) if name in user.mounts]
-    return found
+    services = {s.id: s for key in (name, TEMPLATED) for s in view.services.by("volume", key)}
+    ordered = sorted(services.values(), key=lambda service: service.spec.name or "")
+    return [user for service in ordered for user in list_slots(view, service) if name in user.mounts]
 
 
 def list_writers(view: View, name: str) -> list[VolumeUser]:
     return [user for user in list_users(view, name) if name in user.written]
 
 
+def list_slot_tasks(view: View, users: Iterable[VolumeUser]) -> list[Task]:
+    return [task for u in users for task in view.tasks.by("slot", slot_index_key(u.service.id, u.slot))]
+
+
+def list_misplaced(view: View, volume: ManagedVolume) -> list[Task]:
+    """The tasks of readers that mount another node's volume of this name."""
+    readers = (u for u in list_users(view, volume.id) if volume.id not in u.written)
+    tasks = list_slot_tasks(view, (u for u in readers if defaults.mode(u.service.spec) == "replicated"))
+    elsewhere = (task for task in tasks if at_work(task) and task.node_id not in ("", volume.owner))
+    return [task for task in elsewhere if volume.id in claims.get_mounts(view, task)]
+
+
 def find_policy(view: View, name: str) -> VolumePolicy | None:
     return next(filter(None, (options_of(user.service).volume for user in list_writers(view, name))), None)
+
+
+def wants_standbys(view: View, name: str) -> bool:
+    policy = find_policy(view, name)
+    return policy is not None and policy.standbys > 0
 
 
 def is_pinned(view: View, volume: ManagedVolume) -> bool:
@@ -135,6 +149,16 @@ def is_stopped(view: View, volume: ManagedVolume) -> bool:
     return True
 
 
+def get_stop_period(view: View, volume: ManagedVolume) -> int:
+    """The longest time that the volume's tasks may take to drain their connections and stop."""
+    periods = [0]
+    for task in list_tasks(view, volume):
+        service, revision = view.services.get(task.service_id), view.revisions.get(task.revision_id)
+        grace = defaults.stop_grace(defaults.container(revision.template)) if revision else 0
+        periods.append(grace + (options_of(service).drain if service else 0))
+    return max(periods)
+
+
 def is_missing(view: View, volume: ManagedVolume) -> bool:
     """Whether the owner's copy was deleted, even if an empty volume has taken its name since."""
     own = (c for c in view.volume_claims.by("volume", volume.id) if c.current.node_id == volume.owner)
@@ -150,6 +174,16 @@ def list_promotable(view: View, volume: ManagedVolume) -> list[VolumeStandby]:
     """The reachable standbys with a snapshot of the current history, newest first."""
     current = (s for s in volume.standbys if s.snapshot and s.epoch == volume.epoch)
     return sorted((s for s in current if not lost_node(view.nodes.get(s.node_id))), key=lambda s: -s.snapshot)
+
+
+def has_failed(volume: ManagedVolume, standby: VolumeStandby) -> bool:
+    """Whether a failover to the standby has failed since the owner was lost."""
+    return bool(standby.error) and standby.attempted_at > volume.lost_at > 0
+
+
+def rank_standbys(view: View, volume: ManagedVolume) -> list[VolumeStandby]:
+    """The promotable standbys in the order to try them: one that has failed comes after all others."""
+    return sorted(list_promotable(view, volume), key=lambda s: s.attempted_at if has_failed(volume, s) else 0)
 
 
 def estimate_loss(volume: ManagedVolume, standby: VolumeStandby) -> int:
@@ -171,8 +205,13 @@ def format_location(view: View, volume: ManagedVolume) -> str:
 
 
 def format_recovery(view: View, volume: ManagedVolume) -> str:
-    """How to continue without the owner's copy."""
-    policy, standbys = find_policy(view, volume.id), list_promotable(view, volume)
+    """How to continue without the owner's copy, and why earlier attempts failed."""
+    errors = (f"a failover failed ({s.error}); " for s in volume.standbys if has_failed(volume, s))
+    return "".join(errors) + _format_remedy(view, volume)
+
+
+def _format_remedy(view: View, volume: ManagedVolume) -> str:
+    policy, standbys = find_policy(view, volume.id), rank_standbys(view, volume)
     automatic = policy is not None and policy.failover == "auto"
     force = "" if automatic or is_stopped(view, volume) else " --force"
     run = f"make sure that {volume.hostname} is off, and run" if force else "run"
@@ -187,6 +226,8 @@ def format_recovery(view: View, volume: ManagedVolume) -> str:
             return text
         if loss > policy.max_loss:
             return f"a failover would exceed max-loss ({duration_text(policy.max_loss)}); {text}"
+        if any(has_failed(volume, standby) for standby in standbys):
+            return f"it is retried; {text}"
         return f"it fails over after the grace period ({duration_text(policy.grace_period)}); {text}"
     if find_backup(view, volume.id):
         text = f"to continue from the last backup, {run} swarmctl volume restore {volume.id}{force}"

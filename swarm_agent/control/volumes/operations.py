@@ -10,9 +10,9 @@ from hashlib import blake2b
 
 from msgspec.structs import replace
 
-from swarm_agent.control.tasks import MINUTE, lost_node
-from swarm_agent.control.volumes import backups, managed
-from swarm_agent.objects.defaults import SECOND
+from swarm_agent.control.tasks import lost_node
+from swarm_agent.control.volumes import arrival, backups, managed
+from swarm_agent.control.volumes.steps import compute_deadline, get_rule
 from swarm_agent.objects.volume_records import KeptCopy, ManagedVolume, VolumeOperation, VolumeStandby
 from swarm_agent.objects.volume_steps import VolumeReport
 from swarm_agent.objects.volumes import has_copy
@@ -29,15 +29,16 @@ STEPS = {
     "prune": ("prune",),
     "remove": ("prune",),
 }
-HELD_STEP_TIMEOUT = 3 * MINUTE
-SLOWEST_RATE = 5_000_000  # bytes per second
+STAGED_ADOPTION = ("check", "copy", "stop", "seal", "sync", "adopt")  # feature level 6
+RETURN = ("stop", "seal", "return")
+CANCELLED = "cancelled"
 TRANSFERS = ("copy", "sync")
 NEW_EPOCH = ("move", "adopt", "failover", "restore")
 
 
 def get_executor(volume: ManagedVolume, operation: VolumeOperation) -> str:
     """The node whose report completes the current step."""
-    return volume.owner if operation.steps[0] in ("check", "stop", "seal") else operation.target
+    return operation.target if get_rule(operation).executor == "target" else volume.owner
 
 
 def make_step_id(volume: ManagedVolume, operation: VolumeOperation) -> str:
@@ -51,7 +52,22 @@ def make_kept_name(volume: ManagedVolume, operation: VolumeOperation) -> str:
 
 def is_irrevocable(volume: ManagedVolume, operation: VolumeOperation) -> bool:
     """Whether the owner's own copy is being replaced. No task may start until the node has reported."""
-    return operation.target == volume.owner and operation.steps[0] in ("activate", "adopt")
+    return operation.target == volume.owner and get_rule(operation).installs
+
+
+def has_moved(operation: VolumeOperation) -> bool:
+    """Whether a move has changed the owner, and only waits for its task or takes it back."""
+    return operation.steps[:1] == ("start",) or operation.steps[-1:] == ("return",)
+
+
+def list_group(view: View, volume: ManagedVolume) -> list[tuple[ManagedVolume, VolumeOperation]]:
+    """The volumes that take each step of this one's operation together, with their operations."""
+    if volume.operation is None:
+        return []
+    id_ = volume.operation.id
+    return [
+        (v, v.operation) for v in view.volumes.all() if v.operations and v.operation and v.operation.id == id_
+    ]
 
 
 def update(volume: ManagedVolume, operation: VolumeOperation) -> ManagedVolume:
@@ -73,6 +89,18 @@ def apply_report(view: View, volume: ManagedVolume, node_id: str, report: Volume
     return volume
 
 
+def postpone(volume: ManagedVolume, step_id: str, period: int) -> ManagedVolume:
+    """Move the deadline of a transfer that has made progress during ``period``."""
+    for operation in volume.operations:
+        if (
+            make_step_id(volume, operation) == step_id
+            and operation.deadline
+            and get_rule(operation).renewable
+        ):
+            return update(volume, replace(operation, deadline=operation.deadline + period))
+    return volume
+
+
 def begin(volume: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
     return _enter(volume, replace(operation, started_at=now), operation.steps or STEPS[operation.kind], now)
 
@@ -80,9 +108,10 @@ def begin(volume: ManagedVolume, operation: VolumeOperation, now: int) -> Manage
 def _enter(
     volume: ManagedVolume, operation: VolumeOperation, steps: tuple[str, ...], now: int
 ) -> ManagedVolume:
-    holds = steps[0] == "stop" or (operation.holds and steps[0] != "forget")
-    operation = replace(operation, steps=steps, done=False, holds=holds)
-    operation = replace(operation, deadline=_compute_deadline(operation, now))
+    operation = replace(operation, steps=steps, done=False)
+    hold = get_rule(operation).hold
+    holds = operation.holds if hold == "unchanged" else hold == "begins"
+    operation = replace(operation, holds=holds, deadline=compute_deadline(operation, now))
     from_snapshot = steps[0] == "backup" and operation.backup and operation.backup.consistency == "snapshot"
     if volume.replicated and (steps[0] in TRANSFERS or from_snapshot):
         volume = replace(volume, last_snapshot=max(now, volume.last_snapshot + 1))
@@ -92,27 +121,21 @@ def _enter(
     return replace(volume, operations=tuple(kept))
 
 
-def _compute_deadline(operation: VolumeOperation, now: int) -> int:
-    """A node with a hung engine or disk still sends heartbeats, and must not keep a task stopped.
-
-    Comparing content shows no progress, so the final pass gets time by its size and by the first pass.
-    """
-    step = operation.steps[0]
-    if not operation.holds or step == "stop":
-        return 0
-    timeout = HELD_STEP_TIMEOUT
-    if step == "sync":
-        timeout += 3 * (now - operation.started_at) + operation.size * SECOND // SLOWEST_RATE
-    elif step == "backup" and operation.backup is not None:
-        timeout += operation.backup.timeout
-    return min(now + timeout, (1 << 63) - 1)
+def get_deadline(view: View, volume: ManagedVolume, operation: VolumeOperation) -> int:
+    """The deadline of the current step, with the time that its tasks may take to stop."""
+    if operation.steps[0] == "stop" and operation.deadline:
+        return operation.deadline + managed.get_stop_period(view, volume)
+    return operation.deadline
 
 
 def may_replicate(volume: ManagedVolume, node_id: str) -> bool:
     operation = volume.operation
     if operation is None or operation.kind in ("backup", "rekey"):
         return True
-    return operation.kind in ("move", "restore") and not operation.holds and operation.target != node_id
+    if operation.kind == "prune":  # it deletes snapshots on the node that it works on
+        return operation.target not in (node_id, volume.owner)
+    involved = node_id in (operation.target, operation.source if has_moved(operation) else "")
+    return operation.kind in ("move", "restore") and not operation.holds and not involved
 
 
 def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation, now: int) -> str:
@@ -121,7 +144,12 @@ def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation, no
         return operation.error
     if is_irrevocable(volume, operation) and view.nodes.get(volume.owner) is not None:
         return ""
-    if 0 < operation.deadline <= now and not operation.done:
+    overdue = 0 < get_deadline(view, volume, operation) <= now
+    if operation.steps[0] == "start":
+        return (
+            "" if arrival.has_arrived(view, volume) else _find_start_error(view, volume, operation, overdue)
+        )
+    if overdue and not is_step_complete(view, volume, operation):
         host = managed.get_hostname(view, get_executor(volume, operation))
         return f"{operation.steps[0]} on {host} timed out: check its engine and its disk"
     if operation.kind == "failover" and not managed.is_lost(view, volume):
@@ -130,7 +158,13 @@ def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation, no
         return managed.format_location(view, volume)  # a kept copy may be the only one now
     if operation.kind == "replicate" and operation.done:
         return ""
-    if operation.kind == "move" and managed.is_evacuating(view.nodes.get(operation.target)):
+    if "adopt" in operation.steps and volume.epoch and not managed.wants_standbys(view, volume.id):
+        return CANCELLED
+    if (
+        operation.kind == "move"
+        and not has_moved(operation)
+        and managed.is_evacuating(view.nodes.get(operation.target))
+    ):
         return f"node {managed.get_hostname(view, operation.target)} was drained"
     needs_owner = not {"seal", *TRANSFERS}.isdisjoint(operation.steps)
     for node_id in (operation.target, *([volume.owner] if needs_owner else [])):
@@ -139,20 +173,29 @@ def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation, no
     return ""
 
 
+def _find_start_error(view: View, volume: ManagedVolume, operation: VolumeOperation, overdue: bool) -> str:
+    if lost_node(view.nodes.get(volume.owner)):
+        return "the node is unavailable"
+    late = "the task did not become healthy in time" if overdue else ""
+    return arrival.find_failure(view, volume, operation) or late
+
+
 def is_step_complete(view: View, volume: ManagedVolume, operation: VolumeOperation) -> bool:
+    if operation.steps[0] == "start":
+        return arrival.has_arrived(view, volume)
     if operation.steps[0] != "stop":
-        return operation.done
+        return operation.done or operation.steps[0] == "return"
     is_off = operation.forced and bool(lost_node(view.nodes.get(volume.owner)))
     return is_off or managed.is_stopped(view, volume)
 
 
 def advance(view: View, volume: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
     """The record after the current step has succeeded."""
+    if get_rule(operation).installs or operation.steps[0] == "reattach":
+        volume = _commit(view, volume, operation, now)
     if operation.steps[1:]:
         return _enter(volume, operation, operation.steps[1:], now)
-    if operation.kind in NEW_EPOCH:
-        volume = _commit(view, volume, operation, now)
-    elif operation.steps == ("prune",):
+    if operation.steps == ("prune",):
         pruned = list_pruned(volume, operation)
         volume = replace(volume, copies=tuple(c for c in volume.copies if c not in pruned))
         if operation.kind == "remove":
@@ -165,12 +208,27 @@ def advance(view: View, volume: ManagedVolume, operation: VolumeOperation, now: 
     return finish(volume, replace(operation, steps=()), now)
 
 
+def begin_return(volume: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
+    return _enter(volume, operation, RETURN, now)
+
+
+def complete_return(
+    view: View, volume: ManagedVolume, operation: VolumeOperation, cause: str, now: int
+) -> ManagedVolume:
+    """Make the source the owner again. The target's copy is protected in case a start went unreported."""
+    error = f"start on {volume.hostname}: {cause or 'the task did not start in time'}"
+    volume = change_owner(view, volume, operation.source, "diverged", now)
+    return finish(volume, replace(operation, error=f"{error}; it has returned to {volume.hostname}"), now)
+
+
+def is_superseded(copy: KeptCopy) -> bool:
+    """Whether the owner's data descends from a copy. Only then is it deleted or replaced without force."""
+    return copy.reason != "diverged"
+
+
 def list_pruned(volume: ManagedVolume, operation: VolumeOperation) -> list[KeptCopy]:
-    return [
-        c
-        for c in volume.copies
-        if c.node_id == operation.target and (operation.forced or c.reason != "diverged")
-    ]
+    here = (copy for copy in volume.copies if copy.node_id == operation.target)
+    return [copy for copy in here if operation.forced or is_superseded(copy)]
 
 
 def _classify_displaced(volume: ManagedVolume, operation: VolumeOperation) -> str:
@@ -179,19 +237,43 @@ def _classify_displaced(volume: ManagedVolume, operation: VolumeOperation) -> st
     return "moved" if operation.kind == "adopt" else next(known, "diverged")
 
 
-def abort(volume: ManagedVolume, operation: VolumeOperation, error: str, now: int) -> ManagedVolume:
+def abort(
+    view: View, volume: ManagedVolume, operation: VolumeOperation, error: str, now: int
+) -> ManagedVolume:
     """The record after a failure, with whatever may have been left on the target."""
-    if operation.kind in ("move", "restore", "failover") and operation.steps[0] != "check":
-        volume = keep_copy(volume, operation.target, "", "partial", now)
-    if operation.steps[0] == "activate":
-        reason = _classify_displaced(volume, operation)
-        if operation.existing == "keep":
-            volume = keep_copy(volume, operation.target, make_kept_name(volume, operation), reason, now)
-        if operation.target != volume.owner:
-            # unless the node has confirmed the step, the name may belong to other data
-            reason = "moved" if operation.done else reason
-            volume = keep_copy(volume, operation.target, volume.id, reason, now)
+    if has_moved(operation):
+        back = f"swarmctl volume move {volume.id} {managed.get_hostname(view, operation.source)}"
+        error = f"start on {volume.hostname}: {error}; the volume stays there, and moves back with: {back}"
+    elif is_irrevocable(volume, operation) and operation.done:  # the rest of its group was given up
+        volume = _commit(view, volume, operation, now)
+    else:
+        volume = _keep_remains(view, volume, replace(operation, error=error), now)
     return finish(volume, replace(operation, error=error), now)
+
+
+def _keep_remains(view: View, volume: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
+    step, aside = operation.steps[0], make_kept_name(volume, operation)
+    creates = operation.kind == "adopt" and (not volume.epoch or "reattach" in operation.steps)
+    if operation.kind in NEW_EPOCH and step != "check" and not creates:
+        volume = keep_copy(volume, operation.target, "", "partial", now)
+    if step != "activate":
+        return volume
+    if operation.target == volume.owner and operation.error == CANCELLED:
+        volume = mark_diverged(volume)  # the node may yet complete the installation
+    reason = _classify_displaced(volume, operation)
+    if has_copy(view.nodes.get(operation.target), aside):
+        volume = keep_copy(volume, operation.target, aside, reason, now)
+    if operation.target != volume.owner:
+        # unless the node has confirmed the step, the name may belong to other data
+        reason = "moved" if operation.done and operation.kind != "restore" else reason
+        volume = keep_copy(volume, operation.target, volume.id, reason, now)
+    if operation.kind == "failover":
+        standbys = (
+            replace(s, attempted_at=now, error=operation.error) if s.node_id == operation.target else s
+            for s in volume.standbys
+        )
+        volume = replace(volume, standbys=tuple(standbys))
+    return volume
 
 
 def finish(volume: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 
 from msgspec.structs import replace
@@ -9,19 +10,23 @@ from msgspec.structs import replace
 from swarm_agent.control.controller import Controller, Wanted
 from swarm_agent.control.memory import Memory
 from swarm_agent.control.orchestrator.slot import is_current
-from swarm_agent.control.scheduler.feasibility import options_of
+from swarm_agent.control.scheduler.feasibility import demand_of, options_of, static_refusal
 from swarm_agent.control.tasks import MINUTE, aim, at_work, lost_node, make, same_for_tasks, shifted
 from swarm_agent.control.transaction import RESCHEDULE, Key, KeyKind, Transaction
-from swarm_agent.control.volumes import claims, managed, operations
-from swarm_agent.control.volumes.policies import VolumePolicyPass
+from swarm_agent.control.volumes import arrival, claims, managed, operations
+from swarm_agent.control.volumes.policies import RETRY, VolumePolicyPass
+from swarm_agent.control.volumes.steps import compute_deadline
 from swarm_agent.objects import volume_options
 from swarm_agent.objects.enums import TaskState
-from swarm_agent.objects.records import Node, Secret, Service, VolumeClaim
+from swarm_agent.objects.records import Node, Secret, Service, Task, VolumeClaim
 from swarm_agent.objects.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.objects.volumes import has_copy, list_mounts
 from swarm_agent.store import Change, Store
 
 _GROUP = f"{KeyKind.MANAGED_VOLUME}/"  # one for all volumes: those of a task must change together
+_KEPT_SUFFIX = re.compile(r"\.kept-[a-z0-9]{8}(-pool)?")
+
+Member = tuple[ManagedVolume, VolumeOperation]
 
 
 class ManagedVolumeController(Controller):
@@ -81,16 +86,18 @@ class ManagedVolumeController(Controller):
 
     def reconcile(self, p: Transaction, key: Key) -> None:
         p.view.group(_GROUP)
-        p.charge(len(p.view.services))
         volume = p.view.volumes.get(key.id)
-        group = _list_group(p, volume) if volume else []
-        if not all(_is_committed(p, member) for member in group):
+        group = operations.list_group(p.view, volume) if volume else []
+        p.charge(len(p.view.volumes) if group else 1)
+        if not all(_is_committed(p, v) for v in (volume, *(member for member, _ in group)) if v):
             p.more(key)
             return
         if volume is not None and _reconcile_record(p, volume, group):
             return
         writers = managed.list_writers(p.view, key.id)
         policy = next(filter(None, (options_of(user.service).volume for user in writers)), None)
+        if volume is not None and policy is not None and _gather_readers(p, volume):
+            return
         if volume is not None and writers:
             VolumePolicyPass(p, key.id, policy or volume_options.VolumePolicy()).run()
         elif policy is not None:
@@ -107,13 +114,6 @@ def _get_placement_state(volume: ManagedVolume) -> tuple[object, ...]:
     return (volume.owner, volume.epoch, volume.operation, volume.lost_at, volume.results, standbys)
 
 
-def _list_group(tx: Transaction, volume: ManagedVolume) -> list[ManagedVolume]:
-    operation = volume.operation
-    if operation is None:
-        return [volume]
-    return [v for v in tx.view.volumes.all() if v.operation and v.operation.id == operation.id]
-
-
 def _is_committed(tx: Transaction, volume: ManagedVolume) -> bool:
     """Earlier writes of this pass may yet be rejected, and would not be atomic with the next ones."""
     store = tx.view.base
@@ -121,7 +121,7 @@ def _is_committed(tx: Transaction, volume: ManagedVolume) -> bool:
     return volume is store.volumes.get(volume.id) and all(c is store.volume_claims.get(c.id) for c in rows)
 
 
-def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[ManagedVolume]) -> bool:
+def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Member]) -> bool:
     """Make at most one change to the record; returns whether there was one."""
     if volume.operation is not None and _advance_group(tx, group):
         return True
@@ -131,11 +131,15 @@ def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Manage
     store, changed = tx.view.base, volume
     for operation in (o for o in volume.operations if o.kind == "replicate"):
         if error := operations.find_error(store, changed, operation, tx.now):
-            changed = operations.abort(changed, operation, error, tx.now)
+            changed = operations.abort(store, changed, operation, error, tx.now)
         elif operation.done:
             changed = operations.advance(store, changed, operation, tx.now)
+        else:
+            _wake_at_deadline(tx, volume, operation)
     if volume.operation is None:
-        changed = _drop_missing_copies(tx, _follow_claim(tx, changed))
+        changed = _add_displaced_copies(tx, _follow_claim(tx, changed))
+    if volume.operation is None or operations.has_moved(volume.operation):
+        changed = _drop_missing_copies(tx, changed)
     if _is_deleted(tx, changed):
         changed = replace(operations.protect_copies(changed), history="")
     lost = changed.epoch and managed.is_lost(store, changed)
@@ -153,31 +157,103 @@ def _is_deleted(tx: Transaction, volume: ManagedVolume) -> bool:
     return managed.is_missing(tx.view.base, volume)
 
 
-def _advance_group(tx: Transaction, group: list[ManagedVolume]) -> bool:
+def _advance_group(tx: Transaction, members: list[Member]) -> bool:
     store = tx.view.base
-    members = [(volume, volume.operation) for volume in group if volume.operation]
-    error = next(filter(None, (operations.find_error(store, *member, tx.now) for member in members)), "")
+    if not _must_complete(tx, members):
+        error = next(filter(None, (operations.find_error(store, *member, tx.now) for member in members)), "")
+    elif all(operation.done for _, operation in members):
+        error = ""
+    else:
+        return _retry_failed(tx, members)
     if not error and not all(operations.is_step_complete(store, *member) for member in members):
-        for volume in filter(managed.is_held, group):
-            _stop_tasks(tx, volume)
         for volume, operation in members:
-            if operation.deadline > tx.now:
-                tx.wake(Key(KeyKind.MANAGED_VOLUME, volume.id), operation.deadline)
+            if operation.holds:
+                _replace_tasks(tx, managed.list_tasks(tx.view, volume))
+            _wake_at_deadline(tx, volume, operation)
         return False
-    for volume, operation in members:
-        if error:
-            changed = operations.abort(volume, operation, error, tx.now)
-        else:
-            changed = operations.advance(store, volume, operation, tx.now)
+    for (volume, operation), changed in zip(members, _end_step(tx, members, error), strict=True):
         tx.put(changed)
-        if changed.operation is None and operation.kind in operations.NEW_EPOCH:
+        ended = changed.operation is None and not operations.has_moved(operation)
+        if operation.kind in operations.NEW_EPOCH and (ended or changed.epoch != volume.epoch):
             _update_claims(tx, volume, changed, operation)
     return True
 
 
-def _stop_tasks(tx: Transaction, volume: ManagedVolume) -> None:
-    """Replace each task by one that the scheduler keeps pending until the hold ends."""
-    for task in filter(at_work, managed.list_tasks(tx.view, volume)):
+def _end_step(tx: Transaction, members: list[Member], error: str) -> list[ManagedVolume]:
+    """The records after the current step. A moved task that never started goes back to the source."""
+    store, step = tx.view.base, members[0][1].steps[0]
+    if step == "return" or (step == "start" and error):
+        possible = not lost_node(store.nodes.get(members[0][1].target)) and all(
+            not operation.error and arrival.can_return(store, volume, operation)
+            for volume, operation in members
+        )
+        if possible and step == "start":
+            return [operations.begin_return(*member, tx.now) for member in members]
+        cause = next(filter(None, (arrival.find_failure(store, *member) for member in members)), "")
+        if possible:
+            return [operations.complete_return(store, *member, cause, tx.now) for member in members]
+        error = error or cause or "the task did not start in time"
+    if error:
+        return [operations.abort(store, *member, error, tx.now) for member in members]
+    return [operations.advance(store, *member, tx.now) for member in members]
+
+
+def _wake_at_deadline(tx: Transaction, volume: ManagedVolume, operation: VolumeOperation) -> None:
+    if (deadline := operations.get_deadline(tx.view.base, volume, operation)) > tx.now:
+        tx.wake(Key(KeyKind.MANAGED_VOLUME, volume.id), deadline)
+
+
+def _must_complete(tx: Transaction, members: list[Member]) -> bool:
+    """Whether one volume's data may have been replaced, so that giving up would mix old data with new."""
+    errors = [operation.error for _, operation in members]
+    return (
+        any(operations.is_irrevocable(v, o) and tx.view.nodes.get(v.owner) for v, o in members)
+        and not all(errors)
+        and operations.CANCELLED not in errors
+    )
+
+
+def _retry_failed(tx: Transaction, members: list[Member]) -> bool:
+    """Assign the failed steps again after a delay, once another volume of the group has been installed."""
+    installed, changed = any(operation.done for _, operation in members), False
+    for volume, operation in members:
+        if not installed or not operation.error:
+            continue
+        if operation.deadline <= tx.now:
+            retry = replace(operation, error="", deadline=compute_deadline(operation, tx.now))
+        else:
+            retry = replace(operation, deadline=min(operation.deadline, tx.now + RETRY))
+            _wake_at_deadline(tx, volume, retry)
+        if retry != operation:
+            tx.put(operations.update(volume, retry))
+            changed = True
+    return changed
+
+
+def _gather_readers(tx: Transaction, volume: ManagedVolume) -> bool:
+    """Move the readers that were placed before the volume had an owner. Returns whether there were any."""
+    view, owner = tx.view, tx.view.nodes.get(volume.owner)
+    if owner is None or tx.now > volume.created_at + MINUTE:
+        return False
+    tasks = [
+        task
+        for task in managed.list_misplaced(view, volume)
+        if (revision := view.revisions.get(task.revision_id))
+        and task.service_id not in tx.quarantined
+        and not static_refusal(demand_of(revision, view), owner)
+    ]
+    changed = volume
+    for node_id in sorted({task.node_id for task in tasks}):  # or their empty copies would block moves
+        changed = operations.keep_copy(changed, node_id, volume.id, "diverged", tx.now)
+    if tasks:
+        tx.put(changed)
+        _replace_tasks(tx, tasks)
+    return bool(tasks)
+
+
+def _replace_tasks(tx: Transaction, tasks: list[Task]) -> None:
+    """Replace each task by one that the scheduler assigns to the owner, once there is no hold."""
+    for task in filter(at_work, tasks):
         service = tx.view.services.get(task.service_id)
         if service is None or service.id in tx.quarantined:
             continue
@@ -240,6 +316,17 @@ def _follow_claim(tx: Transaction, volume: ManagedVolume) -> ManagedVolume:
     return replace(
         volume, replicated=False, results={k: r for k, r in volume.results.items() if k != "adopt"}
     )
+
+
+def _add_displaced_copies(tx: Transaction, volume: ManagedVolume) -> ManagedVolume:
+    """Record the data that an abandoned step has renamed, once its node reports it."""
+    known, prefix = {(c.node_id, c.name) for c in volume.copies}, volume.id[:200]
+    for node in filter(None, [tx.view.nodes.get(c.node_id) for c in volume.copies if not c.name]):
+        for name in node.description.volumes:
+            kept = name.startswith(prefix) and _KEPT_SUFFIX.fullmatch(name, len(prefix))
+            if kept and (node.id, name) not in known:
+                volume = operations.keep_copy(volume, node.id, name, "diverged", tx.now)
+    return volume
 
 
 def _drop_missing_copies(tx: Transaction, volume: ManagedVolume) -> ManagedVolume:

@@ -14,7 +14,7 @@ from swarm_agent.control.scheduler.feasibility import demand_of, options_of, pre
 from swarm_agent.control.scheduler.rejections import reasons, refusal_of
 from swarm_agent.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.control.volumes import backups, claims, managed, operations
+from swarm_agent.control.volumes import arrival, backups, claims, managed, operations
 from swarm_agent.objects import defaults, features
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
@@ -25,6 +25,7 @@ from swarm_agent.objects.volumes import find_details, has_copy, is_shared
 from swarm_agent.store import View
 
 ENABLE = "set swarm_agent_volumes to true and run site.yml"
+FAILURE_MEMORY = 6 * 3600 * defaults.SECOND  # an older failure does not lengthen the delay of a retry
 
 
 def read_secret(view: View, name: str) -> bytes | None:
@@ -118,7 +119,14 @@ class VolumePlanner:
             self._check_idle(volume)
             return []
         changed = []
-        for member in self._list_group(volume, target):
+        group = self._list_group(volume, target)
+        fields: dict[str, object] = {"kind": "move", "target": target.id}
+        running = any(
+            task.ready for member in group for task in arrival.list_writer_tasks(self._view, member)
+        )
+        if running and self._has_level_6():
+            fields |= {"steps": (*operations.STEPS["move"], "start"), "source": volume.owner}
+        for member in group:
             self._check_source(member, _get_tool(member))
             self._check_plain(member)
             self._check_target(member, target, _get_tool(member))
@@ -128,7 +136,7 @@ class VolumePlanner:
                     f"node {target.description.hostname} already has an unrelated volume named {member.id}: "
                     "remove it there with docker volume rm, or choose another node"
                 )
-            changed.append(self._begin(member, kind="move", target=target.id, existing=existing))
+            changed.append(self._begin(member, existing=existing, **fields))
         return changed
 
     def plan_evacuation(self, volume: ManagedVolume) -> list[ManagedVolume]:
@@ -145,10 +153,13 @@ class VolumePlanner:
         raise error
 
     def plan_adoption(self, volume: ManagedVolume) -> list[ManagedVolume]:
+        steps = operations.STEPS["adopt"]
         if volume.epoch:
             self._check_source(volume, "btrfs")
             self._check_plain(volume)
-        return [self._begin(volume, kind="adopt", target=volume.owner, existing="keep")]
+            if self._has_level_6() and self._usage.rows[volume.owner].feature_level >= features.LEVEL_6:
+                steps = operations.STAGED_ADOPTION
+        return [self._begin(volume, kind="adopt", target=volume.owner, steps=steps, existing="keep")]
 
     def plan_failover(
         self, volume: ManagedVolume, node_id: str, max_loss: int, *, force: bool = False
@@ -158,12 +169,18 @@ class VolumePlanner:
             raise FailedPrecondition(
                 f"volume {volume.id} is available on {volume.hostname}: swarmctl volume move loses no data"
             )
-        standbys = [s for s in managed.list_promotable(view, volume) if node_id in ("", s.node_id)]
+        standbys = [s for s in managed.rank_standbys(view, volume) if node_id in ("", s.node_id)]
         if not standbys:
             where = f" on {managed.get_hostname(view, node_id)}" if node_id else ""
             raise FailedPrecondition(f"volume {volume.id} has no available standby with a snapshot{where}")
         users = managed.list_writers(view, volume.id)
-        standby = min(standbys, key=lambda s: bool(self._find_misfit(users, self._usage.rows[s.node_id])))
+        standby = min(
+            standbys,
+            key=lambda s: (
+                bool(self._find_misfit(users, self._usage.rows[s.node_id])),
+                managed.estimate_loss(volume, s) > max_loss,
+            ),
+        )
         target, loss = self._usage.rows[standby.node_id], managed.estimate_loss(volume, standby)
         check_tool(target, "btrfs")
         if misfit := self._find_misfit(users, target):
@@ -274,7 +291,7 @@ class VolumePlanner:
     def plan_prune(self, volume: ManagedVolume, node_id: str, *, force: bool) -> list[ManagedVolume]:
         self._check_source(volume, "")  # otherwise a kept copy may be the only one
         copies = [copy for copy in volume.copies if node_id in ("", copy.node_id)]
-        nodes = [copy.node_id for copy in copies if force or copy.reason != "diverged"]
+        nodes = [copy.node_id for copy in copies if force or operations.is_superseded(copy)]
         if copies and not nodes:
             names = ", ".join(f"{c.name} on {managed.get_hostname(self._view, c.node_id)}" for c in copies)
             raise FailedPrecondition(
@@ -301,18 +318,27 @@ class VolumePlanner:
         operation = volume.operation
         if operation is None:
             return []
-        if operations.is_irrevocable(volume, operation) and not (
-            force and lost_node(self._view.nodes.get(volume.owner))
-        ):
-            raise FailedPrecondition(
-                f"node {volume.hostname} is replacing the data of volume {name}: "
-                "wait, or pass --force if it is down"
-            )
-        return [operations.update(volume, replace(operation, error="cancelled"))]
+        members = operations.list_group(self._view, volume)
+        if any(operations.is_irrevocable(*member) for member in members):
+            working = any(not other.done and not other.error for _, other in members)
+            if not force or (working and not lost_node(self._view.nodes.get(operation.target))):
+                host = managed.get_hostname(self._view, operation.target)
+                raise FailedPrecondition(
+                    f"node {host} is replacing the data of volume {name}: "
+                    "wait, or pass --force if it is down or has reported an error"
+                )
+        return [operations.update(volume, replace(operation, error=operations.CANCELLED))]
+
+    def _has_level_6(self) -> bool:
+        return self._view.cluster is not None and self._view.cluster.feature_level >= features.LEVEL_6
 
     def _begin(self, volume: ManagedVolume, **fields: object) -> ManagedVolume:
         self._check_idle(volume)
-        return operations.begin(volume, replace(self._blank, **fields), self._now)
+        operation = replace(self._blank, **fields)
+        last = volume.results.get(operation.kind)
+        if last and last.error and self._now < last.finished_at + FAILURE_MEMORY and self._has_level_6():
+            operation = replace(operation, failures=last.failures + 1)
+        return operations.begin(volume, operation, self._now)
 
     def _begin_on_each(
         self, volume: ManagedVolume, kind: str, node_ids: Iterable[str], *, force: bool
@@ -380,7 +406,11 @@ class VolumePlanner:
     def _classify_existing(self, volume: ManagedVolume, target: Node) -> str:
         copy = next((c for c in volume.copies if (c.node_id, c.name) == (target.id, volume.id)), None)
         return (
-            "fail" if copy is None else "replace" if volume.replicated and copy.reason == "moved" else "keep"
+            "fail"
+            if copy is None
+            else "replace"
+            if volume.replicated and operations.is_superseded(copy)
+            else "keep"
         )
 
     def _find_misfit(self, users: list[managed.VolumeUser], node: Node) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from swarm_agent.control.scheduler.feasibility import demand_of, static_refusal
-from swarm_agent.control.tasks import MINUTE, lost_node
+from swarm_agent.control.tasks import MINUTE, at_work, lost_node
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes import backups, managed, operations
 from swarm_agent.control.volumes.planning import VolumePlanner
@@ -20,7 +20,15 @@ from swarm_agent.objects.volumes import is_shared
 
 RETRY = 15 * SECOND
 RETRY_AFTER_STOP = 10 * MINUTE  # each attempt interrupts the service
+MAX_DOUBLINGS = 3
 STANDBY_TIMEOUT = 10 * MINUTE  # a reboot must not cause a full transfer
+
+
+def _compute_delay(volume: ManagedVolume, last: VolumeOperation) -> int:
+    """The time before a failed operation is tried again. It doubles with each failure, up to a limit."""
+    stopped = (last.holds and last.kind != "failover" and volume.epoch) or operations.has_moved(last)
+    first = RETRY_AFTER_STOP if stopped or last.error == operations.CANCELLED else RETRY
+    return first << min(last.failures, MAX_DOUBLINGS)
 
 
 class VolumePolicyPass:
@@ -42,7 +50,11 @@ class VolumePolicyPass:
     def create(self) -> None:
         """Store the first record. A new plain volume gets it once its task has created the volume."""
         tx, name = self._tx, self._name
-        if name in tx.usage.volumes or any(tx.view.volume_claims.by("volume", name)):
+        claimed = any(tx.view.volume_claims.by("volume", name))
+        writers = managed.list_slot_tasks(tx.view, managed.list_writers(tx.view, name))
+        if not claimed and any(task.node_id and at_work(task) for task in writers):
+            return  # its claim decides, because a copy elsewhere may be a reader's empty one
+        if claimed or name in tx.usage.volumes:
             try:
                 volume = self._planner.load(name)
             except UserError:
@@ -86,10 +98,9 @@ class VolumePolicyPass:
         """A refusal is stored as a failed operation, so that it is reported like one."""
         tx, volume = self._tx, self._volume
         last = volume.results.get(kind)
-        if last is not None and last.error and last.steps and kind != "backup":
-            interrupts = (last.holds and kind != "failover" and volume.epoch) or last.error == "cancelled"
-            if not self._is_due(last.finished_at + (RETRY_AFTER_STOP if interrupts else RETRY)):
-                return
+        failed = last if last and last.error and last.steps and kind != "backup" else None
+        if failed and not self._is_due(failed.finished_at + _compute_delay(volume, failed)):
+            return
         try:
             changed = plan(volume)
         except UserError as err:

@@ -32,8 +32,8 @@ AUTOMATIC = label("standbys=1 failover=auto failover.max-loss=5m") | STRICT
 
 
 class ManagedSwarm(Swarm):
-    def __init__(self):
-        super().__init__(level=5)
+    def __init__(self, level=5):
+        super().__init__(level=level)
         for name in ("n1", "n2", "n3"):
             self.report(name, volume_tools=("btrfs", "rsync"))
 

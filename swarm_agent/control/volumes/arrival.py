@@ -1,0 +1,55 @@
+"""Judges whether a moved volume's task has started on the new owner. Pure."""
+
+from __future__ import annotations
+
+from swarm_agent.control.tasks import lost_node
+from swarm_agent.control.volumes import managed
+from swarm_agent.objects import defaults
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.records import Task
+from swarm_agent.objects.volume_records import ManagedVolume, VolumeOperation
+from swarm_agent.objects.volumes import has_copy
+from swarm_agent.store import View
+
+MAX_FAILURES = 3
+
+
+def list_writer_tasks(view: View, volume: ManagedVolume) -> list[Task]:
+    """The tasks of the volume's writer on the owner, including ended ones, oldest first."""
+    tasks = managed.list_slot_tasks(view, managed.list_writers(view, volume.id))
+    return sorted((task for task in tasks if task.node_id == volume.owner), key=lambda task: task.created_at)
+
+
+def _list_attempts(view: View, volume: ManagedVolume, operation: VolumeOperation) -> list[Task]:
+    return [task for task in list_writer_tasks(view, volume) if task.created_at >= operation.started_at]
+
+
+def has_arrived(view: View, volume: ManagedVolume) -> bool:
+    """Whether the task is running and healthy, or is no longer wanted."""
+    wanted = any(defaults.replicas(user.service.spec) for user in managed.list_writers(view, volume.id))
+    return not wanted or any(task.ready for task in list_writer_tasks(view, volume))
+
+
+def find_failure(view: View, volume: ManagedVolume, operation: VolumeOperation) -> str:
+    """The last error of a task that was rejected, or that keeps failing; "" if it may still start."""
+    attempts = _list_attempts(view, volume, operation)
+    rejected = [task for task in attempts if task.status.state == TaskState.REJECTED]
+    failed = [task for task in attempts if task.status.state == TaskState.FAILED]
+    if not rejected and len(failed) < MAX_FAILURES:
+        return ""
+    status = (rejected or failed)[-1].status
+    return status.err or status.message or "the task failed"
+
+
+def can_return(view: View, volume: ManagedVolume, operation: VolumeOperation) -> bool:
+    """Whether the source's copy is still the same as the owner's, because no task has started since."""
+    source = view.nodes.get(operation.source)
+    kept = any((c.node_id, c.name, c.reason) == (operation.source, volume.id, "moved") for c in volume.copies)
+    used = any(
+        task.status.started_at or task.status.state in (TaskState.RUNNING, TaskState.COMPLETE)
+        for task in _list_attempts(view, volume, operation)
+    )
+    # a claim remembers a task that has been reaped since
+    own = [c for c in view.volume_claims.by("volume", volume.id) if c.current.node_id == volume.owner]
+    unused = not used and all(claim.pending for claim in own)
+    return kept and unused and not lost_node(source) and has_copy(source, volume.id)

@@ -105,3 +105,13 @@ def test_unavailable_reports_are_logged(caplog):
 
     run(main())
     assert "only the leader detects lost peers: no NFLOG" in caplog.text
+
+
+def test_peer_is_no_longer_avoided_after_the_reports_fail():
+    async def main():
+        async with monitored({PEER: math.inf}) as network:
+            await network.report(1)
+            await network.report(1, OSError("netlink error"))
+            assert network.changes == [{"n2"}, set()]
+
+    run(main())

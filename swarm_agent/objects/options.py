@@ -125,12 +125,31 @@ class Options(NamedTuple):
 
 def check_swarm_labels(labels: Mapping[str, str]) -> None:
     """``labels``: the swarm's. Raises InvalidSpec for one with our prefix that has no meaning."""
+    for name, settings in volume_options.list_targets(labels).items():
+        _check_backup_target(name, settings)
     for label, value in labels.items():
+        if label.startswith(volume_options.TARGET_PREFIX):
+            continue
         if label.startswith(PREFIX) and (label not in SWARM_LABELS or value not in ("true", "false")):
             raise InvalidSpec(
                 f'label {label}={value}: a swarm has only these labels with this prefix: {", ".join(SWARM_LABELS)}. They are "true" or "false"',
                 f"Labels['{label}']",
             )
+
+
+def _check_backup_target(name: str, settings: Mapping[str, str]) -> None:
+    known = volume_options.TARGET_SETTINGS
+    for setting in ("repository", "secret", *settings):
+        try:
+            volume_options.parse_target_name(name)
+            if setting not in known:
+                raise ValueError(f"no such setting; known ones are {', '.join(known)}")
+            if setting not in settings:
+                raise ValueError("is required")
+            _KEYS[f"volume.backup.{setting}"][1](settings[setting])
+        except ValueError as err:
+            path = f"Labels['{volume_options.TARGET_PREFIX}{name}.{setting}']"
+            raise InvalidSpec(f"backup target {name}: {setting}: {err}", path) from err
 
 
 def check_socket_label(labels: Mapping[str, str]) -> None:
@@ -318,6 +337,7 @@ _KEYS: dict[str, tuple[str, Callable[[str], Any]]] = {
     "volume.failover": ("volume.failover", _word("manual", "auto")),
     "volume.failover.max-loss": ("volume.max_loss", _above_zero),
     "volume.failover.grace-period": ("volume.grace_period", parse_duration),
+    "volume.backup.target": ("backup.target", volume_options.parse_target_name),
     "volume.backup.repository": ("backup.repository", volume_options.parse_repository),
     "volume.backup.secret": ("backup.secret", _text),
     "volume.backup.env-secret": ("backup.env_secret", _text),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 import msgspec
@@ -12,6 +13,9 @@ from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.leases import LEASE_S
 
 PREFIX = "swarm-agent.volume."
+TARGET_LABEL = f"{PREFIX}backup.target"  # feature level 6, like the targets
+TARGET_PREFIX = "swarm-agent.backup-target."  # labels of the swarm: followed by NAME.SETTING
+TARGET_SETTINGS = ("repository", "secret", "env-secret", "schedule", "timezone", "keep", "timeout")
 SECOND = 1_000_000_000
 MAX_STANDBYS = 4
 CONSISTENCIES = ("snapshot", "stop", "dump")
@@ -71,6 +75,22 @@ def parse_repository(value: str) -> str:
     return location
 
 
+def parse_target_name(value: str) -> str:
+    if not re.fullmatch(r"[a-zA-Z0-9][a-zA-Z0-9_-]{0,62}", value):
+        raise ValueError(f"{value!r} is not the name of a backup target: use letters, digits, - and _")
+    return value
+
+
+def list_targets(swarm_labels: Mapping[str, str] | None) -> dict[str, dict[str, str]]:
+    """Return the settings of each backup target, by its name."""
+    targets: dict[str, dict[str, str]] = {}
+    for label, value in (swarm_labels or {}).items():
+        if label.startswith(TARGET_PREFIX):
+            name, _, setting = label.removeprefix(TARGET_PREFIX).partition(".")
+            targets.setdefault(name, {})[setting] = value
+    return targets
+
+
 def parse_retention(value: str) -> tuple[tuple[str, int], ...]:
     rules: list[tuple[str, int]] = []
     for part in value.split(","):
@@ -94,7 +114,9 @@ def build_policy(given: dict[str, Any], backup: dict[str, Any], *, singleton: bo
         _check_failover(policy, singleton=singleton)
     elif given.keys() & {"max_loss", "grace_period"}:
         raise _reject("failover", "must be auto for max-loss and grace-period to apply")
-    return policy._replace(backup=_build_backup(backup, policy)) if backup else policy
+    if not backup or "target" in backup:  # ``control.volumes.backups`` adds the target's settings
+        return policy
+    return policy._replace(backup=_build_backup(backup, policy))
 
 
 def _check_failover(policy: VolumePolicy, *, singleton: bool) -> None:

@@ -155,3 +155,22 @@ def test_backup_survives_a_killed_agent_and_serves_a_new_swarm(db, tmp_path):
     host.swarm("service", "scale", "--detach", "shop_db=1")
     db.wait_for_restart()
     assert db.query() == "101"
+
+
+def test_target_follows_a_new_password(db, tmp_path, capsys):
+    host = db.lab[1]
+    target = {"repository": str(tmp_path), "secret": "right", "keep": "last=1"}
+    assert run_module(capsys, host.socket, "swarm_settings", backup_targets={"local": target})["changed"]
+    own = (f"--label-rm={PREFIX}{key}" for key in ("repository", "secret"))
+    host.swarm("service", "update", "--detach", *own, f"--label-add={PREFIX}target=local", "shop_db")
+    assert "stored as" in db.ctl("backup")
+    (old,) = (tmp_path / "shop_data/keys").iterdir()
+
+    (tmp_path / "new").write_text("hunter2-new")
+    host.ctl("secret", "set", "right", str(tmp_path / "new"))
+    until(lambda: any(one["Kind"] == "rekey" for one in db.inspect()["Results"]), "the new key", 120)
+    assert len(list(old.parent.iterdir())) == 2
+    assert "rekey complete" in db.ctl("rekey", "--remove-old")
+    assert not old.exists()
+    assert "stored as" in db.ctl("backup")
+    assert len(list((tmp_path / "shop_data/snapshots").iterdir())) == 1

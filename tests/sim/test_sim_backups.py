@@ -126,6 +126,26 @@ async def change_the_password(world):
     assert "VOLUME_BACKUP_DAMAGED" in await world.list_findings()
 
 
+async def follow_a_target(world):
+    async def declare(**settings):
+        swarm = await world.cluster.api("GET", "/swarm")
+        settings = {"repository": "/repository", "secret": "password", **settings}
+        labels = {f"swarm-agent.backup-target.offsite.{key}": value for key, value in settings.items()}
+        query = f"version={swarm['Version']['Index']}"
+        await world.cluster.api("POST", "/swarm/update", swarm["Spec"] | {"Labels": labels}, query)
+
+    await world.cluster.start(1, 2)
+    await world.cluster.api("POST", "/secrets/create", {"Name": "password", "Data": "eA=="})
+    await declare()
+    await world.deploy({f"{PREFIX}backup.target": "offsite", f"{PREFIX}backup.consistency": "stop"})
+    steps = record_steps(world)
+    await asyncio.sleep(10)
+    await declare(schedule="* * * * *", keep="last=3")
+    await world.until("the scheduled backup", lambda: world.record.last_backup)
+    await world.settle()
+    assert (steps[-1].backup.keep, steps[-1].password) == ((("last", 3),), b"x")
+
+
 @pytest.mark.parametrize(
     "scenario",
     [
@@ -134,6 +154,7 @@ async def change_the_password(world):
         back_up_after_choosing_an_empty_volume,
         retry_a_scheduled_backup,
         change_the_password,
+        follow_a_target,
     ],
 )
 def test_backups(scenario):

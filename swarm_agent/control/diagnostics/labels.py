@@ -11,6 +11,7 @@ from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.objects import defaults
 from swarm_agent.objects.options import PREFIX, SERVICE_LABELS, SOCKET_LABEL, SWARM_LABELS
 from swarm_agent.objects.records import Service
+from swarm_agent.objects.volume_options import TARGET_PREFIX
 from swarm_agent.objects.volumes import MAINTENANCE_LABEL
 from swarm_agent.store import View
 
@@ -20,7 +21,7 @@ _OWNERS = {
     **dict.fromkeys(SWARM_LABELS, "swarm"),
     MAINTENANCE_LABEL: "node",
 }
-_FAMILIES = {f"{PREFIX}secret.": "service", f"{PREFIX}config.": "service"}
+_FAMILIES = {f"{PREFIX}secret.": "service", f"{PREFIX}config.": "service", TARGET_PREFIX: "swarm"}
 _PLACES = {
     "service": "the service (deploy.labels in a Compose file, or --label)",
     "swarm": "the swarm (the module swarm_settings)",

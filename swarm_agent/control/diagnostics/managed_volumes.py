@@ -9,6 +9,7 @@ from swarm_agent.control.tasks import MINUTE, lost_node
 from swarm_agent.control.volumes import backups, managed, operations
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.durations import duration_text
+from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.records import Service
 from swarm_agent.objects.volume_options import VolumePolicy
 from swarm_agent.objects.volume_records import ManagedVolume
@@ -25,7 +26,7 @@ def list_written(view: View, service: Service) -> list[ManagedVolume]:
 
 def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
     for volume in list_written(view, service):
-        for code, text in _list_problems(view, volume, now):
+        for code, text in (*_check_target(view, service, volume), *_list_problems(view, volume, now)):
             yield finding(
                 code,
                 volume.hostname,
@@ -94,6 +95,14 @@ def _find_stuck_installation(view: View, volume: ManagedVolume, now: int) -> str
     host = managed.get_hostname(view, operation.target)
     cause = operation.error or "the agent's log there has the cause"
     return f'node {host} has not installed the new data of volume "{volume.id}" ({operation.kind}): {cause}'
+
+
+def _check_target(view: View, service: Service, volume: ManagedVolume) -> Iterator[tuple[str, str]]:
+    """A target can be removed at the same moment as a service that uses it is created."""
+    try:
+        backups.build_policy(view, service)
+    except InvalidSpec as error:
+        yield "VOLUME_BACKUP_FAILED", f'volume "{volume.id}" is not backed up: {error}'
 
 
 def _list_backup_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tuple[str, str]]:

@@ -36,8 +36,9 @@ def check_service(view: View, service: Service) -> None:
 
 def _find_problem(view: View, service: Service, policy: VolumePolicy, user: managed.VolumeUser) -> str:
     spec = service.spec
-    if policy.backup is not None and policy.backup.schedule:
-        Timetable.parse(policy.backup.schedule, policy.backup.timezone)
+    backup = backups.build_policy(view, service)
+    if backup is not None and backup.schedule:
+        Timetable.parse(backup.schedule, backup.timezone)
     if defaults.mode(spec) != "replicated":
         return f"the service must be replicated, not {defaults.mode(spec)}"
     if not user.written:
@@ -56,4 +57,4 @@ def _find_problem(view: View, service: Service, policy: VolumePolicy, user: mana
         if classify_mount(mount).digest:
             return f"volume {name} has driver options, so Docker does not hold its data"
     written = {name: user.mounts[name] for name in user.written}
-    return backups.find_problem(view, service, policy.backup, written) if policy.backup else ""
+    return backups.find_problem(view, service, backup, written) if backup else ""

@@ -8,11 +8,12 @@ from msgspec.structs import replace
 
 from swarm_agent.control.names import meant
 from swarm_agent.objects import defaults, features
+from swarm_agent.objects.errors import InvalidSpec, Unimplemented
 from swarm_agent.objects.options import options
 from swarm_agent.objects.records import Content, Service
 from swarm_agent.objects.specs import Mount
 from swarm_agent.objects.timetable import Timetable
-from swarm_agent.objects.volume_options import PREFIX, SECOND, BackupPolicy
+from swarm_agent.objects.volume_options import PREFIX, SECOND, TARGET_LABEL, BackupPolicy, list_targets
 from swarm_agent.objects.volume_records import BackupRepository, ManagedVolume, VolumeOperation
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.store import View
@@ -28,18 +29,73 @@ _SHELL_OPERATORS = ("|", "||", "&&", ">", ">>", "<", "2>&1")
 DAMAGED = " is damaged: "  # in the error of ``forget``
 
 
-def resolve_policy(view: View, service: Service) -> BackupPolicy | None:
-    """With the full names of its secrets. One of the service's own stack takes precedence."""
-    policy = options(service.spec.labels).volume if f"{PREFIX}backup.secret" in service.spec.labels else None
+def build_policy(
+    view: View, service: Service, swarm_labels: Mapping[str, str] | None = None
+) -> BackupPolicy | None:
+    """Combine a service's labels with the settings of its target, which they override. Raises InvalidSpec.
+
+    Secrets get their full names. A label prefers one of the service's own stack; a target does not.
+    """
+    own = labels = service.spec.labels
+    if name := own.get(TARGET_LABEL):
+        if swarm_labels is None and view.cluster is not None:
+            swarm_labels = view.cluster.spec.labels
+        targets = list_targets(swarm_labels)
+        if name not in targets:
+            known = ", ".join(sorted(targets)) or "none"
+            raise InvalidSpec(
+                f"backup target {name} is not in swarm_backup_targets, which has {known}", "Labels"
+            )
+        labels = {f"{PREFIX}backup.{key}": value for key, value in targets[name].items()} | dict(own)
+        del labels[TARGET_LABEL]
+    policy = options(labels).volume if f"{PREFIX}backup.secret" in labels else None
     if policy is None or policy.backup is None:
         return None
 
-    def resolve(name: str) -> str:
-        found = (secret for full in meant(service, name) for secret in view.secrets.by("name", full.lower()))
+    def resolve(key: str, name: str) -> str:
+        names = meant(service, name) if f"{PREFIX}backup.{key}" in own else (name,)
+        found = (secret for full in names for secret in view.secrets.by("name", full.lower()))
         return next((secret.spec.name or name for secret in found), name)
 
     backup = policy.backup
-    return replace(backup, secret=resolve(backup.secret), env_secret=resolve(backup.env_secret))
+    return replace(
+        backup, secret=resolve("secret", backup.secret), env_secret=resolve("env-secret", backup.env_secret)
+    )
+
+
+def resolve_policy(view: View, service: Service) -> BackupPolicy | None:
+    """Like ``build_policy``, but None for a service that has lost its target, which the doctor reports."""
+    try:
+        return build_policy(view, service)
+    except InvalidSpec:
+        return None
+
+
+def check_targets(view: View, swarm_labels: Mapping[str, str]) -> None:
+    """Raise UserError unless the swarm's new labels can serve every service that names a target."""
+    targets = list_targets(swarm_labels)
+    if targets == list_targets(view.cluster.spec.labels if view.cluster else None):
+        return
+    if not has_level_6(view):
+        raise Unimplemented("backup targets need feature level 6: upgrade every manager")
+    for settings in targets.values():
+        Timetable.parse(settings.get("schedule", "@daily").strip(), settings.get("timezone", "UTC").strip())
+    for service in view.services.all():
+        if name := service.spec.labels.get(TARGET_LABEL):
+            try:
+                backup = build_policy(view, service, swarm_labels)
+                problem = _find_missing_secret(view, backup) if backup else ""
+            except InvalidSpec as error:
+                problem = str(error) if name in targets else "it cannot be removed"
+            if problem:
+                raise InvalidSpec(f"backup target {name} is in use by service {service.spec.name}: {problem}")
+
+
+def _find_missing_secret(view: View, backup: BackupPolicy) -> str:
+    for secret in filter(None, (backup.secret, backup.env_secret)):
+        if not any(view.secrets.by("name", secret.lower())):
+            return f"secret not found: {secret}"
+    return ""
 
 
 def list_secrets(view: View, service: Service) -> list[str]:
@@ -53,9 +109,8 @@ def is_selected(service: Service, selection: tuple[str, ...], name: str, mount: 
 
 def find_problem(view: View, service: Service, backup: BackupPolicy, written: Mapping[str, Mount]) -> str:
     """Why the labels could never produce a backup; "" if they can."""
-    for secret in list_secrets(view, service):
-        if not any(view.secrets.by("name", secret.lower())):
-            return f"secret not found: {secret}"
+    if problem := _find_missing_secret(view, backup):
+        return problem
     for wanted in backup.volumes:
         if not any(is_selected(service, (wanted,), *item) for item in written.items()):
             return f"backup.volumes names {wanted}, but the service writes to {', '.join(written)}"

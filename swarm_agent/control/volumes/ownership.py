@@ -18,7 +18,7 @@ from swarm_agent.control.volumes.policies import RETRY, VolumePolicyPass
 from swarm_agent.control.volumes.steps import compute_deadline
 from swarm_agent.objects import volume_options
 from swarm_agent.objects.enums import TaskState
-from swarm_agent.objects.records import Node, Secret, Service, Task, VolumeClaim
+from swarm_agent.objects.records import Cluster, Node, Secret, Service, Task, VolumeClaim
 from swarm_agent.objects.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.objects.volumes import has_copy, list_mounts
 from swarm_agent.store import Change, Store
@@ -31,7 +31,7 @@ Member = tuple[ManagedVolume, VolumeOperation]
 
 class ManagedVolumeController(Controller):
     kind = KeyKind.MANAGED_VOLUME
-    watches = (ManagedVolume, Node, Secret, Service, VolumeClaim)
+    watches = (Cluster, ManagedVolume, Node, Secret, Service, VolumeClaim)
 
     def __init__(self, store: Store, memory: Memory) -> None:
         super().__init__(store, memory)
@@ -68,8 +68,8 @@ class ManagedVolumeController(Controller):
                 # a task may no longer be waiting for its volume to move
                 owners = dict.fromkeys(volume.owner for volume in self.store.volumes.all())
                 yield from (Key(KeyKind.DRAIN, node_id) for node_id in owners)
-        elif isinstance(row, Secret):
-            if self._labelled and old is not None and new is not None:  # a password may have changed
+        elif isinstance(row, Cluster | Secret):  # a backup target or a password may have changed
+            if self._labelled and old is not None and new is not None:
                 yield from self.everything()
         elif isinstance(row, VolumeClaim):
             if self.heeds_tasks:

@@ -28,6 +28,14 @@ options:
     description:
       - Whether a manager that restarts stays locked until it gets the unlock key.
     type: bool
+  backup_targets:
+    description:
+      - Backup targets by name, for the service label C(swarm-agent.volume.backup.target). They replace the existing ones.
+      - Each has C(repository) and C(secret), and optionally C(env_secret), C(schedule), C(timezone), C(keep) and C(timeout), with the values of the
+        service labels of these names. The secrets must exist before a service uses the target.
+      - Needs feature level 6.
+    type: dict
+    version_added: 0.4.0
   dispatcher_heartbeat_period:
     description:
       - Heartbeat period, such as V(5s). A node is marked down after 0.7 periods without a heartbeat.
@@ -111,6 +119,16 @@ EXAMPLES = r"""
   swarm.cluster.swarm_settings:
     encrypt_networks: true
 
+- name: Declare where volumes are backed up
+  swarm.cluster.swarm_settings:
+    backup_targets:
+      offsite:
+        repository: s3:s3.example.com/backups
+        secret: restic-password
+        env_secret: restic-env
+        schedule: "0 3 * * *"
+        keep: daily=7,monthly=12
+
 - name: Use the root CA of our company
   swarm.cluster.swarm_settings:
     signing_ca_cert: "{{ lookup('ansible.builtin.file', 'ca.crt') }}"
@@ -152,6 +170,19 @@ ROTATE = {"rotate_worker_token": "rotateWorkerToken", "rotate_manager_token": "r
 
 
 ENCRYPTED = "swarm-agent.encrypted"
+TARGET = "swarm-agent.backup-target."
+
+
+def build_target_labels(targets):
+    """Return the swarm's labels that store backup targets. The manager checks their settings."""
+    labels = {}
+    for name, settings in targets.items():
+        path = "backup_targets.%s" % name
+        if not isinstance(settings, dict) or not settings:
+            raise Invalid(path, "must be a dictionary with repository and secret")
+        for key, value in text_map({k: v for k, v in settings.items() if v is not None}, path).items():
+            labels["%s%s.%s" % (TARGET, name, key.replace("_", "-"))] = value
+    return labels
 
 
 def wanted(params, labels=None):
@@ -168,9 +199,14 @@ def wanted(params, labels=None):
         raise Invalid("signing_ca_key", "signing_ca_cert and signing_ca_key are required together")
     if params["autolock_managers"] is not None:
         found.append(_compare.Assignment(("EncryptionConfig", "AutoLockManagers"), params["autolock_managers"]))
-    if params["labels"] is not None:
-        kept = {label: value for label, value in (labels or {}).items() if label.startswith("swarm-agent.")}
-        stated = dict(kept, **text_map(params["labels"], "labels"))
+    if params["labels"] is not None or params["backup_targets"] is not None:
+        stated = dict(labels or {})
+        if params["labels"] is not None:
+            kept = {label: value for label, value in stated.items() if label.startswith("swarm-agent.")}
+            stated = dict(kept, **text_map(params["labels"], "labels"))
+        if params["backup_targets"] is not None:
+            kept = {label: value for label, value in stated.items() if not label.startswith(TARGET)}
+            stated = dict(kept, **build_target_labels(params["backup_targets"]))
         if params["encrypt_networks"] is not None:
             stated[ENCRYPTED] = str(params["encrypt_networks"]).lower()
         found.append(_compare.Assignment(("Labels",), stated))
@@ -274,6 +310,7 @@ def main():
     spec = dict(
         _client.ARGUMENTS,
         autolock_managers={"type": "bool"},
+        backup_targets={"type": "dict"},
         dispatcher_heartbeat_period={"type": "str"},
         encrypt_networks={"type": "bool"},
         labels={"type": "dict"},

@@ -44,6 +44,11 @@ argument_specs:
           Encrypt all overlay networks of a new swarm, not only those created with C(--opt encrypted). Change
           it later with the module C(swarm_settings).
         type: bool
+      swarm_backup_targets:
+        description: >-
+          Backup targets for volumes, by name, as the option C(backup_targets) of the module C(swarm_settings)
+          takes them. They replace the swarm's; if this is unset, those stay.
+        type: dict
       swarm_signing_ca_cert:
         description: >-
           Root CA certificate (PEM) for a new swarm. Generated if unset. Change it later with

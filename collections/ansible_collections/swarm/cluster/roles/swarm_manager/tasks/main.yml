@@ -68,3 +68,12 @@
   ansible.builtin.set_fact:
     swarm_manager_seed: "{{ inventory_hostname }}"
   when: not ansible_check_mode
+
+- name: Declare the backup targets
+  swarm.cluster.swarm_settings:
+    backup_targets: "{{ swarm_backup_targets }}"
+  delegate_to: "{{ swarm_manager_seed or inventory_hostname }}"
+  when:
+    - swarm_backup_targets is defined
+    - swarm_manager_seed != ''
+    - inventory_hostname == ansible_play_hosts | first

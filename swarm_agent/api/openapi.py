@@ -178,7 +178,7 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("POST", "/swarm-agent/volumes/{id}/failover"): Operation(
         "Promote a standby of a lost volume", VolumeStartedView, volume_operations.FailoverVolumeRequest),
     ("POST", "/swarm-agent/volumes/{id}/backup"): Operation(
-        "Back up a volume now", VolumeStartedView, volume_operations.BackupVolumeRequest),
+        "Back up a volume now", VolumeStartedView, volume_operations.VolumeOperationRequest),
     ("POST", "/swarm-agent/volumes/{id}/rekey"): Operation(
         "Update the keys of a volume's repository", VolumeStartedView, volume_operations.RekeyVolumeRequest),
     ("POST", "/swarm-agent/volumes/{id}/restore"): Operation(

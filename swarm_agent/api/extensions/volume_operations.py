@@ -21,16 +21,16 @@ _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}")  # Docker's rule
 _BACKUP_ID = re.compile(r"latest|[0-9a-f]{4,64}")
 
 
-class VolumeOperationRequest(Spec, frozen=True, kw_only=True):
+class DryRunVolumeRequest(Spec, frozen=True, kw_only=True):
     dry_run: bool | None = None
 
 
-class MoveVolumeRequest(VolumeOperationRequest, frozen=True, kw_only=True):
+class MoveVolumeRequest(DryRunVolumeRequest, frozen=True, kw_only=True):
     node: str | None = None
     source: str | None = msgspec.field(default=None, name="From")
 
 
-class ForceVolumeRequest(VolumeOperationRequest, frozen=True, kw_only=True):
+class ForceVolumeRequest(DryRunVolumeRequest, frozen=True, kw_only=True):
     force: bool | None = None
 
 
@@ -43,11 +43,13 @@ class FailoverVolumeRequest(ForceVolumeRequest, frozen=True, kw_only=True):
     accept_loss: str | None = None
 
 
-class BackupVolumeRequest(VolumeOperationRequest, frozen=True, kw_only=True):
+class VolumeOperationRequest(DryRunVolumeRequest, frozen=True, kw_only=True):
+    """The body of a backup request. The name is part of the OpenAPI document."""
+
     new_repository: bool | None = None
 
 
-class RekeyVolumeRequest(VolumeOperationRequest, frozen=True, kw_only=True):
+class RekeyVolumeRequest(DryRunVolumeRequest, frozen=True, kw_only=True):
     remove_old: bool | None = None
 
 
@@ -60,7 +62,7 @@ class RestoreVolumeRequest(ForceVolumeRequest, frozen=True, kw_only=True):
     env_secret: str | None = None
 
 
-R = TypeVar("R", bound=VolumeOperationRequest)
+R = TypeVar("R", bound=DryRunVolumeRequest)
 
 
 async def parse_move(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
@@ -79,7 +81,7 @@ async def parse_failover(backend: Backend, request: Request, wanted: str) -> Sta
 
 
 async def parse_backup(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
-    body = await _read(backend, request, BackupVolumeRequest)
+    body = await _read(backend, request, VolumeOperationRequest)
     return msgspec.structs.replace(_build(wanted, "backup", body), force=bool(body.new_repository))
 
 
@@ -138,7 +140,7 @@ async def _read(backend: Backend, request: Request, kind: type[R]) -> R:
     return normalise(parse_json(await request.body() or b"{}"), kind)
 
 
-def _build(name: str, operation: str, body: VolumeOperationRequest, **more: Any) -> StartVolumeOperation:
+def _build(name: str, operation: str, body: DryRunVolumeRequest, **more: Any) -> StartVolumeOperation:
     node, force = getattr(body, "node", None) or "", bool(getattr(body, "force", None))
     return StartVolumeOperation(
         _check_name(name), operation, node, force=force, dry_run=bool(body.dry_run), **more

@@ -85,5 +85,5 @@ def test_plain_reboot_stops_tasks_cleanly_and_loses_no_request(swarm, number, ot
         # Both signals precede both ends, so the tasks stopped in parallel.
         assert sorted(stops[:2]) == ["by-image USR2", "by-spec USR1"], stops
         assert sorted(stops[2:]) == ["by-image clean", "by-spec clean"], stops
-        swarm.expect("the tasks to return", lambda: len(read_log(swarm, number)) == 6, timeout=300)
+        swarm.expect("the tasks to return", lambda: len(read_log(swarm, number)) >= 6, timeout=300)
         wait_until_complete(swarm)

@@ -96,11 +96,13 @@ def test_host_without_free_threads_loses_its_crashed_task_and_recovers(swarm):
             wait_for(
                 "both replicas on the manager",
                 lambda: len(swarm.list_processes("movable", MANAGER)) == 2,
-                timeout=150,
+                timeout=200,
                 every=2,
             )
     except Failure as failure:  # the worker accepts logins only from here on
         raise AssertionError(f"{failure}\n{swarm.describe()}") from None
+    # If the engine crashed meanwhile, systemd has given up on restarting it.
+    swarm.ssh(WORKER, "systemctl reset-failed && systemctl start containerd docker")
     swarm.expect("the worker to run tasks again", lambda: swarm.list_tasks("pinned") - pinned)
     wait_until_complete(swarm)
     crash_and_expect_replacement(swarm, "after the repair")

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import msgspec
 
-from swarm_agent.durable_files import write_atomically
+from swarm_agent.durable_files import read_written, remove_written, write_atomically
 from swarm_agent.objects.records import NodeDescription
+from swarm_agent.version import compute_version
 
 log = logging.getLogger(__name__)
 
@@ -17,10 +18,12 @@ DESCRIPTION = "description"  # a file in the state directory
 
 
 def load_description(state_dir: Path) -> NodeDescription | None:
+    """Return None also after an upgrade, because an older release may have run without saving it."""
     try:
-        return msgspec.msgpack.decode((state_dir / DESCRIPTION).read_bytes(), type=NodeDescription)
+        saved = msgspec.msgpack.decode(read_written(state_dir / DESCRIPTION), type=NodeDescription)
     except (OSError, msgspec.DecodeError):
         return None
+    return saved if saved.agent_version == compute_version() else None
 
 
 def save_description(state_dir: Path, description: NodeDescription) -> None:
@@ -30,4 +33,4 @@ def save_description(state_dir: Path, description: NodeDescription) -> None:
     except OSError as err:
         log.info("cannot save this node's description: %s", err)
         with contextlib.suppress(OSError):
-            (state_dir / DESCRIPTION).unlink()
+            remove_written(state_dir / DESCRIPTION)

@@ -65,7 +65,6 @@ from swarm_agent.rpc.messages import (
     Trust,
     TunnelWanted,
 )
-from swarm_agent.version import compute_version
 
 if TYPE_CHECKING:
     from swarm_agent.manager.manager import Manager
@@ -343,13 +342,13 @@ class LocalMember:
     async def _describe_at_start(self) -> None:
         """Fall back on the saved description: the node's tasks and its manager do not need the engine."""
         saved = load_description(self.node_files.state_dir)
+        self._description = saved or self._description
         try:
             async with asyncio.timeout(ENGINE_AT_START_S * slowness.get_load_factor() if saved else None):
                 await self._describe()
         except (SwarmError, TimeoutError) as err:
             if saved is None:
                 raise
-            self._description = msgspec.structs.replace(saved, agent_version=compute_version())
             self.worker.health.set_unavailable(
                 f"the Docker Engine is unavailable: {str(err) or 'no response'}"
             )

@@ -16,6 +16,7 @@ from swarm_agent.ca.identity_files import NodeIdentity, remove_identity, save_id
 from swarm_agent.ca.join_server import ManagerAddress
 from swarm_agent.ca.key_file import Entropy, KeyFile, remove_keys
 from swarm_agent.config import AUDIT_FOLDER as AUDIT
+from swarm_agent.durable_files import remove_written
 from swarm_agent.node.address_hints import AddressHints
 from swarm_agent.node.description_cache import DESCRIPTION
 from swarm_agent.node.membership import (
@@ -129,8 +130,8 @@ def forget(state_dir: Path) -> None:
         forget_membership(state_dir)
     shutil.rmtree(state_dir / "raft", ignore_errors=True)
     shutil.rmtree(state_dir / AUDIT, ignore_errors=True)
-    (state_dir / STOPPED_TASKS).unlink(missing_ok=True)
-    (state_dir / DESCRIPTION).unlink(missing_ok=True)
+    remove_written(state_dir / STOPPED_TASKS)
+    remove_written(state_dir / DESCRIPTION)
     remove_identity(state_dir)
     remove_keys(state_dir)
     forget_membership(state_dir)

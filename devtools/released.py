@@ -16,7 +16,8 @@ FORMAT_1 = "5006597"
 FORMAT_2 = "b37b323"
 LAST_0_1 = "8125750"
 LAST_0_2 = "41dcaea"
-LATEST = "c988b7b"
+LAST_0_3_0 = "c988b7b"
+LATEST = "97a7eb90"
 FIXTURES = ROOT / "tests" / "fixtures" / "releases"
 
 

@@ -11,10 +11,22 @@ from typing import Any
 POOL_LABEL = "swarm-agent.pool"
 STAGING_PREFIX = "swarm-agent-staging."
 SUBVOLUME_INODE = 256
+POOL_LOW = 0.15  # the free share below which a pool is reported
+POOL_ENOUGH = 0.2  # and above which that ends
 
 
 def is_pool_mounted(path: str) -> bool:
     return bool(path) and os.path.ismount(path) and Path(path).stat().st_ino == SUBVOLUME_INODE
+
+
+def find_pool_shortage(path: str, *, was_low: bool) -> str:
+    """Return a warning if the pool is nearly full, or "". It has no figures, which would keep changing."""
+    try:
+        usage = shutil.disk_usage(path) if is_pool_mounted(path) else None
+    except OSError as err:
+        return f"cannot read the volume pool {path}: {err.strerror}"
+    low = usage is not None and usage.free < usage.total * (POOL_ENOUGH if was_low else POOL_LOW)
+    return f"the volume pool {path} is more than {1 - POOL_ENOUGH:.0%} full" if low else ""
 
 
 def is_in_pool(volume: Mapping[str, Any]) -> bool:

@@ -54,7 +54,7 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
         "Secret": arguments.secret,
         "EnvSecret": arguments.env_secret,
         "Force": arguments.force,
-    }
+    } | ({"Alone": True} if arguments.alone else {})
     if run_operation(path, arguments, "restore", body):
         copies = call(path, "GET", _build_target(arguments))["Kept"]
         if kept := ", ".join(f"{copy['Name']} on {copy['Node']}" for copy in copies if copy["Name"]):
@@ -81,6 +81,7 @@ def register(verbs: Any) -> None:
     verb.add_argument("--node", metavar="NODE", help="the target; by default the owner, if it is available")
     verb.add_argument("--backup", metavar="ID", help="the backup to restore; by default the latest")
     verb.add_argument("--backup-of", metavar="NAME", help="restore this other volume's backup as VOLUME")
+    verb.add_argument("--alone", action="store_true", help="not with the task's other volumes")
     verb.add_argument("--force", action="store_true", help="confirm that the unreachable owner is off")
     _add_repository(verb)
 

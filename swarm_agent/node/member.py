@@ -33,6 +33,7 @@ from swarm_agent.agent.session import SessionAgent
 from swarm_agent.agent.task_socket import TaskSocket
 from swarm_agent.agent.usage_sampler import UsageSampler
 from swarm_agent.agent.volume_steps import StepExecutor, StepRunner
+from swarm_agent.agent.volume_support import find_pool_shortage
 from swarm_agent.agent.worker import Worker
 from swarm_agent.ca import ca
 from swarm_agent.ca.identity_files import NodeIdentity
@@ -420,6 +421,9 @@ class LocalMember:
     def _report_state_conditions(self) -> None:
         self.conditions.set(conditions.STATE_DISK, self._room.trouble)
         self.conditions.set(conditions.MANAGER_FAILED, self.managing.trouble)
+        if pool := self._config.volume_pool:
+            was_low = bool(self.conditions.get(conditions.VOLUME_POOL))
+            self.conditions.set(conditions.VOLUME_POOL, find_pool_shortage(pool, was_low=was_low))
 
     def _whole_description(self) -> NodeDescription:
         tasks, manager = conditions.encode_legacy(self.conditions.current)  # for older leaders

@@ -312,6 +312,7 @@ class StartVolumeOperation(Command, frozen=True):
     backup: BackupPolicy | None = None
     backup_id: str = ""
     backup_of: str = ""
+    alone: bool = False  # restore; an earlier leader restores every volume alone
 
 
 class QueryVolumes(Command, frozen=True):

@@ -15,6 +15,7 @@ STATE_DISK: Final = "StateDiskPressure"
 ENGINE_UNAVAILABLE: Final = "EngineUnavailable"
 ENGINE_DISK: Final = "EngineDiskPressure"
 ENGINE_FAILING: Final = "EngineFailing"
+VOLUME_POOL: Final = "VolumePoolPressure"
 NETWORK_UNAVAILABLE: Final = "NetworkUnavailable"
 ADDRESS_LOST: Final = "AddressLost"
 SHUTTING_DOWN: Final = "ShuttingDown"
@@ -47,6 +48,7 @@ TYPES: Final[dict[str, ConditionEffect]] = {
     ENGINE_FAILING: ConditionEffect("ENGINE_FAILING", "Docker Engine", blocks_tasks=True),
     NETWORK_UNAVAILABLE: ConditionEffect("NAMES_AWAY", "swarm-agent-net", blocks_tasks=True),
     ADDRESS_LOST: ConditionEffect("ADDRESS_LOST", "address", blocks_tasks=True),
+    VOLUME_POOL: ConditionEffect("VOLUME_POOL_FULL", "volume pool"),
     MANAGER_FAILED: ConditionEffect("MANAGER_BROKEN", "manager", blocks_manager=True),
     MANAGER_UNREACHABLE: ConditionEffect("MANAGER_UNREACHABLE", "Raft", blocks_manager=True, by_leader=True),
     DUPLICATE_IDENTITY: ConditionEffect("NODE_DUPLICATED", "identity", by_leader=True),

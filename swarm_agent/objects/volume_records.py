@@ -35,6 +35,7 @@ class VolumeBackup(_Part, frozen=True, kw_only=True):
     size: int = 0
     group: str = ""  # the same for volumes that were backed up together; only in reports
     history: str = ""  # only in a listing
+    swarm: str = ""  # the id of the swarm that made it; only in a listing
 
 
 class BackupRepository(_Part, frozen=True, kw_only=True):

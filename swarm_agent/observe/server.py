@@ -132,8 +132,8 @@ class ObserveServer:
             return observed.error
         member = observed.member
         assert member is not None  # because the state is active
-        if member.conditions.current:
-            return "; ".join(one.message for one in member.conditions.current)
+        if impairing := [one for one in member.conditions.current if one.type != conditions.VOLUME_POOL]:
+            return "; ".join(one.message for one in impairing)
         if member.managing.certificate.expired:
             return member.managing.certificate.trouble
         if not member.session.connected.is_set():

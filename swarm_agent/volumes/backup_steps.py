@@ -115,7 +115,12 @@ class _Runner:
     async def list_backups(self) -> VolumeReport:
         snapshots = await self.repository.list_snapshots()
         backups = (
-            replace(_describe(one), group=one.tags.get("group", ""), history=one.tags.get("history", ""))
+            replace(
+                _describe(one),
+                group=one.tags.get("group", ""),
+                swarm=one.tags.get("swarm", ""),
+                history=one.tags.get("history", ""),
+            )
             for one in snapshots
         )
         return VolumeReport(id=self._step.id, backups=tuple(backups))

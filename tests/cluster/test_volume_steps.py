@@ -356,6 +356,22 @@ def test_adoption_keeps_the_data_and_removes_ended_tasks(nodes):
     assert describe(node.locate(step.volume)) == before
 
 
+def test_adoption_in_two_passes_keeps_the_last_writes(nodes):
+    node, step = nodes[0], new_step(False)
+    root = node.create(step)
+    populate(root)
+    node.do("stage", step)
+    status = (root / "dir/file").stat()
+    (root / "dir/file").write_text("after!")
+    os.utime(root / "dir/file", ns=(status.st_atime_ns, status.st_mtime_ns))
+    (root / "removed").unlink()
+    before = describe(root)
+    node.do("stage", step, final=True)
+    node.do("adopt", step)
+    assert node.locate(step.volume).is_relative_to(node.pool)
+    assert describe(node.locate(step.volume)) == before
+
+
 def test_task_does_not_start_on_a_missing_volume(nodes):
     with pytest.raises(VolumeError, match="does not exist on this node"):
         nodes[0].prepare_start("absent")

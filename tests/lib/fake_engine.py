@@ -128,6 +128,7 @@ class FakeEngine:
         self.api = ApiVersions(newest=(1, 48), oldest=(1, 44))
         self.plugins: list[dict[str, Any]] = []  # managed ones, as the engine lists them
         self.permits: set[str] = set()  # the devices below /permits that exist
+        self.boots = 0
         self.starts = 0  # of all containers together
         self.generic: list[dict[str, Any]] = []  # GenericResources of /info
         self.on_call: Callable[[str, str], None] = lambda method, path: None
@@ -152,6 +153,7 @@ class FakeEngine:
 
     def power_cut(self) -> None:
         """The machine reboots: every process is gone."""
+        self.boots += 1
         for container in self.containers.values():
             if container.running:
                 self._end(container, 255)
@@ -392,7 +394,10 @@ class FakeEngine:
                 return _message(
                     500, f'error gathering device information while adding custom device "{path}"'
                 )
+        boots = self.boots
         await asyncio.sleep(program.start_s)
+        if self.boots != boots:
+            return _message(500, "the host lost power")
         if self.faults.netd_error and container.body["HostConfig"].get("NetworkMode") != "none":
             return _message(500, self.faults.netd_error)
         if error := self.faults.start_error or program.start_error.format(*container.body.get("Cmd") or ()):

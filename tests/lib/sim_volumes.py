@@ -6,7 +6,12 @@ The nodes trust the leader: they have none of the real executor's own checks, wh
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import itertools
 from collections import defaultdict
+from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.volume_records import VolumeBackup
@@ -16,13 +21,22 @@ STEP_S = 0.3
 WRITE_INTERVAL_S = 0.1
 
 
+class Row(NamedTuple):
+    at: float
+    volume: str
+
+
 class SimStorage:
     """A host's disk and its step executor."""
 
     def __init__(self, world, host):
         self.world, self.host = world, host
         self.tools = ("btrfs", "restic", "rsync")
-        self.errors = {}  # by action
+        self.errors = {}  # by action, raised before its effect
+        self.late_errors = {}  # raised after it
+        self.hangs = set()  # actions that make no progress while they are listed
+        self.pool = {}  # the rows of subvolumes, which outlive their Docker volumes
+        self.ever = set()  # the names that have had data here
         self.staged = {}
         self.snapshots = defaultdict(dict)
         self.grants = {}
@@ -31,10 +45,23 @@ class SimStorage:
     def read(self, name):
         return self.host.engine.volumes[name].setdefault("Rows", [])
 
-    def write(self, name, rows):
-        self.host.engine._make_volume(name)["Rows"] = list(rows)
+    def write(self, name, rows, *, pooled=False):
+        self.host.engine._make_volume(name)["Rows"] = rows = list(rows)
+        self.ever.add(name)
+        self.pool.pop(name, None)
+        if pooled:
+            self.pool[name] = rows
+
+    def list_copies(self):
+        """All data that an operator could get back from this host."""
+        yield from map(self.read, self.host.engine.volumes)
+        yield from self.pool.values()
+        for snapshots in self.snapshots.values():
+            yield from snapshots.values()
 
     async def prepare_start(self, name):
+        if name in self.pool and name not in self.host.engine.volumes:
+            self.write(name, self.pool[name], pooled=True)
         if name not in self.host.engine.volumes:
             raise SwarmError(f"volume {name} does not exist on this node")
 
@@ -46,8 +73,19 @@ class SimStorage:
             return await self._serve(step)
         progress(1, 2)
         await asyncio.sleep(STEP_S)
-        if error := self.errors.get("sync" if step.final else step.action):
+        action = "sync" if step.final else step.action
+        while action in self.hangs:
+            await asyncio.sleep(1)
+        if error := self.errors.get(action) or self.errors.get((action, step.volume)):
             raise SwarmError(error)
+        report = await self._apply(step)
+        # Like the real executor, it reports no error once it has replaced the data of a restore or adoption.
+        replaced = action in ("activate", "adopt") and step.operation in ("restore", "adopt")
+        if (error := self.late_errors.get(action)) and not (replaced and self.world.retries_installations):
+            raise SwarmError(error)
+        return report
+
+    async def _apply(self, step):
         name, backups = step.volume, self.world.backups
         match step.action:
             case "pull":
@@ -56,26 +94,58 @@ class SimStorage:
                 self._activate(step)
                 await asyncio.sleep(STEP_S)  # it can be interrupted after it took effect
             case "reattach":
-                raise SwarmError("the subvolume is gone")
+                if name not in self.pool:
+                    raise SwarmError("the subvolume is gone")
+                await self.prepare_start(name)
             case "stage":
                 self.staged[name] = list(self.read(name))
             case "adopt":
-                self.host.engine._make_volume(name)
+                self._adopt(step)
             case "prune":
-                for copy in sorted(set(step.names) & set(self.host.engine.volumes)):
-                    self.host.engine._drop_volume(copy)
-                self.staged.pop(name, None)
-                self.snapshots[name] = {
-                    n: rows for n, rows in self.snapshots[name].items() if n in step.retain
-                }
+                with self.world.accept_loss(step.operation_id in self.world.forced):
+                    self._prune(step)
             case "backup":
-                backups[name].append(list(self.read(name)))
-                return VolumeReport(id=step.id, backups=(VolumeBackup(id=f"{len(backups[name]):08x}"),))
+                backup = VolumeBackup(id=f"{self.world.count_backups():08x}", at=step.started_at)
+                listed = replace(backup, group=step.operation_id, history=step.history, swarm=step.cluster_id)
+                backups[name].append((listed, list(self.read(name))))
+                return VolumeReport(id=step.id, backups=(backup,))
+            case "forget":
+                self._forget(step)
+            case "list-backups":
+                return VolumeReport(id=step.id, backups=tuple(backup for backup, _ in backups[name]))
             case "fetch":
-                self.staged[name] = backups[step.backup_of][-1]
+                found = [one for one in backups[step.backup_of] if step.backup_id in ("latest", one[0].id)]
+                backup, self.staged[name] = found[-1]
+                return VolumeReport(id=step.id, backups=(backup,))
             case "measure":
                 return VolumeReport(id=step.id, sizes={n: len(self.read(n)) for n in step.names})
         return None
+
+    def _prune(self, step):
+        for copy in step.names:
+            self.pool.pop(copy, None)
+            if copy in self.host.engine.volumes:
+                self.host.engine._drop_volume(copy)
+        self.staged.pop(step.volume, None)
+        snapshots = self.snapshots[step.volume]
+        self.snapshots[step.volume] = {n: rows for n, rows in snapshots.items() if n in step.retain}
+
+    def _forget(self, step):
+        """Apply the rule "last". Retention may give up earlier states of the same data, but no other data."""
+        stored = self.world.backups[step.volume]
+        scope = [one for one in stored if step.history in ("", one[0].history)]
+        for old in scope[: -dict(step.backup.keep).get("last", len(scope))]:
+            with self.world.accept_loss(old[1][:1] == scope[-1][1][:1]):
+                stored.remove(old)
+
+    def _adopt(self, step):
+        name, exists = step.volume, step.volume in self.host.engine.volumes
+        if name in self.pool:
+            self.write(name, self.pool[name], pooled=True)
+            return
+        if exists:
+            self.write(step.keep_as, self.read(name))
+        self.write(name, self.staged.pop(name, self.read(name)) if exists else [], pooled=True)
 
     async def _serve(self, step):
         if step.replicated and step.snapshot not in self.snapshots[step.volume]:
@@ -107,31 +177,63 @@ class SimStorage:
         name = step.volume
         if step.id in self.activated:
             return
-        if name in self.host.engine.volumes:
-            if step.existing == "fail":
-                raise SwarmError(f"volume {name} already exists")
-            if step.existing == "keep":
-                self.write(step.keep_as, self.read(name))
-        self.write(name, self.snapshots[name][step.snapshot] if step.snapshot else self.staged.pop(name))
+        rows = self.snapshots[name][step.snapshot] if step.snapshot else self.staged.pop(name)
+        previous = self.read(name) if name in self.host.engine.volumes else self.pool.get(name)
+        if previous is not None and step.existing == "fail":
+            raise SwarmError(f"volume {name} already exists")
+        if previous is not None and step.existing == "keep":
+            self.write(step.keep_as, previous, pooled=name in self.pool)
+        self.write(name, rows, pooled=step.replicated)
         self.activated.add(step.id)
 
 
 class SimVolumes:
-    """Create it before the cluster's hosts. ``check`` raises for the first violation."""
+    """Create it before the cluster's hosts. ``check`` raises for the first violation.
+
+    A volume has one writer, which continues its history together with that of the task's other volumes. Every
+    acknowledged row stays in some copy or backup, unless it was deleted within ``accept_loss``.
+    """
+
+    retries_installations = True
 
     def __init__(self, cluster):
         self.cluster = cluster
         self.storages = {}
         self.backups = defaultdict(list)
-        self.history = defaultdict(list)  # the acknowledged rows, each the time of its write
+        self.history = defaultdict(list)  # the acknowledged rows of the present data
         self.lost = defaultdict(list)
         self.max_loss_s = 0.0
         self.violations = []
+        self.required = set()  # the acknowledged rows whose loss nobody has accepted
+        self.forced = set()  # ids of the operations that were started with --force
+        self.rewinds = set()  # volumes whose next writer may continue from other data, by the user's choice
+        self.rewinding = set()  # operation ids and volumes: a rewind is allowed once it reports success
+        self._backup_ids = itertools.count(1)
         cluster.prepare_host = self._equip
         self._tick()
 
     def _equip(self, host):
         host.volumes = self.storages[host.name] = SimStorage(self, host)
+
+    def count_backups(self):
+        return next(self._backup_ids)
+
+    def _list_stored(self):
+        copies = [rows for storage in self.storages.values() for rows in storage.list_copies()]
+        return set().union(*copies, *(rows for stored in self.backups.values() for _, rows in stored))
+
+    @contextlib.contextmanager
+    def accept_loss(self, accepted=True):
+        """The rows that the block deletes for good may be lost."""
+        before = self._list_stored() if accepted else set()
+        yield
+        if accepted:
+            self.required -= before - self._list_stored()
+
+    def delete_volume(self, host, name):
+        """As ``docker volume rm``."""
+        with self.accept_loss():
+            self.cluster[host].engine._drop_volume(name)
 
     def list_writers(self):
         found = defaultdict(list)
@@ -145,21 +247,44 @@ class SimVolumes:
     def _tick(self):
         loop = asyncio.get_running_loop()
         loop.call_later(WRITE_INTERVAL_S, self._tick)
-        for name, hosts in self.list_writers().items():
+        self._note_rewinds()
+        writers = self.list_writers()
+        for name, hosts in writers.items():
             if len(hosts) > 1:
                 self.violations.append(f"two writers of {name}: {hosts}")
             rows, history = self.storages[hosts[0]].read(name), self.history[name]
-            missing = history[len(rows) :]
-            if rows != history[: len(rows)]:
-                self.violations.append(f"{name} continues another history on {hosts[0]}")
-            elif missing and (not rows or missing[-1] - missing[0] >= self.max_loss_s):
-                self.violations.append(f"acknowledged rows of {name} are missing on {hosts[0]}")
-            self.lost[name] += missing
-            rows.append(loop.time())
-            self.history[name] = list(rows)
+            if rows != history:
+                self._check_start(name, hosts[0], rows, history)
+                history = self.history[name] = list(rows)
+            row = Row(loop.time(), name)
+            rows.append(row)
+            history.append(row)
+            self.required.add(row)
+        if len({len(self.history[name]) for name in writers}) > 1:
+            self.violations.append(f"the volumes {sorted(writers)} are from different times")
+
+    def _note_rewinds(self):
+        for volume in self.cluster.store.volumes.all() if self.rewinding and self.cluster.leading() else ():
+            for result in volume.results.values():
+                if (result.id, volume.id) in self.rewinding and not result.error:
+                    self.rewinding.remove((result.id, volume.id))
+                    self.rewinds.add(volume.id)
+
+    def _check_start(self, name, host, rows, history):
+        missing = [row.at for row in history[len(rows) :]]
+        if name in self.rewinds:
+            self.rewinds.remove(name)
+        elif rows != history[: len(rows)]:
+            self.violations.append(f"{name} continues another history on {host}")
+        elif not rows or missing[-1] - missing[0] >= self.max_loss_s:
+            self.violations.append(f"acknowledged rows of {name} are missing on {host}")
+        self.lost[name] += missing
 
     def check(self):
         assert not self.violations, self.violations[0]
-        copies = (s.read(name) for s in self.storages.values() for name in s.host.engine.volumes)
-        stored = {row for rows in copies for row in rows}
-        assert all(stored.issuperset(rows) for rows in self.lost.values()), "unsent rows were not kept"
+        gone = self.required - self._list_stored()
+        assert not gone, f"{len(gone)} acknowledged rows are in no copy or backup, from {min(gone)}"
+        for volume in self.cluster.store.volumes.all() if self.cluster.leading() else ():
+            known = set().union(*(storage.ever for storage in self.storages.values()))
+            unknown = {copy.name for copy in volume.copies} - {"", volume.id} - known
+            assert not unknown, f"kept copies that never existed: {sorted(unknown)}"

@@ -63,7 +63,7 @@ async def back_up_an_empty_volume(world):
     histories = [(await back_up(world, steps))["forget"].history]
     await world.cluster.api("DELETE", "/services/db")
     await world.until("the task is gone", lambda: not world.cluster[source].engine.containers)
-    world.cluster[source].engine._drop_volume("data")
+    world.delete_volume(source, "data")
     await asyncio.sleep(30)
     world.history.clear()
     mounts = [{"Type": "volume", "Source": "data", "Target": "/data"}]
@@ -82,7 +82,7 @@ async def back_up_after_choosing_an_empty_volume(world):
     old = (await back_up(world, steps))["forget"].history
     await world.cluster.scale("db", 0)
     await world.until("the task is gone", lambda: not world.owner)
-    world.cluster[source].engine._drop_volume("data")
+    world.delete_volume(source, "data")
     await asyncio.sleep(30)
     world.history.clear()
     await world.cluster.scale("db", 1)

@@ -47,6 +47,48 @@ async def recover(world, labels, step, remove_nodes):
     assert await world.list_findings() == {}
 
 
+async def recover_on_blank_hosts_of_the_same_names(world):
+    cluster = world.cluster
+    labels = {f"{PREFIX}backup.schedule": "@yearly", f"{PREFIX}backup.consistency": "snapshot"}
+    source, target = await world.deploy(BACKED_UP | REPLICATED | labels)
+    assert await world.run("move", Node=target) == ""
+    world.storages[target].errors["check"] = "connection refused"
+    assert await world.run("backup")
+    old = cluster["m1"]
+    archive = b"".join(await old.process.run(old.daemon.backup(KEY)))
+    world.storages[target].errors.clear()
+    assert await world.run("backup") == ""
+    latest = world.record.last_backup.id
+    for host in cluster.hosts.values():
+        await host.power_cut()
+    world.max_loss_s = math.inf
+
+    new = cluster.add_host("m2")
+    await new.process.run(new.daemon.recover(RecoverOptions(advertise_addr=new.addr), archive, KEY))
+    await cluster.any_leader()
+    await world.until(
+        "the old copy is noted", lambda: any(c.previous for c in cluster.store.volume_claims.all())
+    )
+    with world.accept_loss():
+        for name in (source, target):
+            engine, storage = cluster[name].engine, world.storages[name]
+            for data in (engine.volumes, engine.containers, storage.pool, storage.snapshots):
+                data.clear()
+    for name in (source, target):
+        await cluster[name].lose_state()
+        await cluster.join(cluster[name], "Worker")
+    await world.until("the owner is lost", lambda: world.record.lost_at)
+    await asyncio.sleep(30)
+    assert await world.run("restore", Force=True) == ""
+    await asyncio.sleep(10)
+    assert await world.list_findings() == {}
+    assert world.record.last_backup.id == latest
+
+
+def test_restored_swarm_reports_no_absent_copy_or_old_error():
+    simulate(recover_on_blank_hosts_of_the_same_names)
+
+
 @pytest.mark.parametrize("remove_nodes", [False, True])
 @pytest.mark.parametrize(("labels", "step"), [(BACKED_UP, "backup"), (BACKED_UP | REPLICATED, "")])
 def test_task_continues_from_its_backup(labels, step, remove_nodes):

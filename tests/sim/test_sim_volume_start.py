@@ -12,7 +12,8 @@ def test_volume_deleted_before_the_leader_notices_is_not_created_empty():
         await world.cluster.set_node(owner, Availability="drain", Labels={"swarm-agent.maintenance": "true"})
         await world.until("the task stops", lambda: not world.owner)
         await asyncio.sleep(1)
-        del engine.volumes["data"]  # without an event
+        with world.accept_loss():
+            del engine.volumes["data"]  # without an event
         await world.cluster.set_node(owner, Availability="active")
         await world.until(
             "the node rejects the task",

@@ -41,14 +41,17 @@ class World(SimVolumes):
         if not self.cluster.hosts:
             await self.cluster.start(managers, workers)
             await self.cluster.api("POST", "/secrets/create", {"Name": "password", "Data": "eA=="})
+        await self.create(labels, names)
+        await self.settle()
+        await asyncio.sleep(6 if f"{PREFIX}standbys" in (labels or ()) else 1)
+        return self.owner, self.other
+
+    async def create(self, labels, names=("data",)):
         mounts = [{"Type": "volume", "Source": name, "Target": f"/{name}"} for name in names]
         placement = {"Placement": {"Constraints": ["node.role==worker"]}}
         await self.cluster.create(
             "db", 1, "slow:1", Labels=labels or {}, Container={"Mounts": mounts}, TaskTemplate=placement
         )
-        await self.settle()
-        await asyncio.sleep(6 if f"{PREFIX}standbys" in (labels or ()) else 1)
-        return self.owner, self.other
 
     @property
     def record(self):
@@ -78,7 +81,10 @@ class World(SimVolumes):
         self.check()
 
     async def request(self, verb, **body):
-        return await self.cluster.api("POST", f"/swarm-agent/volumes/data/{verb}", body)
+        started = await self.cluster.api("POST", f"/swarm-agent/volumes/data/{verb}", body)
+        if body.get("Force"):
+            self.forced.add(started["ID"])
+        return started
 
     async def run(self, verb, **body):
         """Returns the error."""
@@ -261,7 +267,9 @@ async def delete_the_owners_copy(world):
     source, standby = await world.deploy(REPLICATED)
     await world.cluster.scale("db", 0)
     await asyncio.sleep(10)
-    world.cluster[source].engine._drop_volume("data")
+    with world.accept_loss():
+        world.cluster[source].engine._drop_volume("data")
+        world.storages[source].pool.clear()
     await asyncio.sleep(2)
     await world.cluster.scale("db", 1)
     await asyncio.sleep(10)
@@ -290,7 +298,7 @@ def test_scenario(scenario):
     simulate(scenario)
 
 
-async def interrupt(world, name, fault, seconds):
+async def interrupt(world, name, fault, seconds, *, wait=True):
     cluster, host = world.cluster, world.cluster[name]
     if fault == "partition":
         cluster.isolate(name)
@@ -300,7 +308,7 @@ async def interrupt(world, name, fault, seconds):
     cluster.heal()
     if host.process is None:
         host.start()
-    await world.until("all nodes are ready", lambda: host.node_id and not cluster.nodes_trouble())
+    await world.until("all nodes are ready", lambda: host.node_id and not (wait and cluster.nodes_trouble()))
 
 
 @slow
@@ -411,7 +419,7 @@ async def move_three_times(world):
         (ignore_errors, drain_with_a_full_target, "acknowledged rows"),
         (assume_fenced, fail_over_in_a_partition, "two writers|singleton"),
         (underestimate_loss, lose_the_owner_of_a_stale_standby, "acknowledged rows"),
-        (overwrite_diverged_copy, fail_over_in_a_partition, "unsent rows were not kept"),
+        (overwrite_diverged_copy, fail_over_in_a_partition, "in no copy or backup"),
     ],
 )
 def test_planted_bug_is_caught(monkeypatch, bug, scenario, violation):

@@ -57,6 +57,7 @@ class RestoreVolumeRequest(ForceVolumeRequest, frozen=True, kw_only=True):
     node: str | None = None
     backup: str | None = None
     backup_of: str | None = None
+    alone: bool | None = None
     repository: str | None = None
     secret: str | None = None
     env_secret: str | None = None
@@ -105,6 +106,7 @@ async def parse_restore(backend: Backend, request: Request, wanted: str) -> Star
         body,
         backup=backup,
         backup_id=body.backup or "",
+        alone=bool(body.alone),
         backup_of=_check_name(body.backup_of or wanted),
     )
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.volume_views import LiveVolumes, VolumeStartedView, show_backup
-from swarm_agent.control.volumes import managed, planning
+from swarm_agent.control.volumes import managed, planning, restores
 from swarm_agent.dispatcher.volume_steps import add_credentials
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects import features
@@ -18,7 +18,7 @@ from swarm_agent.objects.commands import ListVolumeBackups, QueryVolumes, StartV
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.objects.records import Node
 from swarm_agent.objects.volume_options import BackupPolicy
-from swarm_agent.objects.volume_records import ManagedVolume
+from swarm_agent.objects.volume_records import ManagedVolume, VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.store import Group, Put, Store
 
@@ -29,7 +29,8 @@ LIST_TIMEOUT_S = 25.0
 async def start(backend: Backend, command: StartVolumeOperation) -> Response:
     await backend.read_barrier()
     id_ = backend.new_id()
-    while (changed := _plan(backend, command, id_)) and not command.dry_run:
+    chosen = await _choose_backups(backend, command) if command.operation == "restore" else {}
+    while (changed := _plan(backend, command, id_, chosen)) and not command.dry_run:
         writes = tuple(Put(volume, volume.version) for volume in changed)
         if (await backend.propose((Group(f"volume/{command.volume}", writes),))).accepted[0]:
             break
@@ -43,7 +44,30 @@ async def start(backend: Backend, command: StartVolumeOperation) -> Response:
     return json_response(msgspec.to_builtins(view))
 
 
-def _plan(backend: Backend, command: StartVolumeOperation, id_: str) -> list[ManagedVolume]:
+async def _choose_backups(backend: Backend, command: StartVolumeOperation) -> dict[str, str]:
+    """The backup ids of a volume and of those that are backed up with it; empty if it is restored alone."""
+    store, name = backend.store, command.volume
+    alone = command.alone or command.backup_of not in ("", name)
+    companions = [] if alone else restores.list_companions(store, name)
+    if not companions:
+        return {}
+    backup = _complete_backup(store, command.backup, name)
+    names = (name, *companions)
+    found = await asyncio.gather(*(_list(backend, one, backup) for one in names), return_exceptions=True)
+    listings = {}
+    for one, result in zip(names, found, strict=True):
+        if isinstance(result, FailedPrecondition) and one != name:
+            raise FailedPrecondition(f"volume {name} is restored with {one}, but {result}; {restores.ALONE}")
+        if isinstance(result, BaseException):
+            raise result
+        listings[one] = result
+    cluster_id = store.cluster.id if store.cluster else ""
+    return restores.match_backups(name, command.backup_id or "latest", listings, cluster_id)
+
+
+def _plan(
+    backend: Backend, command: StartVolumeOperation, id_: str, chosen: dict[str, str]
+) -> list[ManagedVolume]:
     store, name, force = backend.store, command.volume, command.force
     planner = planning.VolumePlanner(store, backend.controllers.usage, backend.now(), id_)
     node = resolve(store, Node, command.node) if command.node else None
@@ -63,8 +87,10 @@ def _plan(backend: Backend, command: StartVolumeOperation, id_: str) -> list[Man
         case "restore":
             backup_of = command.backup_of or name
             backup = _complete_backup(store, command.backup, name, backup_of)
+            backup_id = chosen.get(name) or command.backup_id or "latest"
+            companions = {other: found for other, found in chosen.items() if other != name}
             return planner.plan_restore(
-                name, node, backup, command.backup_id or "latest", backup_of, force=force
+                name, node, backup, backup_id, backup_of, force=force, companions=companions
             )
         case "prune":
             return planner.plan_prune(store.volumes.get(name) or planner.load(name), node_id, force=force)
@@ -109,8 +135,14 @@ async def query(backend: Backend, command: QueryVolumes) -> Response:
 
 
 async def list_backups(backend: Backend, command: ListVolumeBackups) -> Response:
-    store, name = backend.store, command.volume
-    backup = _complete_backup(store, command.backup, name)
+    found = await _list(
+        backend, command.volume, _complete_backup(backend.store, command.backup, command.volume)
+    )
+    return json_response(msgspec.to_builtins([show_backup(one) for one in found]))
+
+
+async def _list(backend: Backend, name: str, backup: BackupPolicy) -> tuple[VolumeBackup, ...]:
+    store = backend.store
     planning.check_secrets(store, backup)
     volume = store.volumes.get(name)
     nodes = [n for n in store.nodes.all() if managed.is_ready(n) and "restic" in n.description.volume_tools]
@@ -124,4 +156,4 @@ async def list_backups(backend: Backend, command: ListVolumeBackups) -> Response
     )
     if report.error:
         raise FailedPrecondition(f"cannot list backups on {node.description.hostname}: {report.error}")
-    return json_response(msgspec.to_builtins([show_backup(one) for one in report.backups]))
+    return report.backups

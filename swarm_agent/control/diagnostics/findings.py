@@ -64,6 +64,10 @@ CODES: Final[dict[str, Code]] = {
         "the node gets no new tasks, and its running tasks may be unable to write",
         "on {node}: df -h; df -i; dmesg; docker image prune --all frees the space of unused images",
     ),
+    "VOLUME_POOL_FULL": Code(
+        "once it is full, its volumes cannot be written or replicated",
+        "delete kept copies with swarmctl volume prune, or enlarge the pool of {node}",
+    ),
     "ADDRESS_LOST": Code(
         "other nodes cannot reach its tasks, so those without local data move to other nodes",
         "give the host its address back, or put the new one into the inventory and run the playbook "

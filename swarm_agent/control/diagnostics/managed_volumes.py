@@ -43,7 +43,10 @@ def list_notes(view: View, service: Service, now: int) -> list[str]:
     for volume in list_written(view, service):
         if operation := volume.operation:
             host = managed.get_hostname(view, operation.target)
-            notes.append(f'volume "{volume.id}": {operation.kind} ({host}) is at step {operation.steps[0]}')
+            note = f'volume "{volume.id}": {operation.kind} ({host}) is at step {operation.steps[0]}'
+            if operation.holds and not operations.is_irrevocable(volume, operation):
+                note += f"; to start the task now, run swarmctl volume cancel {volume.id}"
+            notes.append(note)
             if operation.kind == "backup" and operation.holds:
                 notes.append(f"to start the task without this backup: swarmctl volume cancel {volume.id}")
         # a pending task has the same text as its reason

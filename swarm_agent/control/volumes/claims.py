@@ -217,7 +217,14 @@ def add_untracked_copies(view: View, claim: VolumeClaim, holders: Iterable[str])
         for copy in (make_copy(view, node_id) for node_id in sorted(holders))
         if copy.hostname not in known and not _is_in_use(view, claim, copy.node_id)
     ]
-    return replace(claim, previous=(*claim.previous, *found)[:MAX_PREVIOUS])
+    previous = (c for c in (*claim.previous, *found) if not (c.untracked and _is_absent(view, claim, c)))
+    return replace(claim, previous=tuple(previous)[:MAX_PREVIOUS])
+
+
+def _is_absent(view: View, claim: VolumeClaim, copy: VolumeCopy) -> bool:
+    """Whether the copy's host has rejoined without it. The node record from the backup still lists it."""
+    hosts = [n for n in view.nodes.by("hostname", copy.hostname.lower()) if n.status.state == NodeState.READY]
+    return bool(hosts) and not any(has_copy(node, claim.volume) for node in hosts)
 
 
 def _is_in_use(view: View, claim: VolumeClaim, node_id: str) -> bool:

@@ -10,7 +10,7 @@ from swarm_agent.control.controller import Controller, PerServiceController, Wan
 from swarm_agent.control.orchestrator.slot import is_current
 from swarm_agent.control.tasks import aim, at_work, make, shifted
 from swarm_agent.control.transaction import RESCHEDULE, Key, KeyKind, Transaction
-from swarm_agent.control.volumes import claims
+from swarm_agent.control.volumes import claims, managed
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.records import Cluster, Node, Reason, Service, Task, VolumeClaim
 from swarm_agent.objects.volume_records import ManagedVolume
@@ -137,6 +137,8 @@ class VolumeController(Controller):
                 names = {claim.volume for claim in table.by("service", row.spec.name)}
         elif len(table):
             names = {name for name, _ in _list_reported(change.old) ^ _list_reported(change.new)}
+            if managed.is_ready(change.new) and not managed.is_ready(change.old):
+                names |= {c.volume for c in table.all() if any(copy.untracked for copy in c.previous)}
         return [Key(self.kind, name) for name in sorted(names) if table.has("volume", name)]
 
     def reconcile(self, p: Transaction, key: Key) -> None:

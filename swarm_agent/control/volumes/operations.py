@@ -13,7 +13,13 @@ from msgspec.structs import replace
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import arrival, backups, managed
 from swarm_agent.control.volumes.steps import compute_deadline, get_rule
-from swarm_agent.objects.volume_records import KeptCopy, ManagedVolume, VolumeOperation, VolumeStandby
+from swarm_agent.objects.volume_records import (
+    KeptCopy,
+    ManagedVolume,
+    VolumeBackup,
+    VolumeOperation,
+    VolumeStandby,
+)
 from swarm_agent.objects.volume_steps import VolumeReport
 from swarm_agent.objects.volumes import has_copy
 from swarm_agent.store import View
@@ -85,8 +91,28 @@ def apply_report(view: View, volume: ManagedVolume, node_id: str, report: Volume
             return update(volume, replace(operation, error=error))
         if report.done and executes:
             volume = backups.apply_report(view, volume, operation, report)
+            if operation.steps[0] == "fetch" and report.backups:
+                volume = _note_fetched(view, volume, operation, report.backups[0])
             return update(volume, replace(operation, done=True, size=max(operation.size, report.total)))
     return volume
+
+
+def _note_fetched(
+    view: View, volume: ManagedVolume, operation: VolumeOperation, backup: VolumeBackup
+) -> ManagedVolume:
+    """Learn of a backup that is newer than the record, as after a restore of the swarm."""
+    policy, last = managed.find_backup(view, volume.id), volume.last_backup
+    own = policy and operation.backup and policy.repository == operation.backup.repository
+    if (
+        not own
+        or operation.backup_of != volume.id
+        or (last and (last.id == backup.id or last.at >= backup.at))
+    ):
+        return volume
+    results = {k: r for k, r in volume.results.items() if k != "backup" or r.started_at > backup.at}
+    return replace(
+        volume, last_backup=VolumeBackup(id=backup.id, at=backup.at, size=backup.size), results=results
+    )
 
 
 def postpone(volume: ManagedVolume, step_id: str, period: int) -> ManagedVolume:

@@ -6,7 +6,7 @@ Pure. Whatever can be known in advance is refused here, before a task is stopped
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Container, Iterable, Mapping
 
 from msgspec.structs import replace
 
@@ -250,9 +250,38 @@ class VolumePlanner:
         backup_of: str,
         *,
         force: bool,
+        companions: Mapping[str, str] | None = None,
     ) -> list[ManagedVolume]:
-        view = self._view
-        check_secrets(view, backup)
+        """``companions``: the backup ids of the volumes that are restored with this one."""
+        check_secrets(self._view, backup)
+        wanted = {name: (backup_id, backup_of), **{n: (id_, n) for n, id_ in (companions or {}).items()}}
+        volumes = []
+        for member in wanted:
+            volume, target = self._load_for_restore(member, target)
+            if any(node.id != target.id for node in self._list_sibling_nodes(member, ignored=wanted)):
+                raise FailedPrecondition(
+                    f"the service's other volumes are on another node: restore {member} there, then move them"
+                )
+            if not force:
+                self._check_no_newer_standby(volume)
+            self._check_fenced(volume, force=force)
+            volumes.append((volume, target))
+        return [
+            self._begin(
+                volume,
+                kind="restore",
+                target=node.id,
+                steps=self._list_restore_steps(volume),
+                existing="keep",
+                forced=force,
+                backup=backup,
+                backup_id=wanted[volume.id][0],
+                backup_of=wanted[volume.id][1],
+            )
+            for volume, node in volumes
+        ]
+
+    def _load_for_restore(self, name: str, target: Node | None) -> tuple[ManagedVolume, Node]:
         try:
             volume = self.load(name, target.id if target and self._is_unclaimed_copy(name, target) else "")
         except NotFound:
@@ -263,30 +292,15 @@ class VolumePlanner:
         self._check_plain(replace(volume, owner=target.id))
         if volume.replicated:
             check_tool(target, "btrfs")
-        if any(node.id != target.id for node in self._list_sibling_nodes(name)):
-            raise FailedPrecondition(
-                f"the service's other volumes are on another node: restore {name} there, then move them"
-            )
-        self._check_fenced(volume, force=force)
-        owner = view.nodes.get(volume.owner)
-        steps = operations.STEPS["restore"]
+        return volume, target
+
+    def _list_restore_steps(self, volume: ManagedVolume) -> tuple[str, ...]:
+        """A lost owner cannot seal. Its volume waits instead, to stay in step with the rest of its group."""
+        owner = self._view.nodes.get(volume.owner)
         if owner is None or lost_node(owner):
-            steps = tuple(step for step in steps if step != "seal")
-        else:
-            check_tool(owner, "")
-        return [
-            self._begin(
-                volume,
-                kind="restore",
-                target=target.id,
-                steps=steps,
-                existing="keep",
-                forced=force,
-                backup=backup,
-                backup_id=backup_id,
-                backup_of=backup_of,
-            )
-        ]
+            return tuple("stop" if step == "seal" else step for step in operations.STEPS["restore"])
+        check_tool(owner, "")
+        return operations.STEPS["restore"]
 
     def plan_prune(self, volume: ManagedVolume, node_id: str, *, force: bool) -> list[ManagedVolume]:
         self._check_source(volume, "")  # otherwise a kept copy may be the only one
@@ -374,10 +388,15 @@ class VolumePlanner:
         known = self._view.volumes.get(name) or any(self._view.volume_claims.by("volume", name))
         return not known and has_copy(node, name)
 
-    def _list_sibling_nodes(self, name: str) -> list[Node]:
+    def _list_sibling_nodes(self, name: str, ignored: Container[str] = ()) -> list[Node]:
         """The reachable nodes that have, or are restoring, the other volumes of this one's writer."""
         view, ids = self._view, []
-        for other in (n for user in managed.list_writers(view, name) for n in user.written if n != name):
+        for other in (
+            n
+            for user in managed.list_writers(view, name)
+            for n in user.written
+            if n != name and n not in ignored
+        ):
             if volume := view.volumes.get(other):
                 ids.append(volume.operation.target if volume.operation else volume.owner)
             else:
@@ -474,6 +493,16 @@ class VolumePlanner:
             raise FailedPrecondition(f"node {target.description.hostname} is {state_of(target)}")
         if misfit := self._find_misfit(managed.list_users(self._view, volume.id), target):
             raise FailedPrecondition(misfit)
+
+    def _check_no_newer_standby(self, volume: ManagedVolume) -> None:
+        """Replication of the restored data would delete a snapshot that is the last copy."""
+        standbys = [s for s in volume.standbys if s.snapshot and s.epoch == volume.epoch]
+        if standbys and managed.is_lost(self._view, volume):
+            hosts = ", ".join(managed.get_hostname(self._view, standby.node_id) for standby in standbys)
+            raise FailedPrecondition(
+                f"the standby on {hosts} may have the last copy of volume {volume.id}: "
+                "keep it with swarmctl volume failover, or pass --force to discard it"
+            )
 
     def _check_fenced(self, volume: ManagedVolume, *, force: bool) -> None:
         if (

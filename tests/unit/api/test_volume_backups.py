@@ -87,6 +87,28 @@ def test_failed_and_overdue_backups_are_reported(tmp_path):
     play(tmp_path, scenario)
 
 
+def test_module_does_not_restore_over_an_available_volume_of_the_same_task(tmp_path, capsys, monkeypatch):
+    async def list_backups(*_):
+        return (VolumeBackup(id="5cbcea09", group="one"),)
+
+    async def scenario(home):
+        async def predict(**options):
+            return await Modules(home, capsys).run(
+                "swarm_volume_restore", name="shop_data", check=True, **options
+            )
+
+        await deploy(home, build_service(("data", "wal")))
+        owner = add_node(home, "host2", "shop_wal")
+        for name in ("shop_data", "shop_wal"):
+            home.backend.put(ManagedVolume(id=name, owner=owner))
+        assert "together with shop_wal, which is available" in (await predict())["msg"]
+        assert (await predict(alone=True))["volumes"] == ["shop_data"]
+        assert (await predict(replace=True))["volumes"] == ["shop_data", "shop_wal"]
+
+    monkeypatch.setattr("swarm_agent.api.leader.volume_operations._list", list_backups)
+    play(tmp_path, scenario)
+
+
 def test_modules_predict_a_move_and_do_not_restore_over_a_standby(tmp_path, capsys):
     async def scenario(home):
         def run(verb, **options):

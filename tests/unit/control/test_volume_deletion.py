@@ -5,8 +5,10 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.control.volumes import planning
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.errors import UserError
+from swarm_agent.objects.volume_options import BackupPolicy
 from swarm_agent.objects.volume_records import VolumeBackup
 from tests.unit.control.test_managed_volumes import MOVES, REPLICATED, ManagedSwarm, label
 
@@ -62,6 +64,17 @@ def test_source_of_a_move_is_kept_after_a_failover_to_an_older_snapshot(swarm):
         "n1": "diverged",
         "n3": "diverged",
     }
+
+
+def test_restore_does_not_discard_a_standby_with_the_last_copy(swarm, monkeypatch):
+    monkeypatch.setattr(planning, "check_secrets", lambda *_: None)
+    swarm.start(REPLICATED)
+    swarm.report("n3", volume_tools=("btrfs", "restic"))
+    swarm.remove_node("n1")
+    request = ("data", None, BackupPolicy(repository="/backups", secret="password"), "latest", "data")
+    with pytest.raises(UserError, match="standby on n2 may have the last copy"):
+        swarm.planner.plan_restore(*request, force=False)
+    assert swarm.planner.plan_restore(*request, force=True)
 
 
 @pytest.fixture

@@ -10,11 +10,18 @@ def build_node(**about):
     return Node(id="n", spec=NodeSpec(), role="manager", description=NodeDescription(**about))
 
 
-@pytest.mark.parametrize("type_", [name for name, one in conditions.TYPES.items() if not one.by_leader])
+@pytest.mark.parametrize(
+    "type_",
+    [name for name, one in conditions.TYPES.items() if not one.by_leader and name != conditions.VOLUME_POOL],
+)
 def test_reported_condition_survives_an_older_leader(type_):
     given = (NodeCondition(type=type_, message="cause: detail"),)
     tasks, manager = conditions.encode_legacy(given)
     assert build_node(trouble=tasks, manager_trouble=manager).conditions == given
+
+
+def test_full_pool_does_not_block_tasks_under_an_older_leader():
+    assert conditions.encode_legacy([NodeCondition(type=conditions.VOLUME_POOL, message="full")]) == ("", "")
 
 
 def test_texts_of_an_older_agent_are_conditions():

@@ -5,16 +5,18 @@ from __future__ import annotations
 import asyncio
 import itertools
 import shutil
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.agent import volume_support
 from swarm_agent.agent.engine_client import EngineError
 from swarm_agent.agent.volume_support import STAGING_PREFIX
 from swarm_agent.config import AgentConfig
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.volume_steps import VolumeStep
-from swarm_agent.volumes import btrfs, executor, files, storage
+from swarm_agent.volumes import btrfs, executor, files, rsync, storage
 from swarm_agent.volumes.processes import VolumeError
 
 KEPT = "data.kept-op"
@@ -33,6 +35,10 @@ both_kinds = pytest.mark.parametrize("replicated", [False, True], ids=["plain", 
 
 class Crash(BaseException):
     """The agent is killed."""
+
+
+async def call_at_once(function, *arguments):
+    function(*arguments)
 
 
 class Node:
@@ -57,6 +63,12 @@ class Node:
         async def remove(path):
             shutil.rmtree(path, ignore_errors=True)
 
+        async def measure(_):
+            return 1
+
+        async def copy(source, target, **_):
+            shutil.copytree(source, target, dirs_exist_ok=True)
+
         def write(path, data):
             self.fault()
             path.write_bytes(data)
@@ -65,6 +77,8 @@ class Node:
         patch.setattr(executor, "RETRY_S", (0, 0))
         patch.setattr(storage, "is_pool_mounted", bool)
         patch.setattr(storage, "require", bool)
+        patch.setattr(storage, "StateWriter", lambda: call_at_once)
+        patch.setattr(files, "check_space", lambda *_: None)
         patch.setattr(storage, "write_atomically", write)
         for module, name, function in (
             (btrfs, "create", create),
@@ -72,6 +86,8 @@ class Node:
             (files, "rename", rename),
             (files, "remove", remove),
             (files, "sync", ignore),
+            (files, "measure", measure),
+            (rsync, "copy", copy),
         ):
             patch.setattr(module, name, self._add_faults(function))
 
@@ -225,6 +241,58 @@ def test_staging_volume_that_is_pruned_during_a_restore_leaves_no_empty_volume(t
         assert node.read() == expected
 
     run_with_each_fault(tmp_path, Crash(), prepare, check)
+
+
+@pytest.mark.parametrize("staged", [False, True], ids=["level-5", "staged"])
+@pytest.mark.parametrize("error", [EngineError(500, "restarting"), Crash()], ids=["500", "crash"])
+def test_adoption_keeps_the_last_write(tmp_path, staged, error):
+    async def prepare(node):
+        await node.fill(False)
+        if staged:
+            await node.execute(replace(ADOPT, action="stage"))
+        (node.locate() / "rows").write_text("last")
+        if staged:
+            await node.execute(replace(ADOPT, action="stage", final=True))
+        return ADOPT
+
+    async def check(node, step, succeeded):
+        await node.executor.prepare_start("data")
+        assert node.read() == "last"
+        assert isinstance(error, Crash) or node.locate().is_relative_to(node.root / "pool") == succeeded
+        await node.execute(step)
+        assert node.locate().is_relative_to(node.root / "pool")
+        assert node.read() == node.read(KEPT) == "last"
+
+    run_with_each_fault(tmp_path, error, prepare, check)
+
+
+def test_first_pass_of_an_adoption_is_never_installed(tmp_path, monkeypatch):
+    async def main():
+        node = Node(tmp_path, monkeypatch)
+        await node.fill(False)
+        await node.execute(replace(ADOPT, action="stage"))
+        (node.locate() / "rows").write_text("last")
+        await node.execute(ADOPT)
+        assert node.read() == "last"
+
+    asyncio.run(main())
+
+
+def test_error_after_the_journal_entry_is_caught_when_planted(tmp_path, monkeypatch):
+    monkeypatch.setattr(storage.VolumeStorage, "is_installing", lambda *_: False)
+    with pytest.raises(AssertionError, match="last week"):
+        test_restore_replaces_the_data_only_if_it_reports_success(tmp_path, False, EngineError(500, "error"))
+
+
+def test_nearly_full_pool_is_reported(monkeypatch):
+    def find(free, was_low=False):
+        monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=100, free=free))
+        return volume_support.find_pool_shortage("/pool", was_low=was_low)
+
+    assert find(1) == ""  # it is not mounted
+    monkeypatch.setattr(volume_support, "is_pool_mounted", bool)
+    assert find(14) == find(19, was_low=True) == "the volume pool /pool is more than 80% full"
+    assert find(15) == find(20, was_low=True) == ""
 
 
 @both_kinds

@@ -11,6 +11,8 @@ short_description: Restore volumes from restic backups
 version_added: 0.3.0
 description:
   - Restores a volume whose data is missing or on a lost node, and schedules its task on the restored copy.
+  - Volumes that are backed up together are restored together.
+    If one of them is available, set O(replace) or O(alone).
   - Existing data is never overwritten. It stays until C(swarmctl volume prune).
   - Must run on a manager. Needs C(swarm_agent_volumes) on the nodes involved.
 extends_documentation_fragment:
@@ -40,6 +42,10 @@ options:
   backup_of:
     description: Restore the backup of this other volume as O(name).
     type: str
+  alone:
+    description: Restore each volume by itself, without the other volumes of its task.
+    type: bool
+    default: false
   repository:
     description: Location of the repositories, if no service's labels give it.
     type: str
@@ -128,13 +134,28 @@ def check_backup(volumes: _volumes.VolumeClient, name: str) -> None:
         raise ApiError(f"the repository has no backup {wanted!r}")
 
 
+def check_companions(volumes: _volumes.VolumeClient, name: str, body: _volumes.Json) -> None:
+    plan = volumes.client.call("POST", f"{_volumes.build_path(name)}/restore", body={**body, "DryRun": True})
+    for other in plan["Volumes"]:
+        if other != name and (volume := volumes.find(other)) and not needs_restore(volumes, volume):
+            raise ApiError(
+                f"it is backed up together with {other}, which is available: set replace=true to restore "
+                "both, or alone=true to restore only the missing one"
+            )
+
+
 def restore(volumes: _volumes.VolumeClient, name: str) -> None:
     params = volumes.module.params
     volume = volumes.wait_until_idle(name)
     if params["replace"] or not volume or needs_restore(volumes, volume):
         if volumes.module.check_mode:
             check_backup(volumes, name)
-        volumes.operate(name, "restore", {field: params[option] for option, field in FIELDS.items()})
+        body = {field: params[option] for option, field in FIELDS.items() if params[option] is not None}
+        if params["alone"]:
+            body["Alone"] = True
+        elif not params["replace"]:
+            check_companions(volumes, name, body)
+        volumes.operate(name, "restore", body)
 
 
 def main() -> None:
@@ -147,6 +168,7 @@ def main() -> None:
         repository={"type": "str"},
         secret={"type": "str", "no_log": False},
         env_secret={"type": "str", "no_log": False},
+        alone={"type": "bool", "default": False},
         replace={"type": "bool", "default": False},
         force={"type": "bool", "default": False},
     )

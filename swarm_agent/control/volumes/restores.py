@@ -1,0 +1,59 @@
+"""Chooses the backups with which the volumes of a task are restored together. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from swarm_agent.control.tasks import MINUTE
+from swarm_agent.control.volumes import managed
+from swarm_agent.objects.errors import FailedPrecondition
+from swarm_agent.objects.volume_records import VolumeBackup
+from swarm_agent.store import View
+
+MAX_SKEW = 15 * MINUTE  # between untagged backups that were made together
+ALONE = "pass --alone to restore only this volume"
+
+
+def list_companions(view: View, name: str) -> list[str]:
+    """The other volumes that are backed up together with this one."""
+    if managed.find_backup(view, name) is None:
+        return []
+    others = {other for user in managed.list_writers(view, name) for other in user.written if other != name}
+    return [other for other in sorted(others) if managed.find_backup(view, other)]
+
+
+def match_backups(
+    name: str, wanted: str, listings: Mapping[str, Sequence[VolumeBackup]], cluster_id: str
+) -> dict[str, str]:
+    """A backup id for each volume of ``listings``, all from one backup. Raises FailedPrecondition.
+
+    ``wanted``: the id of a backup of ``name``, or "latest" for the newest one that every volume is part of.
+    """
+    listed = listings[name]
+    if wanted == "latest":
+        candidates = [backup for backup in listed if backup.swarm == cluster_id] or list(listed)
+    else:
+        candidates = [backup for backup in listed if backup.id.startswith(wanted[:8])]
+    if not candidates or (wanted != "latest" and len(candidates) > 1):
+        raise FailedPrecondition(
+            f"volume {name} has {'more than one' if candidates else 'no'} backup {wanted!r}"
+        )
+    others = [other for other in listings if other != name]
+    for backup in reversed(candidates):
+        found = {other: _find_partner(backup, listed, listings[other]) for other in others}
+        if all(found.values()):
+            return {name: backup.id, **found}
+    which = "no backup" if wanted == "latest" else f"no backup {wanted!r}"
+    raise FailedPrecondition(
+        f"volume {name} has {which} that was made together with {', '.join(others)}: {ALONE}"
+    )
+
+
+def _find_partner(backup: VolumeBackup, own: Sequence[VolumeBackup], theirs: Sequence[VolumeBackup]) -> str:
+    """Earlier releases stored no group, so there two backups belong together if each is nearest the other."""
+    same = [other for other in theirs if other.group == backup.group]
+    nearest = min(same, key=lambda other: abs(other.at - backup.at), default=None)
+    if nearest is None or backup.group:
+        return nearest.id if nearest else ""
+    mutual = min(own, key=lambda other: abs(other.at - nearest.at)) == backup
+    return nearest.id if mutual and abs(nearest.at - backup.at) <= MAX_SKEW else ""

@@ -1,0 +1,407 @@
+"""No ordinary action loses data: the user's own commands in any order, with steps that fail or hang."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.control.volumes import managed, operations, ownership, planning, restores
+from swarm_agent.control.volumes.steps import RULES
+from swarm_agent.objects.errors import SwarmError
+from tests.lib.sim_host import ApiError
+from tests.lib.sim_volumes import SimVolumes
+from tests.sim.test_sim_volumes import AUTOMATIC, BACKED_UP, MOVES, PREFIX, REPLICATED, interrupt, simulate
+
+ON_REQUEST = BACKED_UP | {f"{PREFIX}backup.schedule": "@yearly", f"{PREFIX}backup.keep": "last=2"}
+WORKERS = ("w1", "w2", "w3")
+ACTIONS = (
+    "check",
+    "pull",
+    "stage",
+    "seal",
+    "sync",
+    "activate",
+    "adopt",
+    "backup",
+    "forget",
+    "fetch",
+    "prune",
+)
+
+
+def delete_volumes(world, host, chosen=lambda _: True):
+    """As ``docker system prune --volumes``: the volumes that no unfinished container uses."""
+    engine = world.cluster[host].engine
+    used = {name for c in engine.containers.values() if c.status != "exited" for name in c.volumes}
+    with world.accept_loss():
+        for name in sorted(set(engine.volumes) - used):
+            if chosen(name):
+                engine._drop_volume(name)
+
+
+async def rewind(world, verb, **body):
+    """Request an operation after whose success the task continues from earlier data."""
+    started = await world.request(verb, **body)
+    world.rewinding |= {(started["ID"], name) for name in started["Volumes"]}
+
+
+async def stop_and_delete(world, host):
+    await world.cluster.remove("db")
+    await asyncio.sleep(10)
+    delete_volumes(world, host)
+    await asyncio.sleep(5)
+
+
+async def prune_after_the_owners_copy_was_deleted(world):
+    _, target = await world.deploy()
+    assert await world.run("move", Node=target) == ""
+    await stop_and_delete(world, target)
+    world.rewinds.add("data")  # without labels it starts empty, with a warning
+    await world.deploy()
+    with contextlib.suppress(ApiError):
+        await world.run("prune")
+
+
+async def fail_after_the_data_was_replaced(world):
+    source, _ = await world.deploy(ON_REQUEST)
+    assert await world.run("backup") == ""
+    world.storages[source].late_errors["activate"] = "the engine is restarting"
+    await rewind(world, "restore")
+    await world.settle()
+
+
+async def fail_over_past_a_broken_standby(world):
+    source, _ = await world.deploy(AUTOMATIC | {f"{PREFIX}standbys": "2"}, workers=3)
+    world.max_loss_s = 30
+    await world.cluster[source].power_cut()
+    await world.until("a failover begins", lambda: world.record.operation)
+    world.storages[world.cluster.host_of(world.record.operation.target).name].errors["activate"] = "full"
+    await world.until("it fails", lambda: not world.record.operation)
+    world.check()
+    await world.until("the other standby takes over", lambda: world.owner)
+
+
+async def lose_the_owner_during_a_hung_prune(world):
+    first, _ = await world.deploy(AUTOMATIC, workers=3)
+    world.max_loss_s = 30
+    (third,) = set(WORKERS) - {first, world.cluster.host_of(world.record.standbys[0].node_id).name}
+    assert await world.run("move", Node=third) == ""
+    world.storages[first].hangs.add("prune")
+    await world.request("prune")
+    await asyncio.sleep(40)
+    await world.cluster[third].power_cut()
+    await world.until("a standby takes over", lambda: world.owner)
+
+
+async def remove_the_label_during_a_hung_copy_into_the_pool(world):
+    source, _ = await world.deploy()
+    world.storages[source].hangs |= {"sync", "adopt"}
+    await world.cluster.update("db", lambda spec: spec.update(Labels=REPLICATED))
+    await world.until("the task stops", lambda: not world.owner)
+    await asyncio.sleep(10)
+    await world.cluster.update("db", lambda spec: spec.update(Labels={}))
+    await world.until("the task runs again", lambda: world.owner)
+
+
+async def deploy_after_a_prune(world):
+    source, _ = await world.deploy(ON_REQUEST)
+    assert await world.run("backup") == ""
+    await stop_and_delete(world, source)
+    await world.create(ON_REQUEST)
+    await asyncio.sleep(15)
+    world.check()
+    world.rewinds.add("data")
+    await world.request("use", Node=source, AllowEmpty=True)
+    await world.settle()
+    for _ in range(3):
+        assert await world.run("backup") == ""
+
+
+async def restore_two_volumes(world):
+    source, target = await world.deploy(ON_REQUEST, names=("data", "wal"))
+    assert await world.run("backup") == ""
+    world.storages[source].errors["backup", "wal"] = "timed out"  # the latest backup is incomplete
+    assert await world.run("backup")
+    for node in (source, target):
+        world.rewinds |= {"data", "wal"}
+        assert await world.run("restore", Node=node) == ""
+        assert world.owner == node
+
+
+async def restore_with_one_failing_installation(world):
+    source, _ = await world.deploy(ON_REQUEST, names=("data", "wal"))
+    assert await world.run("backup") == ""
+    world.rewinds |= {"data", "wal"}
+    world.storages[source].errors["activate", "wal"] = "in use by container editor"
+    await world.request("restore")
+    await asyncio.sleep(40)
+    assert not world.owner
+    with pytest.raises(ApiError, match="replacing the data"):
+        await world.request("cancel")
+    await world.until("an error is shown", lambda: world.cluster.store.volumes.get("wal").operation.error)
+    assert "container editor" in (await world.list_findings())["VOLUME_OPERATION_STUCK"]
+    world.storages[source].errors.clear()
+    await world.settle()
+    assert world.record.results["restore"].error == ""
+
+
+async def deploy_readers_first(world):
+    await world.cluster.start(1, 3)
+    mounts = [{"Type": "volume", "Source": "data", "Target": "/data", "ReadOnly": True}]
+    await world.cluster.create("web", 3, Container={"Mounts": mounts})
+    await world.deploy(MOVES)
+    await asyncio.sleep(15)
+    hosts = [world.cluster.host_of(task.node_id).name for task in world.cluster.running("web")]
+    assert hosts == 3 * [world.owner], "readers use other copies"
+
+
+async def copy_for_longer_than_the_timeout(world):
+    _, target = await world.deploy()
+    execute = world.storages[target].execute
+
+    async def execute_slowly(step, progress):
+        for count in range(90 if step.action == "pull" and not step.final else 0):
+            progress(count, 90)
+            await asyncio.sleep(1)
+        return await execute(step, progress)
+
+    world.storages[target].execute = execute_slowly
+    await world.request("move", Node=target)
+    await asyncio.sleep(60)
+    await world.settle()
+    assert world.owner == target
+
+
+def test_progress_postpones_the_deadline(monkeypatch):
+    monkeypatch.setitem(RULES, "copy", RULES["copy"]._replace(timeout=20 * 10**9))
+    monkeypatch.setattr("swarm_agent.dispatcher.volume_steps.RENEWAL_S", 5)
+    simulate(copy_for_longer_than_the_timeout)
+
+
+def trust_moved_copies(patch):
+    patch.setattr(ownership, "_is_deleted", lambda *_: False)
+
+
+def report_errors_after_installing(patch):
+    patch.setattr(SimVolumes, "retries_installations", False)
+
+
+def retry_the_same_standby(patch):
+    patch.setattr(managed, "has_failed", lambda *_: False)
+
+
+def record_unreported_copies(patch):
+    patch.setattr(operations, "has_copy", lambda *_: True)
+
+
+def stop_replication_for_a_prune(patch):
+    patch.setattr(operations, "may_replicate", lambda volume, _: volume.operation is None)
+
+
+def let_a_prune_outlive_the_owner(patch):
+    find = operations.find_error
+    patch.setattr(operations, "find_error", lambda *a: "" if a[2].kind == "prune" else find(*a))
+
+
+def adopt_in_one_step(patch):
+    patch.setattr(operations, "STAGED_ADOPTION", operations.STEPS["adopt"])
+
+
+def forget_backed_up_volumes(patch):
+    check = ownership._is_obsolete
+    patch.setattr(ownership, "_is_obsolete", lambda tx, volume: check(tx, replace(volume, last_backup=None)))
+
+
+def share_one_history(patch):
+    patch.setattr(planning.backups, "assign_history", lambda _, volume, __: replace(volume, history="one"))
+
+
+def restore_alone(patch):
+    patch.setattr(restores, "list_companions", lambda *_: [])
+
+
+def restore_each_latest(patch):
+    patch.setattr(restores, "match_backups", lambda _, __, listings, ___: dict.fromkeys(listings, "latest"))
+
+
+def give_up_a_partial_restore(patch):
+    patch.setattr(ownership, "_must_complete", lambda *_: False)
+
+
+def leave_readers(patch):
+    patch.setattr(ownership, "_gather_readers", lambda *_: False)
+
+
+PLANTED = [
+    (trust_moved_copies, prune_after_the_owners_copy_was_deleted, "in no copy or backup"),
+    (report_errors_after_installing, fail_after_the_data_was_replaced, "acknowledged rows"),
+    (retry_the_same_standby, fail_over_past_a_broken_standby, "the other standby takes over"),
+    (record_unreported_copies, fail_over_past_a_broken_standby, "never existed"),
+    (stop_replication_for_a_prune, lose_the_owner_during_a_hung_prune, "a standby takes over"),
+    (let_a_prune_outlive_the_owner, lose_the_owner_during_a_hung_prune, "a standby takes over"),
+    (adopt_in_one_step, remove_the_label_during_a_hung_copy_into_the_pool, "the task runs again"),
+    (forget_backed_up_volumes, deploy_after_a_prune, "acknowledged rows of data are missing"),
+    (share_one_history, deploy_after_a_prune, "in no copy or backup"),
+    (restore_alone, restore_two_volumes, "from different times"),
+    (restore_each_latest, restore_two_volumes, "from different times"),
+    (give_up_a_partial_restore, restore_with_one_failing_installation, "assert not"),
+    (leave_readers, deploy_readers_first, "readers use other copies"),
+]
+
+
+@pytest.mark.parametrize("scenario", list(dict.fromkeys(scenario for _, scenario, _ in PLANTED)))
+def test_scenario(scenario):
+    simulate(scenario)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("bug", "scenario", "violation"), PLANTED)
+def test_planted_bug_is_caught(monkeypatch, bug, scenario, violation):
+    bug(monkeypatch)
+    with pytest.raises(AssertionError, match=violation):
+        simulate(scenario)
+
+
+class User:
+    """Runs commands at random. A command that may rewind the data announces it to the checks."""
+
+    def __init__(self, world, names, choices):
+        self.world, self.cluster, self.rng = world, world.cluster, world.cluster.rng
+        self.names, self.choices = names, choices
+        self.workers = list(WORKERS)
+
+    def pick(self):
+        return self.rng.choice(self.workers)
+
+    async def move(self):
+        await self.world.request("move", Node=self.pick())
+
+    async def back_up(self):
+        await self.world.request("backup")
+
+    async def prune(self):
+        await self.world.request("prune", Force=self.rng.random() < 0.25)
+
+    async def cancel(self):
+        await self.world.request("cancel")
+
+    async def restore(self, **options):
+        await rewind(self.world, "restore", **(options or self.rng.choice(({}, {"Node": self.pick()}))))
+        if options.get("Force"):
+            self.give_up_standbys()
+
+    async def fail_over(self):
+        await rewind(self.world, "failover", AcceptLoss="24h")
+        self.give_up_standbys()
+
+    def give_up_standbys(self):
+        """Accept the loss of the rows that only snapshots have."""
+        storages = self.world.storages.values()
+        saved = [storage.snapshots for storage in storages]
+        with self.world.accept_loss():
+            for storage in storages:
+                storage.snapshots = {}
+        for storage, snapshots in zip(storages, saved, strict=True):
+            storage.snapshots = snapshots
+
+    async def delete_volumes(self):
+        delete_volumes(self.world, self.pick(), lambda _: self.rng.random() < 0.7)
+
+    async def redeploy(self):
+        owner = self.world.owner or self.pick()
+        await self.cluster.remove("db")
+        await asyncio.sleep(self.rng.choice((0, 8)))
+        if self.rng.random() < 0.5:
+            delete_volumes(self.world, owner, lambda _: self.rng.random() < 0.7)
+            await asyncio.sleep(self.rng.choice((0, 3)))
+        await self.world.create(self.rng.choice(self.choices), self.names)
+
+    async def relabel(self):
+        labels = self.rng.choice(self.choices)
+        await self.cluster.update("db", lambda spec: spec.update(Labels=labels))
+
+    async def scale(self):
+        await self.cluster.scale("db", self.rng.choice((0, 1, 1)))
+
+    async def drain(self):
+        await self.cluster.set_node(self.pick(), Availability=self.rng.choice(("drain", "active", "active")))
+
+    async def rotate_password(self):
+        await self.cluster.api("POST", "/swarm-agent/secrets/password/versions", {"Data": "eQ=="})
+
+    async def break_step(self):
+        storage, actions = self.world.storages[self.pick()], self.rng.sample(ACTIONS, 3)
+        kind = self.rng.choice((storage.errors, storage.late_errors, storage.hangs))
+        kind.update(dict.fromkeys(actions, "injected"))
+
+    async def repair_steps(self):
+        for storage in self.world.storages.values():
+            for kind in (storage.errors, storage.late_errors, storage.hangs):
+                kind.clear()
+
+    async def interrupt(self):
+        host, fault = self.rng.choice((*self.workers, "m1")), self.rng.choice(("kill", "power_cut"))
+        await interrupt(self.world, host, fault, self.rng.choice((1, 22)), wait=False)
+
+    async def destroy_host(self):
+        """A host fails for good, with its disk."""
+        if len(self.workers) < len(WORKERS):
+            return
+        host = self.cluster[self.rng.choice((self.world.owner or self.pick(), self.pick()))]
+        node_id = host.node_id
+        self.workers.remove(host.name)
+        await host.power_cut()
+        with self.world.accept_loss():
+            storage = self.world.storages[host.name]
+            for data in (host.engine.volumes, storage.pool, storage.snapshots):
+                data.clear()
+        await asyncio.sleep(20)
+        await self.cluster.api("DELETE", f"/nodes/{node_id}", query="force=1")
+
+    async def recover(self):
+        """Bring the service back with the remedies of the manual."""
+        await self.repair_steps()
+        for name in self.workers:
+            await self.cluster.set_node(name, Availability="active")
+        await self.cluster.scale("db", 1)
+        for remedy in (self.fail_over, self.restore, lambda: self.restore(Force=True)):
+            await asyncio.sleep(20)
+            if not self.world.owner:
+                with contextlib.suppress(ApiError):
+                    await remedy()
+        await self.world.settle()
+
+
+def list_seeds():
+    first = int(os.environ.get("SWARM_VOLUME_FIRST_SEED", "0"))
+    return range(first, first + int(os.environ.get("SWARM_VOLUME_SEEDS", "6")))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", list_seeds())
+def test_random_commands_lose_no_data(seed):
+    async def scenario(world):
+        names = ("data", "wal") if seed % 2 else ("data",)
+        choices = [ON_REQUEST | more for more in ({}, MOVES, *[REPLICATED] * (0 if seed % 2 else 3))]
+        user = User(world, names, choices)
+        await world.deploy(user.rng.choice(choices), workers=3, names=names)
+        assert await world.run("backup") == ""
+        commands = (
+            *(user.move, user.prune, user.restore, user.redeploy, user.repair_steps, user.break_step) * 3,
+            *(user.move, user.back_up, user.relabel, user.delete_volumes, user.interrupt) * 2,
+            *(user.cancel, user.fail_over, user.scale, user.drain, user.rotate_password, user.destroy_host),
+        )
+        for _ in range(40):
+            command = user.rng.choice(commands)
+            world.cluster.note("user", command.__name__)
+            with contextlib.suppress(SwarmError):
+                await command()
+            await asyncio.sleep(user.rng.uniform(0, 5))
+            world.check()
+        await user.recover()
+
+    simulate(scenario, seed=seed)

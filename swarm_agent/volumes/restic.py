@@ -37,8 +37,8 @@ _EXIT_MISSING, _EXIT_LOCKED, _EXIT_PASSWORD = 10, 11, 12  # since restic 0.17.1
 _NO_CONFIG = re.compile(
     r"unable to open config file: .*"
     r"(does not exist(?! in our records)|no such file|(object|blob|container) ?not ?found"
-    r"|\b404\b.*not.?found|object doesn't exist)",
-    re.IGNORECASE,
+    r"|\s404[: ]|object doesn't exist)",
+    re.IGNORECASE | re.DOTALL,
 )
 
 

@@ -1,0 +1,34 @@
+"""Which errors of a restic without distinct exit codes allow creating the repository."""
+
+import asyncio
+
+import pytest
+
+from swarm_agent.volumes import restic
+from swarm_agent.volumes.processes import VolumeError
+
+
+@pytest.mark.parametrize(
+    ("cause", "missing"),
+    [
+        ("Stat: The specified key does not exist.", True),
+        ("Stat: b2_download_file_by_name: 404: ", True),
+        ("blob.GetProperties: HEAD https://example.com/config\n---\nRESPONSE 404: 404 Not Found", True),
+        ("service.Objects.Get: storage: object doesn't exist", True),
+        ("conn.Object: Object Not Found", True),
+        ("Lstat: file does not exist", True),
+        ("Stat: Access Denied.", False),
+        ("Stat: 401 ", False),
+        ("Stat: b2_download_file_by_name: 403: ", False),
+        ("Stat: The AWS Access Key Id you provided does not exist in our records.", False),
+        ("Stat: dial tcp: lookup s3.example.com: no such host", False),
+    ],
+)
+def test_only_a_confirmed_absence_counts_as_missing(tmp_path, monkeypatch, cause, missing):
+    output = f"banner: file not found\nFatal: unable to open config file: {cause}\nIs there a repository"
+    (tmp_path / "restic").write_text(f"#!/bin/sh\ncat >&2 <<'END'\n{output}\nEND\nexit 1\n")
+    (tmp_path / "restic").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    with pytest.raises(VolumeError) as caught:
+        asyncio.run(restic.ResticRepository(str(tmp_path), "db", "secret", {}, tmp_path).list_snapshots())
+    assert isinstance(caught.value, restic.RepositoryMissing) is missing

@@ -87,6 +87,12 @@ nft 'table inet fault { chain out { type filter hook output priority 0; udp dpor
 CRASH_LOOP = """
 systemd-run -u fault sh -c 'while :; do systemctl kill -s KILL docker; sleep 2; systemctl reset-failed; done'
 """
+# Each container that ends frees some space, so the filling goes on.
+FULL_RUN = """
+mount -o remount,size=64m /run
+systemd-run -u fault sh -c 'while sleep 0.2; do cat /dev/zero >>/run/filler 2>/dev/null; done'
+until [ $(stat -fc %a /run) = 0 ]; do sleep 0.1; done
+"""
 STOP_UNIT = "systemctl stop fault || true"
 
 
@@ -215,8 +221,8 @@ FAULTS = (
     Fault(
         "run_full",
         ENGINE_20,
-        "mount -o remount,size=64m /run; cat /dev/zero >/run/filler || true",
-        "rm -f /run/filler; mount -o remount,size=50% /run",
+        FULL_RUN,
+        f"{STOP_UNIT}; rm -f /run/filler; mount -o remount,size=50% /run",
         conditions=ENGINE_DISK | STATE_DISK | FAILING,
     ),
     # Other resources

@@ -1,0 +1,59 @@
+"""Services heal while one host's engine is stopped. tests/faults has the other host faults."""
+
+import os
+import signal
+
+import pytest
+
+from tests.cluster.network.lab import run, until
+from tests.cluster.swarm_lab import IMAGE, swarm_lab
+
+pytestmark = [pytest.mark.engine, pytest.mark.host]
+
+
+@pytest.fixture
+def lab(tmp_path):
+    with swarm_lab(tmp_path, (1, 2)) as found:
+        yield found
+
+
+def test_services_heal_without_an_engine(lab):
+    manager, worker = lab[1], lab[2]
+    manager.swarm("swarm", "init", "--advertise-addr", manager.address)
+    token = manager.swarm("swarm", "join-token", "-q", "worker").strip()
+    worker.swarm("swarm", "join", "--token", token, f"{manager.address}:2377")
+    healthy, impaired = lab.node_id(1), lab.node_id(2)
+    until(lambda: lab.nodes(1)[impaired]["Status"]["State"] == "ready", "the worker to be ready")
+    manager.swarm("network", "create", "-d", "overlay", "app")
+    for name, mode in (("web", "--replicas=2"), ("client", "--constraint=node.role==worker")):
+        options = ("-d", "--no-resolve-image", "--network=app", "--restart-delay=0s", f"--name={name}", mode)
+        manager.swarm("service", "create", *options, f"{IMAGE}:1", "/task", "serve", name, "7000")
+    (client,) = lab.running(1, "client", 1)
+    (web,) = (task for task in lab.running(1, "web", 2) if task["NodeID"] == impaired)
+    vip = manager.get("/services/web")["Endpoint"]["VirtualIPs"][0]["Addr"].split("/")[0]
+
+    def list_conditions():
+        return [one["Type"] for one in lab.nodes(1)[impaired]["Status"].get("Conditions", ())]
+
+    def list_nodes():
+        return sorted(task["NodeID"] for task in lab.tasks(1, "web"))
+
+    worker.stop_engine()
+    try:
+        os.kill(web["Status"]["ContainerStatus"]["PID"], signal.SIGKILL)
+        until(lambda: list_nodes() == [healthy] * 2, "the killed task to be replaced on the other node")
+        assert manager.get(f"/tasks/{web['ID']}")["Status"]["State"] == "failed"
+        assert list_conditions() == ["EngineUnavailable"]
+
+        inside = ("nsenter", "-t", str(client["Status"]["ContainerStatus"]["PID"]), "-n")
+        assert run(*inside, "-m", "-r", "/task", "resolve", "web").split() == [vip]
+        assert vip in run(*inside, "busybox", "nslookup", "-type=a", "web.", "127.0.0.11")
+
+        manager.swarm("service", "scale", "-d", "web=3")
+        until(lambda: list_nodes() == [healthy] * 3, "the new task to avoid the node")
+    finally:
+        worker.start_engine()  # only an engine can remove the containers
+    until(lambda: not list_conditions(), "the condition to clear")
+    manager.swarm("service", "scale", "-d", "web=4")
+    until(lambda: list_nodes() == sorted([healthy] * 3 + [impaired]), "a new task on the repaired node")
+    assert [task["ID"] for task in lab.tasks(1, "client")] == [client["ID"]]

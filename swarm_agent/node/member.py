@@ -345,7 +345,7 @@ class LocalMember:
         saved = load_description(self.node_files.state_dir)
         self._description = saved or self._description
         try:
-            async with asyncio.timeout(ENGINE_AT_START_S * slowness.get_load_factor() if saved else None):
+            async with asyncio.timeout(ENGINE_AT_START_S if saved else None):
                 await self._describe()
         except (SwarmError, TimeoutError) as err:
             if saved is None:

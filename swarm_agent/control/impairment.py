@@ -12,6 +12,7 @@ from swarm_agent.store import View
 
 CAUSE: Final = "node impaired"
 BRIEF: Final = 35 * defaults.SECOND  # an engine restart of 30 s, and the time to notice its end
+CANNOT_START: Final = 5 * defaults.SECOND  # longer than a restart of swarm-agent-net
 REBOOT: Final = 300 * defaults.SECOND  # how long a host that has shut down is expected back
 
 _MOVES_RUNNING: Final = {
@@ -22,8 +23,8 @@ _MOVES_RUNNING: Final = {
 """By condition, how long it must have lasted before running tasks move."""
 _MOVES_STARTING: Final = {
     **_MOVES_RUNNING,
-    conditions.ENGINE_FAILING: BRIEF,
-    conditions.NETWORK_UNAVAILABLE: BRIEF,
+    conditions.ENGINE_FAILING: CANNOT_START,
+    conditions.NETWORK_UNAVAILABLE: CANNOT_START,
 }
 
 

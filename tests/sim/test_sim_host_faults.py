@@ -254,6 +254,10 @@ def test_crashed_task_with_data_waits_for_its_engine(mounts, seconds):
         STOPPED.inject(c["w1"])
         crash(c, "w1")
         await wait_for(c, "the exit is known", lambda: not c.running("db"), 3)
+        await asyncio.sleep(1)
+        why = str(await c.api("GET", "/swarm-agent/services/db/why"))
+        assert "waits for the engine" in why
+        assert conditions.ENGINE_UNAVAILABLE in why
         await asyncio.sleep(seconds)
         assert list_hosts(c, "db") == []
         STOPPED.repair(c["w1"])
@@ -295,7 +299,9 @@ def test_task_that_ignores_its_signal_is_killed_without_the_engine():
 
 
 @pytest.mark.parametrize("name", ["engine-stopped", pytest.param("engine-frozen", marks=scripted)])
-def test_agents_restart_without_their_engine(name):
+def test_agents_restart_without_their_engine(name, monkeypatch):
+    monkeypatch.setattr(slowness, "get_load_factor", lambda: 8)
+
     async def story(c):
         await create_on(c, "m1", "db", Container=VOLUME)
         await create_on(c, "m1", "web")

@@ -6,6 +6,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import NamedTuple
 
+from swarm_agent.control import impairment
 from swarm_agent.control.admission import held_ingress
 from swarm_agent.control.diagnostics import managed_volumes, volumes
 from swarm_agent.control.diagnostics.update_forecast import describe_obstacle
@@ -74,7 +75,8 @@ def standing(
     unplaced = service.update_status is not None and any(live(t) and not t.node_id for t in tasks)
     if (unplaced or is_unfinished(service)) and (obstacle := describe_obstacle(view, usage, service)):
         notes.append(obstacle)
-    notes += _list_conditions(view, usage, tasks) + _offer_retry(view, service, tasks, now)
+    notes += _list_conditions(view, usage, tasks) + _list_holds(view, tasks, now)
+    notes += _offer_retry(view, service, tasks, now)
     if quarantine is not None:
         rest = max(0, quarantine.until - now) // defaults.SECOND * defaults.SECOND
         notes.insert(
@@ -245,7 +247,7 @@ def _task(view: View, task: Task, now: int) -> list[str]:
 
 def _list_conditions(view: View, usage: ClusterUsage, tasks: list[Task]) -> list[str]:
     """The conditions of nodes that have a task of the service, or that would accept a pending one."""
-    relevant = {task.node_id for task in tasks if not task.status.state.terminal}
+    relevant = {task.node_id for task in tasks if live(task) or not task.status.state.terminal}
     impaired = [node for node in usage.rows.values() if node.conditions and not lost_node(node)]
     pending = {(t.revision_id, t.preset) for t in tasks if at_work(t) and not t.node_id} if impaired else ()
     for revision_id, preset in pending:
@@ -259,6 +261,17 @@ def _list_conditions(view: View, usage: ClusterUsage, tasks: list[Task]) -> list
         if node.id in relevant
         for one in node.conditions
         if not get_effect(one).blocks_manager
+    ]
+
+
+def _list_holds(view: View, tasks: list[Task], now: int) -> list[str]:
+    return [
+        f"slot {task.slot} waits for the engine of the node that has its data"
+        for task in tasks
+        if live(task)
+        and task.status.state.terminal
+        and not task.preset
+        and now < impairment.find_hold_time(view, view.nodes.get(task.node_id), task, now)
     ]
 
 

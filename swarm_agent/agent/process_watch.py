@@ -9,7 +9,6 @@ import signal
 from collections.abc import Callable, Coroutine
 from typing import Any, NamedTuple
 
-from swarm_agent import slowness
 from swarm_agent.agent.engine_health import EngineHealth
 from swarm_agent.agent.host_processes import ContainerProcesses
 from swarm_agent.http.client import EngineUnreachable
@@ -69,8 +68,7 @@ class ProcessWatch:
             await self._wait_for_engine(REPORT_S)
         code = await self._processes.read_exit_code(container)
         if code is None:  # the engine may have collected it, and be slow to clean up
-            seconds = DECISIVE_REPORT_S if self._decisive else REPORT_S * slowness.get_load_factor()
-            await self._wait_for_engine(seconds)
+            await self._wait_for_engine(DECISIVE_REPORT_S if self._decisive else REPORT_S)
         else:
             self._health.record_missed_exit(at)
         self.exit = ProcessExit(code, at)

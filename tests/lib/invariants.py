@@ -180,6 +180,11 @@ class Decisions:
         if options(service.spec.labels).volume_affinity != "require":
             return
         for name in _volumes_of(revision):
+            if any(
+                c.pending and c.current.node_id == task.node_id
+                for c in store.volume_claims.by("volume", name)
+            ):
+                continue  # an operator chose this node, perhaps with --allow-empty
             holders = self._holders.get(name, {})
             if task.node_id not in holders and any(
                 since < store.now - KNOWN_NS for since in holders.values()

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import math
 from collections import defaultdict
 from typing import NamedTuple
 
@@ -52,12 +53,14 @@ class SimStorage:
         if pooled:
             self.pool[name] = rows
 
-    def list_copies(self):
-        """All data that an operator could get back from this host."""
+    def list_copies(self, standbys):
+        """All data that an operator could get back from this host. ``standbys``: the promotable snapshots."""
         yield from map(self.read, self.host.engine.volumes)
         yield from self.pool.values()
-        for snapshots in self.snapshots.values():
-            yield from snapshots.values()
+        for name, snapshots in self.snapshots.items():
+            yield from (
+                rows for n, rows in snapshots.items() if n >= standbys.get((name, self.host.name), math.inf)
+            )
 
     async def prepare_start(self, name):
         if name in self.pool and name not in self.host.engine.volumes:
@@ -204,10 +207,12 @@ class SimVolumes:
         self.lost = defaultdict(list)
         self.max_loss_s = 0.0
         self.violations = []
+        self.is_pinned = True  # if not, a task may start on any copy, but still no row may be deleted
         self.required = set()  # the acknowledged rows whose loss nobody has accepted
         self.forced = set()  # ids of the operations that were started with --force
         self.rewinds = set()  # volumes whose next writer may continue from other data, by the user's choice
         self.rewinding = set()  # operation ids and volumes: a rewind is allowed once it reports success
+        self._standbys = {}
         self._backup_ids = itertools.count(1)
         cluster.prepare_host = self._equip
         self._tick()
@@ -219,7 +224,15 @@ class SimVolumes:
         return next(self._backup_ids)
 
     def _list_stored(self):
-        copies = [rows for storage in self.storages.values() for rows in storage.list_copies()]
+        if self.cluster.leading():
+            store = self.cluster.store
+            self._standbys = {
+                (volume.id, node.description.hostname): standby.snapshot
+                for volume in store.volumes.all()
+                for standby in volume.standbys
+                if standby.epoch == volume.epoch and (node := store.nodes.get(standby.node_id))
+            }
+        copies = [rows for storage in self.storages.values() for rows in storage.list_copies(self._standbys)]
         return set().union(*copies, *(rows for stored in self.backups.values() for _, rows in stored))
 
     @contextlib.contextmanager
@@ -260,7 +273,9 @@ class SimVolumes:
             rows.append(row)
             history.append(row)
             self.required.add(row)
-        if len({len(self.history[name]) for name in writers}) > 1:
+        if not self.is_pinned:
+            self.violations.clear()
+        elif len({len(self.history[name]) for name in writers}) > 1:
             self.violations.append(f"the volumes {sorted(writers)} are from different times")
 
     def _note_rewinds(self):

@@ -308,6 +308,18 @@ class User:
         for storage, snapshots in zip(storages, saved, strict=True):
             storage.snapshots = snapshots
 
+    async def use(self):
+        await self.world.request("use", Node=self.pick(), AllowEmpty=True)
+
+    async def remove(self):
+        await self.cluster.remove("db")
+        await asyncio.sleep(5)
+        try:
+            await self.world.request("remove", Force=True)
+            await asyncio.sleep(5)
+        finally:
+            await self.world.create(self.rng.choice(self.choices), self.names)
+
     async def delete_volumes(self):
         delete_volumes(self.world, self.pick(), lambda _: self.rng.random() < 0.7)
 
@@ -368,7 +380,8 @@ class User:
         for name in self.workers:
             await self.cluster.set_node(name, Availability="active")
         await self.cluster.scale("db", 1)
-        for remedy in (self.fail_over, self.restore, lambda: self.restore(Force=True)):
+        remedies = [self.fail_over, self.restore, lambda: self.restore(Force=True)]
+        for remedy in remedies + ([] if self.world.is_pinned else [self.use]):
             await asyncio.sleep(20)
             if not self.world.owner:
                 with contextlib.suppress(ApiError):
@@ -378,7 +391,7 @@ class User:
 
 def list_seeds():
     first = int(os.environ.get("SWARM_VOLUME_FIRST_SEED", "0"))
-    return range(first, first + int(os.environ.get("SWARM_VOLUME_SEEDS", "6")))
+    return range(first, first + int(os.environ.get("SWARM_VOLUME_SEEDS", "8")))
 
 
 @pytest.mark.slow
@@ -395,6 +408,10 @@ def test_random_commands_lose_no_data(seed):
             *(user.move, user.back_up, user.relabel, user.delete_volumes, user.interrupt) * 2,
             *(user.cancel, user.fail_over, user.scale, user.drain, user.rotate_password, user.destroy_host),
         )
+        if seed % 4 > 1:  # also without labels, and with commands that choose other data
+            world.is_pinned = False
+            choices += [{}, {}]
+            commands += (user.use, user.use, user.remove, user.relabel)
         for _ in range(40):
             command = user.rng.choice(commands)
             world.cluster.note("user", command.__name__)

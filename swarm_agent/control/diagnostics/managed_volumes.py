@@ -84,7 +84,9 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
     diverged = [
         c for c in volume.copies if c.reason == "diverged" and has_copy(view.nodes.get(c.node_id), c.name)
     ]
-    if diverged and "failover" in volume.results:
+    # a restore marks older copies too, but the promoted snapshot had their writes
+    failover = volume.results.get("failover")
+    if diverged := [copy for copy in diverged if failover and copy.at >= failover.snapshot]:
         where = ", ".join(f"{c.name} on {managed.get_hostname(view, c.node_id)}" for c in diverged)
         yield "VOLUME_COPY_DIVERGED", f"writes that {name} lacks may be in {where}"
 

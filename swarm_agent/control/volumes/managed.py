@@ -237,6 +237,17 @@ def _format_remedy(view: View, volume: ManagedVolume) -> str:
     return "to continue without its data, choose another copy with swarmctl volume use"
 
 
+def find_last_standbys(view: View, volume: ManagedVolume) -> str:
+    """A warning if only standbys may have the data, which the replication of other data would delete."""
+    hosts = [get_hostname(view, s.node_id) for s in volume.standbys if s.snapshot and s.epoch == volume.epoch]
+    if not hosts or not is_lost(view, volume):
+        return ""
+    return (
+        f"the standby on {', '.join(hosts)} may have the last copy of volume {volume.id}: "
+        "keep it with swarmctl volume failover"
+    )
+
+
 def list_owned_by(view: View, node_ids: Iterable[str]) -> list[ManagedVolume]:
     """The pinned volumes whose only current copy is on one of these nodes."""
     wanted = set(node_ids)

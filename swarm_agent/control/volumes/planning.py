@@ -262,8 +262,8 @@ class VolumePlanner:
                 raise FailedPrecondition(
                     f"the service's other volumes are on another node: restore {member} there, then move them"
                 )
-            if not force:
-                self._check_no_newer_standby(volume)
+            if not force and (warning := managed.find_last_standbys(self._view, volume)):
+                raise FailedPrecondition(f"{warning}, or pass --force to discard it")
             self._check_fenced(volume, force=force)
             volumes.append((volume, target))
         return [
@@ -493,16 +493,6 @@ class VolumePlanner:
             raise FailedPrecondition(f"node {target.description.hostname} is {state_of(target)}")
         if misfit := self._find_misfit(managed.list_users(self._view, volume.id), target):
             raise FailedPrecondition(misfit)
-
-    def _check_no_newer_standby(self, volume: ManagedVolume) -> None:
-        """Replication of the restored data would delete a snapshot that is the last copy."""
-        standbys = [s for s in volume.standbys if s.snapshot and s.epoch == volume.epoch]
-        if standbys and managed.is_lost(self._view, volume):
-            hosts = ", ".join(managed.get_hostname(self._view, standby.node_id) for standby in standbys)
-            raise FailedPrecondition(
-                f"the standby on {hosts} may have the last copy of volume {volume.id}: "
-                "keep it with swarmctl volume failover, or pass --force to discard it"
-            )
 
     def _check_fenced(self, volume: ManagedVolume, *, force: bool) -> None:
         if (

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from swarm_agent.control.scheduler.rejections import explain
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import at_work
-from swarm_agent.control.volumes import claims
+from swarm_agent.control.volumes import claims, managed
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
 from swarm_agent.objects.records import Node, VolumeClaim
 from swarm_agent.objects.volumes import has_copy
@@ -76,6 +76,8 @@ def _switch(store: Store, claim: VolumeClaim, node: Node, *, allow_empty: bool) 
     claim = replace(claim, previous=(), restored=False)
     if target == claim.current:
         return claim
+    if (volume := store.volumes.get(claim.volume)) and (warning := managed.find_last_standbys(store, volume)):
+        raise FailedPrecondition(f"{warning} first")
     exists = has_copy(node, claim.volume)
     if not exists and not allow_empty:
         raise FailedPrecondition(

@@ -205,6 +205,10 @@ def test_operator_can_choose_another_copy_of_a_deleted_volume(swarm, labels, nod
     assert swarm.hosts() == []
     with pytest.raises(UserError, match="missing on node n2"):
         swarm.planner.plan_prune(swarm.volume, "", force=True)
+    if labels is REPLICATED:
+        with pytest.raises(UserError, match="may have the last copy"):
+            swarm.use(node, allow_empty=True)
+        swarm.write(replace(swarm.volume, standbys=()))
     swarm.use(node, allow_empty=True)
     swarm.complete()
     assert swarm.hosts() == [swarm.volume.owner] == [node]

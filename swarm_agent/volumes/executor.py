@@ -107,14 +107,20 @@ class VolumeExecutor:
             try:
                 await self._change(step)
             except (SwarmError, OSError) as err:
-                unconfirmed = self._storage.is_installed(step) and not isinstance(err, VolumeError)
-                if not (unconfirmed or self._storage.is_installing(step)):
+                if not self._may_have_installed(step, err):
                     raise
                 log.warning("cannot install the data of volume %s yet: %s", step.volume, err)
             else:
                 return
             await asyncio.sleep(delay)
             delay = min(2 * delay, RETRY_S[1])
+
+    def _may_have_installed(self, step: VolumeStep, err: Exception) -> bool:
+        try:
+            unconfirmed = self._storage.is_installed(step) and not isinstance(err, VolumeError)
+            return unconfirmed or self._storage.is_installing(step)
+        except OSError:  # the journal cannot be read
+            return True
 
     async def _change(self, step: VolumeStep) -> None:
         storage = self._storage

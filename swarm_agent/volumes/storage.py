@@ -323,7 +323,7 @@ class VolumeStorage:
             kept = await self.volumes.find(pending.keep_as) if pending.keep_as else None
             if kept is not None and not files.is_empty(kept.mountpoint):
                 await files.rename(kept.mountpoint, volume.mountpoint)
-            elif not volume.mountpoint.exists():
+            elif pending.retired or not volume.mountpoint.exists():
                 await self.volumes.remove(volume)  # so that the leader sees it as missing
         elif volume is not None and not volume.in_pool and pending.retired:  # the new data is in place
             await self._record(name, pending=None, installed=pending.operation_id, staged="")

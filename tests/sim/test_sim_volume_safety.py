@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from swarm_agent.control.volumes import managed, operations, ownership, planning, restores
 from swarm_agent.control.volumes.steps import RULES
 from swarm_agent.objects.errors import SwarmError
+from tests.lib.fake_engine import _message
 from tests.lib.sim_host import ApiError
 from tests.lib.sim_volumes import SimVolumes
 from tests.sim.test_sim_volumes import AUTOMATIC, BACKED_UP, MOVES, PREFIX, REPLICATED, interrupt, simulate
@@ -159,6 +160,34 @@ async def deploy_readers_first(world):
     assert hosts == 3 * [world.owner], "readers use other copies"
 
 
+def reject_containers(engine):
+    """As an engine does that lacks the directory of a bind mount. Returns a function that undoes it."""
+    answer = engine.answer
+
+    async def reject(method, path, *rest):
+        if path.endswith("/containers/create"):
+            return _message(400, "bind source path does not exist")
+        return await answer(method, path, *rest)
+
+    engine.answer = reject
+    return lambda: vars(engine).pop("answer", None)
+
+
+@pytest.mark.parametrize(("labels", "names"), [({}, ("data", "wal")), (REPLICATED, ("data",))])
+def test_task_that_the_target_rejects_returns_to_the_source(labels, names):
+    async def scenario(world):
+        source, target = await world.deploy(labels, names=names)
+        repair = reject_containers(world.cluster[target].engine)
+        error = await world.run("move", Node=target)
+        assert error.endswith(f"bind source path does not exist; it has returned to {source}")
+        assert world.owner == source
+        repair()
+        assert await world.run("move", Node=target) == ""
+        assert world.owner == target
+
+    simulate(scenario)
+
+
 async def copy_for_longer_than_the_timeout(world):
     _, target = await world.deploy()
     execute = world.storages[target].execute
@@ -273,6 +302,7 @@ class User:
         self.world, self.cluster, self.rng = world, world.cluster, world.cluster.rng
         self.names, self.choices = names, choices
         self.workers = list(WORKERS)
+        self.repairs = []
 
     def pick(self):
         return self.rng.choice(self.workers)
@@ -350,7 +380,12 @@ class User:
         kind = self.rng.choice((storage.errors, storage.late_errors, storage.hangs))
         kind.update(dict.fromkeys(actions, "injected"))
 
+    async def reject_tasks(self):
+        self.repairs.append(reject_containers(self.cluster[self.pick()].engine))
+
     async def repair_steps(self):
+        while self.repairs:
+            self.repairs.pop()()
         for storage in self.world.storages.values():
             for kind in (storage.errors, storage.late_errors, storage.hangs):
                 kind.clear()
@@ -405,7 +440,8 @@ def test_random_commands_lose_no_data(seed):
         assert await world.run("backup") == ""
         commands = (
             *(user.move, user.prune, user.restore, user.redeploy, user.repair_steps, user.break_step) * 3,
-            *(user.move, user.back_up, user.relabel, user.delete_volumes, user.interrupt) * 2,
+            *(user.move, user.back_up, user.relabel, user.delete_volumes, user.interrupt, user.reject_tasks)
+            * 2,
             *(user.cancel, user.fail_over, user.scale, user.drain, user.rotate_password, user.destroy_host),
         )
         if seed % 4 > 1:  # also without labels, and with commands that choose other data

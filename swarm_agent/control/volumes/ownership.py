@@ -240,6 +240,7 @@ def _gather_readers(tx: Transaction, volume: ManagedVolume) -> bool:
         for task in managed.list_misplaced(view, volume)
         if (revision := view.revisions.get(task.revision_id))
         and task.service_id not in tx.quarantined
+        and not claims.list_owned(view, task)  # its own data would keep the next task from starting
         and not static_refusal(demand_of(revision, view), owner)
     ]
     changed = volume

@@ -223,8 +223,12 @@ def test_readers_that_were_deployed_first_join_the_writer(swarm, labels):
     assert swarm.hosts("web") == 3 * [target]
 
 
-def test_reader_that_cannot_join_the_writer_is_a_finding(swarm):
-    swarm.deploy("web", mounts=[mount(ReadOnly=True)], Placement={"Constraints": ["node.id==n3"]})
+@pytest.mark.parametrize("has_data", [False, True])
+def test_reader_that_cannot_join_the_writer_is_a_finding(swarm, has_data):
+    mounts = [mount(ReadOnly=True), *[mount("cache")] * has_data]
+    swarm.deploy("web", mounts=mounts, Placement={"Constraints": ["node.id==n3"]})
+    if has_data:
+        swarm.deploy("web", mounts=mounts)
     swarm.report("n1", volumes=("data",))
     swarm.start(MOVES, Placement={"Constraints": ["node.id==n1"]})
     assert (swarm.hosts(), swarm.hosts("web")) == (["n1"], ["n3"])

@@ -188,6 +188,20 @@ def test_task_that_the_target_rejects_returns_to_the_source(labels, names):
     simulate(scenario)
 
 
+def test_nearly_full_pool_is_a_finding_and_its_node_still_takes_tasks(monkeypatch):
+    async def scenario(world):
+        owner, _ = await world.deploy(REPLICATED)
+        await world.cluster[owner].kill()
+        world.cluster[owner].settings["volume_pool"] = "/pool"
+        world.cluster[owner].start()
+        await asyncio.sleep(5)
+        assert "/pool is full" in (await world.list_findings())["VOLUME_POOL_FULL"]
+        assert await world.run("move", Node=world.other) == await world.run("move", Node=owner) == ""
+
+    monkeypatch.setattr("swarm_agent.node.member.find_pool_shortage", lambda path, **_: f"{path} is full")
+    simulate(scenario)
+
+
 async def copy_for_longer_than_the_timeout(world):
     _, target = await world.deploy()
     execute = world.storages[target].execute

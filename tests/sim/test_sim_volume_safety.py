@@ -192,7 +192,7 @@ def test_nearly_full_pool_is_a_finding_and_its_node_still_takes_tasks(monkeypatc
     async def scenario(world):
         owner, _ = await world.deploy(REPLICATED)
         await world.cluster[owner].kill()
-        world.cluster[owner].settings["volume_pool"] = "/pool"
+        world.cluster[owner].settings.update(volume_pool="/pool", volume_port=7948)
         world.cluster[owner].start()
         await asyncio.sleep(5)
         assert "/pool is full" in (await world.list_findings())["VOLUME_POOL_FULL"]

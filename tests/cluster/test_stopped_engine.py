@@ -6,7 +6,8 @@ import signal
 import pytest
 
 from tests.cluster.network.lab import run, until
-from tests.cluster.swarm_lab import IMAGE, swarm_lab
+from tests.cluster.swarm_lab import IMAGE, SHELL, swarm_lab
+from tests.cluster.swarms import join_managers
 
 pytestmark = [pytest.mark.engine, pytest.mark.host]
 
@@ -57,3 +58,43 @@ def test_services_heal_without_an_engine(lab):
     manager.swarm("service", "scale", "-d", "web=4")
     until(lambda: list_nodes() == sorted([healthy] * 3 + [impaired]), "a new task on the repaired node")
     assert [task["ID"] for task in lab.tasks(1, "client")] == [client["ID"]]
+
+
+@pytest.mark.part("cluster-faults")
+def test_exit_codes_and_stop_signals_need_no_engine(tmp_path):
+    """Each engine release has another containerd shim."""
+    script = 'trap "exit 0" USR1; trap "exit 7" USR2; trap "exit 9" HUP; while :; do sleep 999 & wait; done'
+    with swarm_lab(tmp_path) as lab:
+        join_managers(lab)
+        options = (
+            "-d",
+            "--no-resolve-image",
+            "--mode=global",
+            "--restart-condition=none",
+            "--stop-signal=HUP",
+        )
+        tasks = {}
+        for name in ("complete", "failed", "shutdown"):
+            lab[1].swarm("service", "create", f"--name={name}", *options, SHELL, "sh", "-c", script)
+            tasks[name] = lab.running(1, name, 3)
+
+        def read_ends(name):
+            statuses = (lab[1].get(f"/tasks/{task['ID']}")["Status"] for task in tasks[name])
+            return {(status["State"], status["ContainerStatus"]["ExitCode"]) for status in statuses}
+
+        try:
+            for host in lab.hosts.values():
+                host.stop_engine()
+            for name, number, code in (("complete", signal.SIGUSR1, 0), ("failed", signal.SIGUSR2, 7)):
+                for task in tasks[name]:
+                    os.kill(task["Status"]["ContainerStatus"]["PID"], number)
+                until(lambda name=name: "running" not in dict(read_ends(name)), f"the exits of {name}")
+                assert read_ends(name) == {(name, code)}
+            for task in tasks["shutdown"]:
+                lab[1].swarm("node", "update", "--availability=drain", task["NodeID"])
+            until(lambda: "running" not in dict(read_ends("shutdown")), "the stops")
+            assert read_ends("shutdown") == {("shutdown", 9)}
+        finally:
+            for host in lab.hosts.values():
+                if host.engine is None:
+                    host.start_engine()

@@ -98,6 +98,12 @@ groups:
         annotations:
           summary: The last backup of the swarm is more than a day old
           description: playbooks/backup.yml makes one (docs/recovery.md).
+      - alert: SwarmStateBackupFailed
+        expr: swarm_doctor_findings{code="STATE_BACKUP_FAILED"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The last backup of the swarm's state to its backup target failed
       - alert: SwarmVolumeBackupFailed
         expr: swarm_doctor_findings{code="VOLUME_BACKUP_FAILED"} > 0
         for: 5m

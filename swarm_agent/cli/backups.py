@@ -1,4 +1,4 @@
-"""``swarmctl backup`` and ``swarmctl restore``."""
+"""``swarmctl backup``, ``fetch-backup`` and ``restore``."""
 
 from __future__ import annotations
 
@@ -54,6 +54,37 @@ def backup(path: str, arguments: argparse.Namespace) -> None:
         partial.unlink(missing_ok=True)
     print(
         f"{target}: {target.stat().st_size} bytes. It can only be recovered with the key in {arguments.key_file}: keep both, but apart"
+    )
+
+
+def fetch(_path: str, arguments: argparse.Namespace) -> None:
+    """Download a backup of the swarm's state from a backup target. Needs restic, but no swarm."""
+    import asyncio  # noqa: PLC0415 - like the others, it would slow down every command
+    import tempfile  # noqa: PLC0415
+
+    from swarm_agent.objects import backup_credentials, volume_options  # noqa: PLC0415
+    from swarm_agent.volumes import processes, restic, state_archive  # noqa: PLC0415
+
+    subject = "--repository"
+    try:
+        base = volume_options.parse_repository(arguments.repository)
+        subject = arguments.password_file
+        password = backup_credentials.parse_password(Path(subject).read_bytes())
+        subject = arguments.env_file
+        variables = backup_credentials.parse_variables(Path(subject).read_bytes()) if subject else {}
+    except (OSError, ValueError) as err:
+        raise Failed(f"{subject}: {err}") from err
+    directory = Path(arguments.directory)
+    try:
+        with tempfile.TemporaryDirectory(dir=directory) as cache:
+            name = volume_options.STATE_REPOSITORY
+            repository = restic.ResticRepository(base, name, password, variables, Path(cache))
+            snapshot = asyncio.run(state_archive.fetch(repository, arguments.backup, directory))
+    except (OSError, processes.VolumeError) as err:
+        raise Failed(f"no backup was fetched: {err}") from err
+    created = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(snapshot.at // 10**9))
+    print(
+        f"fetched backup {snapshot.id[:8]} of {created} as {' and '.join(state_archive.FILES)} in {directory}"
     )
 
 
@@ -157,6 +188,16 @@ def register(commands: Any) -> None:
         required=True,
         metavar="FILE",
         help="the backup's key; created if the file does not exist",
+    )
+    command = add_command(commands, "fetch-backup", "download the swarm's state from a backup target", fetch)
+    command.add_argument("directory", metavar="DIRECTORY", help="where to write swarm.backup and swarm.key")
+    command.add_argument("--repository", required=True, metavar="LOCATION", help="the target's repository")
+    command.add_argument(
+        "--password-file", required=True, metavar="FILE", help="the content of its state_secret"
+    )
+    command.add_argument("--env-file", metavar="FILE", help="the content of its env_secret")
+    command.add_argument(
+        "--backup", default="latest", metavar="ID", help="a restic snapshot; by default the latest"
     )
     command = add_command(
         commands, "restore", "restore a swarm from a backup on this host", recover, alias="recover"

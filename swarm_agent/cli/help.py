@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 GROUPS = {
     "Deploy": "stack plan revisions rollback pause run rebalance migrate",
-    "Data": "volume secret config registry backup restore",
+    "Data": "volume secret config registry backup fetch-backup restore",
     "Monitor": "status versions top stats logs dashboard plot audit",
     "Troubleshoot": "doctor why retry history drain exec whatif net log-level",
     "Settings": "completion",

@@ -12,6 +12,7 @@ from swarm_agent.manager.feature_level import FeatureLevelManager
 from swarm_agent.manager.reachability import ReachabilityMonitor
 from swarm_agent.manager.role_manager import RoleManager
 from swarm_agent.manager.root_rotation import RootRotation
+from swarm_agent.manager.state_backup import StateBackupScheduler
 from swarm_agent.objects.errors import NotLeading
 from swarm_agent.raft import RaftNode
 from swarm_agent.store import ApplyResult, Group, Store
@@ -43,6 +44,9 @@ class Leadership:
         self._reachability = ReachabilityMonitor(
             store, raft.status, self.dispatcher.sessions, self.dispatcher.change_node, raft_port
         )
+        self._state_backups = StateBackupScheduler(
+            store, propose, self.dispatcher.volumes, new_id, now, own=own
+        )
         self.task = asyncio.create_task(self._run(), name="leadership")
 
     async def _run(self) -> None:
@@ -53,6 +57,7 @@ class Leadership:
             group.create_task(self.root.run())
             group.create_task(self.levels.run())
             group.create_task(self._reachability.run())
+            group.create_task(self._state_backups.run())
 
     async def _confirm(self) -> None:
         """Return once it is certain that this manager still led in this term after the call; raise NotLeading otherwise.

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from itertools import islice
 
+from msgspec.structs import replace
+
 from swarm_agent.control.volumes.claims import mark_restored
 from swarm_agent.control.volumes.operations import reset_restored
 from swarm_agent.manager.backup import Recovery
@@ -28,3 +30,7 @@ async def mark_restored_claims(store: Store, propose: Propose) -> None:
         await propose(tuple(Group(f"volume/{c.volume}", (Put(mark_restored(c), c.version),)) for c in batch))
     while stale := list(islice((v for v in store.volumes.all() if v != reset_restored(v)), BATCH_SIZE)):
         await propose(tuple(Group(f"volume/{v.id}", (Put(reset_restored(v), v.version),)) for v in stale))
+    # Backups of the restored state must not displace those of the newer state that it replaces.
+    while (cluster := store.cluster) and (status := cluster.state_backup) and status.history:
+        changed = replace(cluster, state_backup=replace(status, history=""))
+        await propose((Group("cluster", (Put(changed, cluster.version),)),))

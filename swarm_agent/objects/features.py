@@ -79,7 +79,7 @@ LEVELS: dict[int, Level] = {
             "retrying the waiting tasks of a service",
             "histories, checks and password changes of volume backups",
             "volume moves that wait for their task, and copies into the pool while the task runs",
-            "named backup targets",
+            "named backup targets, and backups of the swarm's state to them",
         ),
         in_spec=lambda spec: "a backup target" if volume_options.TARGET_LABEL in spec.labels else "",
     ),

@@ -139,14 +139,15 @@ def check_swarm_labels(labels: Mapping[str, str]) -> None:
 
 def _check_backup_target(name: str, settings: Mapping[str, str]) -> None:
     known = volume_options.TARGET_SETTINGS
-    for setting in ("repository", "secret", *settings):
+    scheduled = ("schedule",) if volume_options.STATE_SECRET in settings else ()
+    for setting in ("repository", "secret", *scheduled, *settings):
         try:
             volume_options.parse_target_name(name)
             if setting not in known:
                 raise ValueError(f"no such setting; known ones are {', '.join(known)}")
             if setting not in settings:
                 raise ValueError("is required")
-            _KEYS[f"volume.backup.{setting}"][1](settings[setting])
+            _KEYS[f"volume.backup.{setting.removeprefix('state-')}"][1](settings[setting])
         except ValueError as err:
             path = f"Labels['{volume_options.TARGET_PREFIX}{name}.{setting}']"
             raise InvalidSpec(f"backup target {name}: {setting}: {err}", path) from err

@@ -36,7 +36,7 @@ from swarm_agent.objects.specs import (
     TaskTemplate,
 )
 from swarm_agent.objects.underlay import DEFAULT_ADDR_POOL, Underlay
-from swarm_agent.objects.volume_records import ManagedVolume
+from swarm_agent.objects.volume_records import ManagedVolume, StateBackup
 
 
 class Part(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
@@ -99,6 +99,7 @@ class Cluster(Record, frozen=True, kw_only=True, tag="cluster"):
     feature_level: int = 1
     removed_nodes: dict[str, int] = {}  # node id -> when its last certificate expires
     mutes: dict[str, Mute] = {}  # by what they mute, such as "SERVICE_SHORT service web"
+    state_backup: StateBackup | None = None  # level 6
 
 
 # --- nodes -------------------------------------------------------------------------------------------------------

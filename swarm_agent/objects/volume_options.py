@@ -15,7 +15,18 @@ from swarm_agent.objects.leases import LEASE_S
 PREFIX = "swarm-agent.volume."
 TARGET_LABEL = f"{PREFIX}backup.target"  # feature level 6, like the targets
 TARGET_PREFIX = "swarm-agent.backup-target."  # labels of the swarm: followed by NAME.SETTING
-TARGET_SETTINGS = ("repository", "secret", "env-secret", "schedule", "timezone", "keep", "timeout")
+STATE_SECRET = "state-secret"  # noqa: S105 - a target with this setting also takes the swarm's state
+STATE_REPOSITORY = "_swarm"  # no volume can have this name
+TARGET_SETTINGS = (
+    "repository",
+    "secret",
+    "env-secret",
+    "schedule",
+    "timezone",
+    "keep",
+    "timeout",
+    STATE_SECRET,
+)
 SECOND = 1_000_000_000
 MAX_STANDBYS = 4
 CONSISTENCIES = ("snapshot", "stop", "dump")

@@ -46,6 +46,19 @@ class BackupRepository(_Part, frozen=True, kw_only=True):
     checked_at: int = 0
 
 
+class StateBackup(_Part, frozen=True, kw_only=True):
+    """The backups of the swarm's own state to a target (feature level 6)."""
+
+    location: str
+    history: str = ""  # as in ``ManagedVolume``
+    last_backup: VolumeBackup | None = None
+    attempted_at: int = 0
+    error: str = ""  # of the last attempt
+    failures: int = 0  # consecutive attempts that stored nothing
+    checks: int = 0
+    checked_at: int = 0
+
+
 class VolumeOperation(_Part, frozen=True, kw_only=True):
     """Volumes whose operations have the same ``id`` take each step together."""
 

@@ -32,6 +32,8 @@ either side, so it must be idempotent. Success is reported only once the result 
     Back up, apply the retention policy, and restore ``backup_id`` into the staging directory.
 ``rekey``
     Add a key for ``password`` to the repository. With ``remove_keys``, remove those of ``former_passwords``.
+``back-up-state``
+    A query to the leader's node: store the swarm's state in the repository ``backup_of``, then ``forget``.
 ``image``
     Pull ``image``, so that the task does not have to while it is stopped.
 ``measure``, ``list-backups``

@@ -9,7 +9,7 @@ import stat
 import subprocess
 import tempfile
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import IO
 
@@ -23,7 +23,7 @@ from swarm_agent.objects.volume_options import PREFIX, SECOND, BackupPolicy
 from swarm_agent.objects.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.state_writer import defer_cancellation
-from swarm_agent.volumes import files, processes
+from swarm_agent.volumes import files, processes, state_archive
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import (
     DUMP,
@@ -39,28 +39,34 @@ RESTORE_MOUNT = "/volume"
 Progress = Callable[[int, int], None]
 
 
-async def run(step: VolumeStep, storage: VolumeStorage, progress: Progress) -> VolumeReport | None:
+async def run(
+    step: VolumeStep, storage: VolumeStorage, progress: Progress, socket_path: str = ""
+) -> VolumeReport | None:
+    """``socket_path``: of this node's API, for the swarm's state."""
     if step.backup is None:
         raise VolumeError(f"step {step.action} has no backup repository")
     storage.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     runner = _Runner(step, step.backup, storage, progress)
     try:
-        return await _run_action(step, step.backup, runner)
+        return await _run_action(step, step.backup, runner, socket_path)
     except WrongPassword as error:
         raise VolumeError(
             f"{error}: store its password as a version of secret {step.backup.secret} (swarmctl secret set)"
         ) from None
 
 
-async def _run_action(step: VolumeStep, policy: BackupPolicy, runner: _Runner) -> VolumeReport | None:
+async def _run_action(
+    step: VolumeStep, policy: BackupPolicy, runner: _Runner, socket_path: str
+) -> VolumeReport | None:
     if step.action == "fetch":  # no timeout: it stops nothing, and may move far more data than a backup
         return await runner.fetch()
-    actions = {
+    actions: dict[str, Callable[[], Awaitable[VolumeReport | None]]] = {
         "check": runner.check,
         "backup": runner.back_up,
         "forget": runner.forget,
         "list-backups": runner.list_backups,
         "rekey": runner.rekey,
+        "back-up-state": lambda: runner.back_up_state(socket_path),
     }
     try:
         async with asyncio.timeout(policy.timeout / SECOND):
@@ -145,6 +151,25 @@ class _Runner:
             async with processes.supervise(*watchers):
                 saved = await self.repository.back_up(source, tags, self._progress)
         return VolumeReport(id=self._step.id, backups=(_describe(ResticSnapshot(saved, started, tags)),))
+
+    async def back_up_state(self, socket_path: str) -> VolumeReport:
+        try:
+            await self.repository.prepare(create=not self._step.repository_exists)
+        except RepositoryMissing as error:
+            raise VolumeError(
+                f"{error}, but has stored a backup before: check that the storage is mounted on every "
+                "manager, or create a new repository with restic init"
+            ) from None
+        with state_archive.open_buffer() as buffer:
+            await state_archive.write(socket_path, buffer)
+            tags = self._get_scope() | {"size": str(os.fstat(buffer.fileno()).st_size)}
+            saved = await self.repository.back_up(buffer.fileno(), tags, self._progress)
+        stored = (_describe(ResticSnapshot(saved, self._step.started_at, tags)),)
+        try:
+            await self.repository.add_key()
+            return replace(await self.forget(), backups=stored)
+        except VolumeError as error:
+            return VolumeReport(id=self._step.id, error=str(error), backups=stored)
 
     def _get_scope(self) -> dict[str, str]:
         """Return the tags of the backups that a new one may displace."""

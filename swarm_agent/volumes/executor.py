@@ -30,6 +30,7 @@ class VolumeExecutor:
     ) -> None:
         self._storage = VolumeStorage(engine, Path(config.state_dir, "volumes"), config.volume_pool)
         self._server = TransferServer(self._storage, identity, config.volume_port)
+        self._socket_path = config.socket
         self._enabled = bool(config.volume_port)
         self._identity = identity
         self._changed = changed
@@ -69,7 +70,7 @@ class VolumeExecutor:
             case "fetch":
                 async with storage.lock(step.volume):
                     return await self._run_backup_step(step, progress)
-            case "backup" | "forget" | "list-backups" | "rekey":
+            case "backup" | "forget" | "list-backups" | "rekey" | "back-up-state":
                 return await self._run_backup_step(step, progress)
             case _:
                 raise VolumeError(f"this node does not support the step {step.action}: upgrade it")
@@ -152,4 +153,4 @@ class VolumeExecutor:
     async def _run_backup_step(self, step: VolumeStep, progress: Progress) -> VolumeReport | None:
         from swarm_agent.volumes import backup_steps  # noqa: PLC0415
 
-        return await backup_steps.run(step, self._storage, progress)
+        return await backup_steps.run(step, self._storage, progress, self._socket_path)

@@ -41,6 +41,7 @@ ILL = {
     "SwarmNetworkFull": ('swarm_doctor_findings{code="NETWORK_FULL"}', "1"),
     "SwarmStateDiffers": ('swarm_doctor_findings{code="STATE_DIFFERS"}', "1"),
     "SwarmBackupOld": ('swarm_manager_last_backup_timestamp_seconds{instance="a"}', "0"),
+    "SwarmStateBackupFailed": ('swarm_doctor_findings{code="STATE_BACKUP_FAILED"}', "1"),
     "SwarmVolumeBackupFailed": ('swarm_doctor_findings{code="VOLUME_BACKUP_FAILED"}', "1"),
     "SwarmVolumeBackupOverdue": ('swarm_doctor_findings{code="VOLUME_BACKUP_OVERDUE"}', "1"),
     "SwarmVolumeUnavailable": ('swarm_doctor_findings{code="VOLUME_UNAVAILABLE"}', "1"),

@@ -52,14 +52,14 @@ def build_stack(repository):
 
 
 class Site:
-    """One manager, host 1, and one worker."""
+    """One manager, host 1, and at most one worker."""
 
-    def __init__(self, hosts, worker):
-        self.hosts, self.swarm, self.numbers = hosts, Swarm(hosts), (1, worker)
+    def __init__(self, hosts, worker=None):
+        self.hosts, self.swarm, self.numbers = hosts, Swarm(hosts), (1, worker) if worker else (1,)
         hosts.up(self.numbers)
         for number in self.numbers:
             hosts.ssh(number, LOOP_DEVICES)
-        self.inventory = hosts.write_inventory([1], [worker])
+        self.inventory = hosts.write_inventory([1], list(self.numbers[1:]))
 
     def play(self, playbook, **variables):
         variables |= {"swarm_agent_volumes": True, "swarm_agent_volume_pool_size": "1G"}
@@ -77,8 +77,8 @@ class Site:
         numbers = (int(host.rpartition("-")[2]) for host in self.swarm.running(1, f"shop_{name}"))
         return "".join(self.hosts.ssh(number, command, check=False) for number in numbers).strip()
 
-    def wait_for_databases(self):
-        wait_for("PostgreSQL", lambda: all(self.query(n, "select 1") for n in LABELS), timeout=180, every=2)
+    def wait_for_databases(self, names=LABELS):
+        wait_for("PostgreSQL", lambda: all(self.query(n, "select 1") for n in names), timeout=180, every=2)
 
     def read_logs(self):
         return "".join(self.hosts.ssh(number, "journalctl -u swarm-agent") for number in self.numbers)
@@ -152,3 +152,41 @@ def test_stack_returns_with_its_rows_on_new_hosts(hosts, repository, tmp_path):
     assert read_with_restic(tmp_path / "served/shop_stop", "/_data/PG_VERSION") == b"15\n"
     assert read_with_restic(tmp_path / "served/shop_snapshot", "/backup/PG_VERSION") == b"15\n"
     assert read_with_restic(tmp_path / "served/shop_dump", "/dump").startswith(b"backup_label")
+
+
+def test_swarm_returns_from_its_backup_target_alone(hosts, repository, tmp_path):
+    target = {"repository": repository, "secret": "restic", "env_secret": "login", "schedule": "@yearly"}
+    targets = {"swarm_backup_targets": {"offsite": target | {"state_secret": "state"}}}
+    login = f"RESTIC_REST_USERNAME={backup_programs.USER}\nRESTIC_REST_PASSWORD={backup_programs.PASSWORD}"
+    (tmp_path / "login").write_text(login)
+    (tmp_path / "state").write_text("only-for-managers")
+    service = json.loads(build_stack(repository))["services"]["stop"]
+    service["deploy"]["labels"] = {
+        "swarm-agent.volume.backup.target": "offsite",
+        "swarm-agent.volume.backup.consistency": "stop",
+    }
+    stack = {"version": "3.8", "services": {"stop": service}, "volumes": {"stop": None}}
+
+    old = Site(hosts)
+    old.play("site", **targets)
+    old.send(PASSWORD, "docker secret create restic -")
+    old.send(login, "docker secret create login -")
+    old.send(json.dumps(stack), "docker stack deploy -c - shop")
+    old.wait_for_databases(["stop"])
+    old.query("stop", "create table orders as select generate_series(1, 10000) n")
+    expected = old.query("stop", CONTENTS)
+    assert expected.startswith("10000|50005000|")
+    hosts.ssh(1, "swarmctl volume backup shop_stop")
+    old.send("only-for-managers", "docker secret create state -")
+    wait_for("the state's backup", lambda: "state was backed up" in old.read_logs(), timeout=120, every=2)
+    hosts.remove(1)
+
+    new = Site(hosts)
+    files = {
+        "cluster_backup_password_file": str(tmp_path / "state"),
+        "cluster_backup_env_file": str(tmp_path / "login"),
+    }
+    output = new.play("restore", cluster_backup_target="offsite", **targets, **files).said
+    new.wait_for_databases(["stop"])
+    assert new.query("stop", CONTENTS) == expected
+    assert "only-for-managers" not in output + new.read_logs()

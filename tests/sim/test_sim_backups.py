@@ -6,7 +6,9 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.control.volumes import backups
-from swarm_agent.objects.volume_records import VolumeOperation
+from swarm_agent.objects.errors import SwarmError
+from swarm_agent.objects.volume_records import VolumeBackup, VolumeOperation
+from swarm_agent.objects.volume_steps import VolumeReport
 from tests.sim.test_sim_volumes import BACKED_UP, PREFIX, simulate
 
 LABELS = BACKED_UP | {f"{PREFIX}backup.schedule": "@yearly", f"{PREFIX}backup.keep": "daily=7"}
@@ -126,21 +128,68 @@ async def change_the_password(world):
     assert "VOLUME_BACKUP_DAMAGED" in await world.list_findings()
 
 
-async def follow_a_target(world):
-    async def declare(**settings):
-        swarm = await world.cluster.api("GET", "/swarm")
-        settings = {"repository": "/repository", "secret": "password", **settings}
-        labels = {f"swarm-agent.backup-target.offsite.{key}": value for key, value in settings.items()}
-        query = f"version={swarm['Version']['Index']}"
-        await world.cluster.api("POST", "/swarm/update", swarm["Spec"] | {"Labels": labels}, query)
+async def declare(world, **settings):
+    swarm = await world.cluster.api("GET", "/swarm")
+    settings = {"repository": "/repository", "secret": "password", **settings}
+    labels = {f"swarm-agent.backup-target.offsite.{k.replace('_', '-')}": v for k, v in settings.items()}
+    query = f"version={swarm['Version']['Index']}"
+    await world.cluster.api("POST", "/swarm/update", swarm["Spec"] | {"Labels": labels}, query)
 
+
+async def back_up_the_state(world):
+    cluster, steps, errors = world.cluster, [], []
+
+    async def list_errors():
+        found = (await cluster.api("GET", "/swarm-agent/doctor"))["Findings"]
+        return "".join(one["What"] for one in found if one["Code"] == "STATE_BACKUP_FAILED")
+
+    def equip(host):
+        async def execute(step, progress):
+            steps.append((host.name, step))
+            if errors:
+                raise SwarmError(errors.pop())
+            return VolumeReport(id=step.id, backups=(VolumeBackup(id="1"),), check_number=step.check_number)
+
+        world.storages[host.name].execute = execute
+
+    await cluster.start(3, 1)
+    for host in cluster.hosts.values():
+        equip(host)
+    await cluster.api("POST", "/secrets/create", {"Name": "password", "Data": "eA=="})
+    await declare(world, state_secret="state", schedule="@yearly")
+    await asyncio.sleep(1)
+    assert "secret state not found" in await list_errors()
+    await cluster.api("POST", "/secrets/create", {"Name": "state", "Data": "eA=="})
+    await asyncio.sleep(1)
+    assert "the same password" in await list_errors()
+    assert not steps
+
+    await cluster.api("POST", "/swarm-agent/secrets/state/versions", {"Data": "eQ=="})
+    await asyncio.sleep(2)
+    ((first, stored),) = steps
+    assert (first, stored.password, stored.repository_exists) == (cluster.leader().name, b"y", False)
+    assert await list_errors() == ""
+
+    errors.append("connection refused")
+    await cluster.api("POST", "/swarm-agent/secrets/state/versions", {"Data": "eg=="})
+    await asyncio.sleep(2)
+    assert "connection refused" in await list_errors()
+    await cluster.leader().power_cut()
+    await asyncio.sleep(70)
+    second, retried = steps[-1]
+    assert (len(steps), second) == (3, cluster.leader().name)
+    assert (retried.history, retried.repository_exists, retried.check_number) == (stored.history, True, 0)
+    assert await list_errors() == ""
+
+
+async def follow_a_target(world):
     await world.cluster.start(1, 2)
     await world.cluster.api("POST", "/secrets/create", {"Name": "password", "Data": "eA=="})
-    await declare()
+    await declare(world)
     await world.deploy({f"{PREFIX}backup.target": "offsite", f"{PREFIX}backup.consistency": "stop"})
     steps = record_steps(world)
     await asyncio.sleep(10)
-    await declare(schedule="* * * * *", keep="last=3")
+    await declare(world, schedule="* * * * *", keep="last=3")
     await world.until("the scheduled backup", lambda: world.record.last_backup)
     await world.settle()
     assert (steps[-1].backup.keep, steps[-1].password) == ((("last", 3),), b"x")
@@ -155,6 +204,7 @@ async def follow_a_target(world):
         retry_a_scheduled_backup,
         change_the_password,
         follow_a_target,
+        back_up_the_state,
     ],
 )
 def test_backups(scenario):

@@ -11,7 +11,7 @@ from swarm_agent.ca import external
 from swarm_agent.ca.root import Roots, without_root
 from swarm_agent.ca.tokens import new_token
 from swarm_agent.ca.unlock import new_unlock_key
-from swarm_agent.control.volumes.backups import check_targets
+from swarm_agent.control.volumes import backups, state_backups
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects import encryption, validate, without_effect
 from swarm_agent.objects.commands import UpdateSwarm
@@ -31,7 +31,8 @@ async def update(backend: Backend, command: UpdateSwarm) -> Response:
     roots = await external.wanted_roots(record, wanted, backend.certificates, backend.external_signer)
 
     def change(now: Cluster) -> list[Put | Delete]:
-        check_targets(backend.store, filled.labels or {})
+        backups.check_targets(backend.store, filled.labels or {})
+        state_backups.check_targets(backend.store, filled.labels or {})
         tokens, digest = now.join_tokens, now.root_ca.digest
         if command.rotate_worker_token:
             tokens = msgspec.structs.replace(tokens, worker=new_token(digest, backend.certificates.bits))

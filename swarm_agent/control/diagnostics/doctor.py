@@ -64,6 +64,7 @@ def findings(
         yield from labels.find_in_service(service)
         yield None
     yield from labels.find_in_other_objects(view)
+    yield from managed_volumes.find_state_problems(view)
 
 
 def name(node: Node) -> str:

@@ -278,6 +278,10 @@ CODES: Final[dict[str, Code]] = {
     "VOLUME_BACKUP_OVERDUE": Code(
         "a restore would lose more data than the schedule allows", "swarmctl volume backup {name}"
     ),
+    "STATE_BACKUP_FAILED": Code(
+        "a restore from the backup target may lack recent services and secrets",
+        "fix the cause; a backup that stored nothing is retried within an hour",
+    ),
     "LABEL_IGNORED": Code("the option that it stands for is not in force", "set {label} on {place} instead"),
     "VOLUME_OPTIONS_DIFFER": Code(
         "Docker applies a volume's driver and options only when it creates the volume",

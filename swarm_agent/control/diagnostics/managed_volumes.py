@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.tasks import MINUTE, lost_node
-from swarm_agent.control.volumes import backups, managed, operations
+from swarm_agent.control.volumes import backups, managed, operations, state_backups
 from swarm_agent.objects.defaults import SECOND
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import InvalidSpec
@@ -35,6 +35,14 @@ def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
                 service=service.spec.name or "",
                 name=volume.id,
             )
+
+
+def find_state_problems(view: View) -> Iterator[Finding]:
+    policy = state_backups.resolve_policy(view)
+    if policy is not None and (error := state_backups.load_status(view, policy).error):
+        yield finding(
+            "STATE_BACKUP_FAILED", "", "state backup", f"the last backup of the swarm's state failed: {error}"
+        )
 
 
 def list_notes(view: View, service: Service, now: int) -> list[str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarm_agent.control.volumes import backups, managed
+from swarm_agent.control.volumes import backups, managed, state_backups
 from swarm_agent.objects import defaults
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.options import options
@@ -15,6 +15,7 @@ from swarm_agent.store import View
 
 def check_service(view: View, service: Service) -> None:
     """Raises InvalidSpec. Two requests can race past this, so the scheduler checks for writers too."""
+    state_backups.check_service(view, service)
     policy = options(service.spec.labels).volume
     if policy is None and not list_mounts(service.spec.task_template):
         return

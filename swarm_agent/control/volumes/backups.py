@@ -13,7 +13,14 @@ from swarm_agent.objects.options import options
 from swarm_agent.objects.records import Content, Service
 from swarm_agent.objects.specs import Mount
 from swarm_agent.objects.timetable import Timetable
-from swarm_agent.objects.volume_options import PREFIX, SECOND, TARGET_LABEL, BackupPolicy, list_targets
+from swarm_agent.objects.volume_options import (
+    PREFIX,
+    SECOND,
+    STATE_SECRET,
+    TARGET_LABEL,
+    BackupPolicy,
+    list_targets,
+)
 from swarm_agent.objects.volume_records import BackupRepository, ManagedVolume, VolumeOperation
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.store import View
@@ -46,6 +53,7 @@ def build_policy(
             raise InvalidSpec(
                 f"backup target {name} is not in swarm_backup_targets, which has {known}", "Labels"
             )
+        targets[name].pop(STATE_SECRET, None)
         labels = {f"{PREFIX}backup.{key}": value for key, value in targets[name].items()} | dict(own)
         del labels[TARGET_LABEL]
     policy = options(labels).volume if f"{PREFIX}backup.secret" in labels else None
@@ -196,20 +204,20 @@ def apply_report(
     return volume
 
 
-def _list_passwords(view: View, backup: BackupPolicy) -> list[Content]:
-    """Return the versions of the password's secret, newest first."""
-    secret = next(view.secrets.by("name", backup.secret.lower()), None)
+def list_versions(view: View, name: str) -> list[Content]:
+    """Return the versions of a secret, newest first."""
+    secret = next(view.secrets.by("name", name.lower()), None)
     return sorted(view.contents.by("owner", secret.id), key=lambda c: -c.number) if secret else []
 
 
 def list_former_passwords(view: View, backup: BackupPolicy) -> tuple[bytes, ...]:
-    distinct = tuple(dict.fromkeys(content.data for content in _list_passwords(view, backup)))
+    distinct = tuple(dict.fromkeys(content.data for content in list_versions(view, backup.secret)))
     return distinct[1 : FORMER_PASSWORDS + 1] if has_level_6(view) else ()
 
 
 def find_rekey_time(view: View, volume: ManagedVolume, backup: BackupPolicy) -> int:
     """Return when to add the password's newest version to the repository; 0: it needs no key."""
-    versions, known, last = _list_passwords(view, backup), volume.repository, volume.results.get("rekey")
+    versions, known, last = list_versions(view, backup.secret), volume.repository, volume.results.get("rekey")
     if len(versions) < 2 or not has_level_6(view) or volume.last_backup is None:
         return 0
     if known is not None and known.location != backup.repository:

@@ -14,7 +14,7 @@ from swarm_agent.control.scheduler.feasibility import demand_of, options_of, pre
 from swarm_agent.control.scheduler.rejections import reasons, refusal_of
 from swarm_agent.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.control.volumes import arrival, backups, claims, managed, operations
+from swarm_agent.control.volumes import arrival, backups, claims, managed, operations, state_backups
 from swarm_agent.objects import defaults, features
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
@@ -35,6 +35,7 @@ def read_secret(view: View, name: str) -> bytes | None:
 
 
 def check_secrets(view: View, backup: BackupPolicy) -> None:
+    state_backups.check_secret_names(view, (backup.secret, backup.env_secret))
     for name in filter(None, (backup.secret, backup.env_secret)):
         if read_secret(view, name) is None:
             raise FailedPrecondition(f"secret {name} not found: see docker secret ls for its full name")

@@ -64,6 +64,8 @@ def test_service_combines_its_labels_with_the_target(tmp_path, capsys):
         (OFFSITE | {"schedule": "daily"}, "schedule 'daily' has 1 fields"),
         (OFFSITE | {"keep": 7}, "not a retention rule"),
         (OFFSITE | {"repository": "rest:https://user:hunter2@example.com"}, "must not contain a password"),
+        (OFFSITE | {"state_secret": "Restic"}, "no service or volume may use it"),
+        (OFFSITE | {"state_secret": "state", "schedule": None}, "schedule: is required"),
         ("/backups", "must be a dictionary"),
     ],
 )
@@ -82,5 +84,34 @@ def test_targets_need_feature_level_6(tmp_path, capsys):
         result = await Modules(home, capsys).run("swarm_settings", backup_targets={"offsite": OFFSITE})
         assert "feature level 6" in result["msg"]
         assert "feature level 6" in await deploy(home, build_user())
+
+    play(tmp_path, scenario)
+
+
+def test_password_of_the_state_is_kept_from_workers(tmp_path, capsys):
+    async def scenario(home):
+        modules, reserved = Modules(home, capsys), "no service or volume may use it"
+        targets = {"offsite": OFFSITE | {"state_secret": "state"}}
+        await modules.run("swarm_secret", name="restic", data="hush")
+        _, secret = await home.ask("POST", "/secrets/create", {"Name": "state", "Data": "eA=="})
+        reference = {
+            "SecretID": secret["ID"],
+            "SecretName": "state",
+            "File": {"Name": "s", "UID": "0", "GID": "0"},
+        }
+        reader = {
+            "Name": "web",
+            "TaskTemplate": {"ContainerSpec": {"Image": "web:1", "Secrets": [reference]}},
+        }
+        assert await deploy(home, reader) == ""
+        assert reserved in (await modules.run("swarm_settings", backup_targets=targets))["msg"]
+        await home.ask("DELETE", "/services/web")
+
+        assert (await modules.run("swarm_settings", backup_targets=targets))["changed"]
+        assert reserved in await deploy(home, reader)
+        assert reserved in await deploy(home, build_user(secret="state"))
+        assert await deploy(home, build_user()) == ""
+        body = {"Secret": "state"}
+        assert reserved in (await home.refusal("POST", "/swarm-agent/volumes/shop_data/restore", body))[1]
 
     play(tmp_path, scenario)

@@ -1,11 +1,15 @@
 """The steps of a backup, with restic 0.14 and 0.18 and an S3 server that refuses, stalls and fails."""
 
 import asyncio
+import json
 import os
+from argparse import Namespace
 
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.cli import backups
+from swarm_agent.cli.client import Failed
 from swarm_agent.control.volumes.backups import DAMAGED
 from swarm_agent.objects.volume_options import SECOND, BackupPolicy
 from swarm_agent.objects.volume_steps import VolumeStep
@@ -170,3 +174,36 @@ def test_slow_upload_is_no_stall(node, monkeypatch):
     node.s3.rate = 1_000_000
     monkeypatch.setattr(restic, "STALL_TIMEOUT_S", 8)
     assert node.run("backup").backups
+
+
+def test_state_is_fetched_with_its_password_alone(node, tmp_path):
+    keys = []
+
+    async def respond(reader, writer):
+        head = await reader.readuntil(b"\r\n\r\n")
+        assert head.startswith(b"POST /swarm-agent/backup ")
+        keys.append(json.loads(await reader.readuntil(b"}"))["Key"])
+        writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\narchive %d" % len(keys))
+        writer.close()
+
+    async def back_up(swarm):
+        policy = replace(node.policy, keep=(("last", 1),))
+        step = replace(node.step, action="back-up-state", backup_of="_swarm", backup=policy, cluster_id=swarm)
+        async with await asyncio.start_unix_server(respond, tmp_path / "api"):
+            report = await backup_steps.run(step, node, lambda *_: None, str(tmp_path / "api"))
+        assert not report.error
+        return report.backups[0].id
+
+    def fetch(backup):
+        (tmp_path / "password").write_bytes(node.step.password)
+        (tmp_path / "env").write_bytes(node.step.environment)
+        files = {"password_file": tmp_path / "password", "env_file": tmp_path / "env", "directory": tmp_path}
+        backups.fetch("", Namespace(repository=node.s3.location, backup=backup, **files))
+        return (tmp_path / "swarm.backup").read_text(), (tmp_path / "swarm.key").read_text().strip()
+
+    first = asyncio.run(back_up("lost"))
+    assert fetch("latest") == ("archive 1", keys[0])
+    asyncio.run(back_up("created-by-mistake"))
+    with pytest.raises(Failed, match=f"several swarms: choose {first} of swarm lost"):
+        fetch("latest")
+    assert fetch(first) == ("archive 1", keys[0])

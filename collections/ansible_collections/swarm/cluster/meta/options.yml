@@ -63,13 +63,24 @@ backup:
     default: 3600
 restore:
   cluster_backup:
-    description: On the controller, the backup.
+    description: On the controller, the backup. Required without C(cluster_backup_target).
     type: path
-    required: true
   cluster_backup_key:
     description: On the controller, its key.
     type: path
-    required: true
+  cluster_backup_target:
+    description: The name in C(swarm_backup_targets) of the target that has the swarm's state.
+    type: str
+  cluster_backup_password_file:
+    description: On the controller, a file with the content of that target's C(state_secret).
+    type: path
+  cluster_backup_env_file:
+    description: On the controller, a file with the content of that target's C(env_secret).
+    type: path
+  cluster_backup_id:
+    description: The restic snapshot of the state in that target.
+    type: str
+    default: latest
   cluster_volumes:
     description: Also restore the lost volumes that have backup labels, from their latest backups.
     type: bool

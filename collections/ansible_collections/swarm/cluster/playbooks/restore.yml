@@ -1,6 +1,7 @@
 ---
 # Restores a swarm from cluster_backup and cluster_backup_key, two files on the controller, on the hosts of the inventory, whatever their
 # addresses. None of them may be in a swarm, and no manager of the former swarm may still run, because the swarm would exist twice.
+# With cluster_backup_target, the two files come from that backup target instead.
 - name: Check the inventory
   hosts: managers:workers
   gather_facts: false
@@ -17,11 +18,33 @@
 
     - name: Fail if the backup or its key is missing
       ansible.builtin.fail:
-        msg: "set cluster_backup and cluster_backup_key to the files on the controller that backup.yml has fetched"
+        msg: >-
+          set cluster_backup and cluster_backup_key to the files on the controller that backup.yml has fetched,
+          or set cluster_backup_target
       run_once: true
-      when: >-
-        (cluster_backup | default('') | ansible.builtin.expanduser) is not ansible.builtin.file
-        or (cluster_backup_key | default('') | ansible.builtin.expanduser) is not ansible.builtin.file
+      when:
+        - cluster_backup_target is not defined
+        - >-
+          (cluster_backup | default('') | ansible.builtin.expanduser) is not ansible.builtin.file
+          or (cluster_backup_key | default('') | ansible.builtin.expanduser) is not ansible.builtin.file
+
+    - name: Check the backup target and its credentials
+      ansible.builtin.assert:
+        that:
+          - cluster_backup is not defined
+          - cluster_backup_target in swarm_backup_targets | default({})
+          - (cluster_backup_password_file | default('') | ansible.builtin.expanduser) is ansible.builtin.file
+          - >-
+            swarm_backup_targets[cluster_backup_target].env_secret | default('', true) == ''
+            or (cluster_backup_env_file | default('') | ansible.builtin.expanduser) is ansible.builtin.file
+        fail_msg: >-
+          cluster_backup_target replaces cluster_backup, and names a target in swarm_backup_targets. Set
+          cluster_backup_password_file to a file on the controller with the content of its state_secret, and
+          cluster_backup_env_file to one with that of its env_secret, if it has one
+        quiet: true
+      when:
+        - cluster_backup_target is defined
+        - inventory_hostname == groups.managers[0]
 
     - name: Get the swarm membership
       swarm.cluster.swarm_info:
@@ -72,23 +95,39 @@
             mode: "0700"
           changed_when: false
 
-        - name: Copy the backup and its key
+        - name: Copy the backup and its key, or the target's credentials
           ansible.builtin.copy:
             src: "{{ item.from | ansible.builtin.expanduser | ansible.builtin.realpath }}"
             dest: "{{ cluster_scratch }}/{{ item.to }}"
             mode: "0600"
           loop:
-            - {from: "{{ cluster_backup }}", to: backup}
-            - {from: "{{ cluster_backup_key }}", to: key}
+            - {from: "{{ cluster_backup | default('') }}", to: swarm.backup, fetched: false}
+            - {from: "{{ cluster_backup_key | default('') }}", to: swarm.key, fetched: false}
+            - {from: "{{ cluster_backup_password_file | default('') }}", to: password, fetched: true}
+            - {from: "{{ cluster_backup_env_file | default('') }}", to: env, fetched: true}
           loop_control:
             label: "{{ item.to }}"
+          when: item.from != '' and item.fetched == (cluster_backup_target is defined)
           diff: false
+          changed_when: false
+
+        - name: Fetch the backup from the target
+          ansible.builtin.command:
+            argv:
+              - /usr/local/bin/swarmctl
+              - fetch-backup
+              - --repository={{ swarm_backup_targets[cluster_backup_target].repository }}
+              - --password-file={{ cluster_scratch }}/password
+              - --env-file={{ (cluster_scratch ~ '/env') if cluster_backup_env_file | default('') else '' }}
+              - --backup={{ cluster_backup_id | default('latest') }}
+              - "{{ cluster_scratch }}"
+          when: cluster_backup_target is defined
           changed_when: false
 
         - name: Recover the swarm from the backup
           swarm.cluster.swarm_recover:
-            path: "{{ cluster_scratch }}/backup"
-            key_file: "{{ cluster_scratch }}/key"
+            path: "{{ cluster_scratch }}/swarm.backup"
+            key_file: "{{ cluster_scratch }}/swarm.key"
             advertise_addr: "{{ swarm_advertise_addr | default(ansible_facts.cluster_host.address) }}"
             data_path_addr: "{{ swarm_data_path_addr | default(omit) }}"
       always:

@@ -1,0 +1,75 @@
+"""The swarm's state in a restic repository: a tar file with the two files of ``swarmctl backup``.
+
+The key is stored with the archive, so that the repository's password is enough. Both stay in memory
+until restic has encrypted them, because a locked manager keeps no readable state on its disk.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import os
+import tarfile
+from pathlib import Path
+from typing import IO
+
+import msgspec
+
+from swarm_agent.agent.engine_client import EngineClient
+from swarm_agent.objects.backup_key import new_backup_key, shown
+from swarm_agent.state_writer import defer_cancellation
+from swarm_agent.volumes.processes import VolumeError
+from swarm_agent.volumes.restic import ResticRepository, ResticSnapshot
+
+FILES = ("swarm.backup", "swarm.key")
+
+
+def open_buffer() -> IO[bytes]:
+    return open(os.memfd_create("swarm-state"), "w+b")
+
+
+async def write(socket_path: str, output: IO[bytes]) -> None:
+    """Request a backup from this node's API, and write it with a new key."""
+    key, client = shown(new_backup_key(os.urandom)), EngineClient(socket_path)
+    try:
+        response = await client.forward("POST", "/swarm-agent/backup", msgspec.json.encode({"Key": key}))
+    finally:
+        await client.close()
+    if response.status != 200:
+        raise VolumeError(response.json()["message"])
+    await defer_cancellation(asyncio.to_thread(_pack, output, response.body, f"{key}\n".encode()))
+
+
+def _pack(output: IO[bytes], *contents: bytes) -> None:
+    with tarfile.open(fileobj=output, mode="w") as archive:
+        for name, data in zip(FILES, contents, strict=True):
+            entry = tarfile.TarInfo(name)
+            entry.size, entry.mode = len(data), 0o600
+            archive.addfile(entry, io.BytesIO(data))
+    output.flush()
+    os.lseek(output.fileno(), 0, os.SEEK_SET)
+
+
+async def fetch(repository: ResticRepository, wanted: str, directory: Path) -> ResticSnapshot:
+    """Write the two files of a backup into a directory. ``wanted``: the beginning of an id, or "latest"."""
+    latest = {snapshot.tags.get("swarm"): snapshot for snapshot in await repository.list_snapshots()}
+    if wanted == "latest" and len(latest) > 1:
+        choices = ", ".join(f"{snapshot.id[:8]} of swarm {swarm}" for swarm, snapshot in latest.items())
+        raise VolumeError(f"repository {repository.location} has backups of several swarms: choose {choices}")
+    snapshot = await repository.find_snapshot(wanted)
+    with open_buffer() as buffer:
+        await repository.read_dump(snapshot.id, buffer.fileno())
+        await asyncio.to_thread(_unpack, buffer, directory)
+    return snapshot
+
+
+def _unpack(source: IO[bytes], directory: Path) -> None:
+    source.seek(0)
+    try:
+        with tarfile.open(fileobj=source, mode="r:") as archive:
+            contents = [entry.read() for entry in map(archive.extractfile, FILES) if entry]
+    except (tarfile.TarError, KeyError):
+        raise VolumeError("the snapshot is not a backup of a swarm's state") from None
+    for name, data in zip(FILES, contents, strict=True):
+        with open(os.open(directory / name, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+            file.write(data)

@@ -17,6 +17,7 @@ from swarm_agent.agent.content_store import ContentStore
 from swarm_agent.agent.draining import LookAt, connections_of, drained
 from swarm_agent.agent.engine_client import Engine, EngineError
 from swarm_agent.agent.engine_health import EngineHealth
+from swarm_agent.agent.health_verdict import HealthVerdict
 from swarm_agent.agent.host_ports import HostPorts
 from swarm_agent.agent.host_processes import ContainerProcesses, parse_signal
 from swarm_agent.agent.images import Images
@@ -119,6 +120,7 @@ class ContainerController:
         self._lease = shared.lease if revision.singleton else None
         self._lease_lost = False
         self._health = shared.health
+        self._verdict = HealthVerdict(shared.health.is_runtime_suspect)
         self._started = task.status.state >= TaskState.STARTING  # a process may exist
         self._stop_signal = defaults.container(revision.template).stop_signal or ""
         job = task.desired_state == TaskState.COMPLETE or task.iteration > 0
@@ -305,7 +307,7 @@ class ContainerController:
                 if failure.clean:
                     return
                 raise failure
-            if health == "unhealthy":
+            if await self._verdict.is_unhealthy(state):
                 raise await self._kill_unhealthy(state)
             trouble = health_of(state)
             if trouble != said and (not (trouble and said) or now() >= said_at + REPEAT_S):
@@ -373,7 +375,7 @@ class ContainerController:
                 if failure.clean:
                     return
                 raise failure
-            if (state.get("Health") or {}).get("Status") == "unhealthy":
+            if await self._verdict.is_unhealthy(state):
                 raise await self._kill_unhealthy(state)
             lost = await self._lost(found)
             if lost:

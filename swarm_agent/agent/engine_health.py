@@ -144,6 +144,23 @@ class EngineHealth:
             return NODE_FAULT
         return UNFIT if cause is not None and NO_SPACE in text else ""
 
+    async def is_runtime_suspect(self) -> bool:
+        """Return whether the engine may be, or recently was, unable to run a program in a container."""
+        began = _now()
+        if not self._has_runtime_condition():
+            await self._check_response(thorough=True)
+        slow = _now() > began + RESPONSE_S  # as when it has just resumed
+        if not self._has_runtime_condition():
+            async with self._checking:
+                if self._probed_at < began:
+                    await self._probe()
+                    self.suspect()  # which cleans up
+        slow = slow or _now() > began + STUCK_S
+        return self._has_runtime_condition() or slow or began < self._cleared_at + FLAPPING_S
+
+    def _has_runtime_condition(self) -> bool:
+        return bool(self._conditions.get(ENGINE_UNAVAILABLE) or self._conditions.get(ENGINE_FAILING))
+
     async def run(self) -> None:
         while True:
             thorough = self._suspected.is_set() or self._info is None or self.unavailable or self._is_stuck()
@@ -181,7 +198,8 @@ class EngineHealth:
         except EngineUnreachable as err:
             if not thorough:  # one lost connection is no outage
                 return await self._check_response(thorough=True)
-            error = f"the Docker Engine is unavailable: {err}"
+            log.debug("cannot reach the Docker Engine: %s", err)
+            error = "the Docker Engine is stopped, or its socket accepts no connections"
         except EngineError as err:  # it responds; whether it works shows when it is used
             log.debug("the Docker Engine's status is an error: %s", err)
         return self.set_unavailable(error)

@@ -279,7 +279,9 @@ class Worker:
         except (SwarmError, TimeoutError) as err:
             log.info("cannot compare the engine's containers with this node's tasks: %s", err)
         now = asyncio.get_running_loop().time()
-        all_runners = (*self.runners.values(), *self._ending.values())
+        all_runners = [*self.runners.values(), *self._ending.values()]
+        if self.health.unavailable:  # containers without a process only wait for it
+            all_runners = [runner for runner in all_runners if runner.controller.container.pid]
         return (*found, *container_check.stuck(all_runners, now), *self._repairs.told(now))
 
     async def _differing(self) -> list[Trouble]:

@@ -98,3 +98,31 @@ def test_exit_codes_and_stop_signals_need_no_engine(tmp_path):
             for host in lab.hosts.values():
                 if host.engine is None:
                     host.start_engine()
+
+
+@pytest.mark.part("cluster-faults")
+def test_frozen_containerd_does_not_fail_a_healthy_task(tmp_path):
+    with swarm_lab(tmp_path) as lab:
+        join_managers(lab)
+        check = ("--health-cmd=true", "--health-interval=1s", "--health-timeout=2s", "--health-retries=1")
+        options = ("-d", "--no-resolve-image", "--name=db", "--mode=global", "--stop-grace-period=1s", *check)
+        lab[1].swarm("service", "create", *options, SHELL, "sleep", "9999")
+        before = {task["ID"] for task in lab.running(1, "db", 3)}
+        pidfile = "/run/docker/containerd/containerd.pid"
+        pids = [int(host.space.run("cat", pidfile)) for host in lab.hosts.values()]
+
+        def count_impaired():
+            return sum(bool(node["Status"].get("Conditions")) for node in lab.nodes(1).values())
+
+        def is_healthy(host):
+            return host.docker("ps", "-q", "--filter=health=healthy")
+
+        try:
+            for pid in pids:
+                os.kill(pid, signal.SIGSTOP)
+            until(lambda: count_impaired() == 3, "the conditions", 120)
+        finally:
+            for pid in pids:
+                os.kill(pid, signal.SIGCONT)
+        until(lambda: not count_impaired() and all(map(is_healthy, lab.hosts.values())), "the recovery", 60)
+        assert {task["ID"] for task in lab[1].get("/tasks")} == before

@@ -1,0 +1,30 @@
+"""Decides whether a container that the engine calls unhealthy is to blame for it."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any
+
+
+class HealthVerdict:
+    """Of one container. A check that timed out or could not run may be the fault of the host's runtime.
+
+    ``is_runtime_suspect`` tests the host.
+    """
+
+    def __init__(self, is_runtime_suspect: Callable[[], Awaitable[bool]]) -> None:
+        self._is_runtime_suspect = is_runtime_suspect
+        self._excused = 0  # consecutive failures
+
+    async def is_unhealthy(self, state: Mapping[str, Any]) -> bool:
+        """``state``: the engine's, of a running container."""
+        health = state.get("Health") or {}
+        streak, checks = int(health.get("FailingStreak", 0)), health.get("Log") or ()
+        if health.get("Status") != "unhealthy":
+            self._excused = 0
+            return False
+        if not checks or checks[-1].get("ExitCode", 0) >= 0:
+            return True
+        if streak > self._excused and await self._is_runtime_suspect():
+            self._excused = streak + 1  # the next check may have begun already
+        return streak > self._excused

@@ -165,7 +165,7 @@ def node(record: Node, roots: Mapping[str, bytes], health: ManagerHealth | None)
         }
     if record.conditions:
         out["Status"]["Conditions"] = [_render_condition(one) for one in record.conditions]
-    message = record.status.message or next((one.message for one in record.conditions), "")
+    message = record.status.message or "; ".join(one.message for one in record.conditions)
     if message:
         out["Status"]["Message"] = message
     if record.role == "manager" and record.manager_addr:

@@ -202,6 +202,8 @@ def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation, no
 def _find_start_error(view: View, volume: ManagedVolume, operation: VolumeOperation, overdue: bool) -> str:
     if lost_node(view.nodes.get(volume.owner)):
         return "the node is unavailable"
+    if managed.is_missing(view, volume):
+        return "the volume was deleted"
     late = "the task did not become healthy in time" if overdue else ""
     return arrival.find_failure(view, volume, operation) or late
 

@@ -272,15 +272,17 @@ def _update_claims(
     """A pending claim makes the next task wait for the owner, whatever its volume affinity."""
     view = tx.view
     stored = {claim.id: claim for claim in view.volume_claims.by("volume", old.id)}
-    current = claims.make_copy(view, new.owner)
     exists = has_copy(view.nodes.get(new.owner), new.id)
+    # A node reports its volumes before a step's result, so an absent one was deleted since. An unconfirmed
+    # claim would allow an empty volume.
+    current = replace(claims.make_copy(view, new.owner), deleted=not exists)
     replaced = new.epoch != old.epoch or (operation.kind == "adopt" and exists and not old.replicated)
     for claim in stored.values():
         if claim.current.node_id not in (old.owner, new.owner):
             continue
         changed = replace(claim, pending=True, used_at=tx.now)
         if replaced:
-            changed = replace(changed, current=current, confirmed=exists, awaits_host=False)
+            changed = replace(changed, current=current, confirmed=True, awaits_host=False)
         if replaced and operation.kind != "adopt":
             # a restored swarm took the new copy for an unknown one when the node first reported it
             previous = tuple(c for c in claim.previous if not (c.untracked and c.node_id == new.owner))

@@ -203,6 +203,24 @@ def test_rejected_task_returns_to_the_source(swarm, labels):
     assert [(c.node_id, c.reason) for c in swarm.volume.copies] == [("n2", "diverged")]
 
 
+@pytest.mark.parametrize("labels", [MOVES, REPLICATED])
+@pytest.mark.parametrize("running", [False, True])
+def test_volume_deleted_as_it_is_activated_is_not_created_empty(swarm, labels, running):
+    swarm.start(labels)
+    if not running:
+        swarm.deploy(labels=labels, replicas=0)
+    swarm.begin_move("n2")
+    swarm.reach("activate")
+    swarm.answer(done=True)  # n2 does not report the volume
+    if running and labels is REPLICATED:
+        swarm.answer(done=True)  # seal
+        swarm.advance(1)
+        assert swarm.hosts() == ["n1"]
+    else:
+        swarm.deploy(labels=labels)
+        assert (swarm.hosts(), swarm.volume.replicated) == ([], labels is REPLICATED)
+
+
 def test_task_that_may_have_written_stays_on_the_target(swarm):
     swarm.start()
     swarm.begin_move("n2")

@@ -205,9 +205,11 @@ def _job(service: Service, tasks: list[Task], now: int) -> list[str]:
         out.append(f"{done} of {defaults.job(service.spec).total} tasks completed in run {iteration}")
     lost = _slots_given_up(mine)
     if lost:
+        count, pronoun = ("1 task", "it") if lost == 1 else (f"{lost} tasks", "they")
         out.append(
-            f"{lost} tasks will not be restarted: they failed and the restart policy allows no further attempt"
+            f"{count} will not be restarted: {pronoun} failed and the restart policy allows no further attempt"
         )
+        out.append(f"once the cause is fixed, run the job again: swarmctl run {service.spec.name}")
     return out
 
 

@@ -228,7 +228,8 @@ CODES: Final[dict[str, Code]] = {
     ),
     "UPDATE_PAUSED": Code(
         "old and new tasks run side by side until the update is resumed or rolled back",
-        "swarmctl why {service}; then fix the spec and update again, or docker service rollback {service}",
+        "swarmctl why {service}; then fix the spec and update again, resume with docker service update {service}, "
+        "or docker service rollback {service}",
     ),
     "SERVICE_SHORT": Code(
         "the missing replicas are pending, failing or being replaced", "swarmctl why {service}"

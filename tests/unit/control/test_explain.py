@@ -75,6 +75,17 @@ def test_when_a_job_runs_next(cluster: ModelCluster, schedule: str, told: str) -
     assert why(cluster, sid).notes[0].startswith(told)
 
 
+def test_failed_job_names_the_command_that_runs_it_again(cluster: ModelCluster) -> None:
+    cluster.outcome = lambda task: TaskState.FAILED
+    mode = ServiceMode(replicated_job=ReplicatedJob(total_completions=1))
+    spec = a_spec(name="migrate", restart_policy=RestartPolicy(condition="none"))
+    sid = cluster.create(msgspec.structs.replace(spec, mode=mode))
+    cluster.advance(30)
+    notes = why(cluster, sid).notes
+    assert any(note.startswith("1 task will not be restarted: it failed") for note in notes)
+    assert [note.rpartition(": ")[2] for note in notes if "swarmctl" in note] == ["swarmctl run migrate"]
+
+
 @pytest.mark.parametrize("action", ["pause", "rollback"])
 def test_why_an_update_did_not_succeed(cluster: ModelCluster, action: str) -> None:
     cluster.outcome = lambda task: TaskState.FAILED if cluster.image_of(task) == "bad" else TaskState.RUNNING

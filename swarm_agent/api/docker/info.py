@@ -6,10 +6,11 @@ import logging
 from typing import Any
 
 from swarm_agent.agent.describe import other_swarm
-from swarm_agent.api import views
+from swarm_agent.api import versions, views
 from swarm_agent.api.backend import Backend
-from swarm_agent.http.proxy import pass_through
-from swarm_agent.http.server import HttpError, Request, Response, json_response
+from swarm_agent.http.client import EngineConnection, EngineUnreachable
+from swarm_agent.http.proxy import pass_to
+from swarm_agent.http.server import HttpError, Request, Response, error_response, json_response
 from swarm_agent.log_format import LOG_LEVELS
 from swarm_agent.objects.base import Spec
 from swarm_agent.objects.normalise import normalise, parse_json
@@ -87,4 +88,11 @@ async def ping(backend: Backend, request: Request) -> object:
     state = backend.state
     if state == "active":
         state = "active/manager" if backend.is_manager else "active/worker"
-    return await pass_through(request, backend.engine.socket_path, (("Swarm", state),))
+    try:
+        engine = await EngineConnection.open(backend.engine.socket_path)
+    except EngineUnreachable as err:
+        # Without a version, the docker CLI falls back to 1.24, which has no jobs and no task counts.
+        response = error_response(err)
+        response.headers += (("Api-Version", ".".join(map(str, versions.NEWEST))), ("Swarm", state))
+        return response
+    return await pass_to(engine, request, request.head.target, (("Swarm", state),))

@@ -293,3 +293,15 @@ def test_requests_one_after_the_other_on_one_connection(tmp_path: Path) -> None:
         await wire.close()
 
     play(tmp_path, story)
+
+
+def test_ping_without_an_engine_names_an_api_version(tmp_path):
+    async def story(home):
+        home.backend.engine.socket_path = str(tmp_path / "none.sock")
+        wire = await Wire.to(home, b"HEAD /_ping HTTP/1.1\r\nHost: x\r\n\r\n")
+        head = await wire.head()
+        assert head.startswith(b"HTTP/1.1 503")
+        assert b"Api-Version: 1." in head
+        await wire.close()
+
+    play(tmp_path, story)

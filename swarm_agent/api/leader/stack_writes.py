@@ -17,6 +17,7 @@ from swarm_agent.api.leader.secret_writes import removal, version_of
 from swarm_agent.api.resolve import content_of
 from swarm_agent.control.diagnostics import volumes
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
+from swarm_agent.control.orchestrator.dependencies import is_paused_at_gate
 from swarm_agent.control.plan import forecast
 from swarm_agent.http.server import HttpError, Response, json_response
 from swarm_agent.objects import contents, defaults, driver_options
@@ -159,7 +160,8 @@ class _Draft:
             service_rows.acceptable(backend, view, spec, there.spec)
             service, revision = service_rows.updated(backend, view, there, spec, auth or there.registry_auth)
             fields = service_diff(there.spec, spec)
-            if not fields and revision.id == there.revision_id:
+            resumes = is_paused_at_gate(view, there)  # its job may have been repaired
+            if not fields and revision.id == there.revision_id and not resumes:
                 if registry_auth.is_new(auth, there):
                     there = msgspec.structs.replace(there, registry_auth=auth)
                     self._note("update", "credentials", spec.name)

@@ -200,6 +200,17 @@ def describe_failure(view: View, service: Service) -> str:
     return ""
 
 
+def is_paused_at_gate(view: View, service: Service) -> bool:
+    """Return whether an update was paused before its revision could pass the condition ``completed``."""
+    paused = service.update_status is not None and service.update_status.state == "paused"
+    if not paused or _is_unplaceable(service) or not _list_awaited(service) or not _is_gated(view, service):
+        return False
+    ended = (
+        t for t in _list_current(view, service) if t.status.state in (TaskState.FAILED, TaskState.REJECTED)
+    )
+    return not any(ended)
+
+
 def _was_rolled_back(other: Service, dependent: Service) -> bool:
     """Return whether ``other`` was rolled back during the dependent's update, which its old result must not release."""
     theirs, ours = other.update_status, dependent.update_status

@@ -534,3 +534,39 @@ def test_only_credentials_of_the_images_registry_matter(tmp_path, monkeypatch, c
         assert "docker-credential-absent" in capsys.readouterr().err
 
     play(tmp_path, scenario)
+
+
+MIGRATED = """
+services:
+  web:
+    image: web:{}
+    depends_on: {{migrate: {{condition: service_completed_successfully}}}}
+  migrate:
+    image: migrate:{}
+    deploy: {{mode: replicated-job, restart_policy: {{condition: none}}}}
+"""
+
+
+def test_deployment_resumes_an_update_that_its_job_has_paused(shop, monkeypatch):
+    async def story(s):
+        backend = s.home.backend
+        put = backend.put
+
+        def fail_jobs(row):
+            if row.status.state == TaskState.COMPLETE:
+                row = replace(row, status=replace(row.status, state=TaskState.FAILED))
+            put(row)
+
+        async def deploy(web, job):
+            s.write("compose.yaml", MIGRATED.format(web, job))
+            await s.deploy()
+            (service,) = backend.store.services.by("name", "shop_web")
+            return service.update_status and service.update_status.state
+
+        await deploy(1, 1)
+        with monkeypatch.context() as patch:
+            patch.setattr(backend, "put", fail_jobs)
+            assert await deploy(2, 2) == "paused"
+        assert await deploy(2, 3) in ("updating", "completed")
+
+    shop(story)

@@ -320,10 +320,18 @@ def _identity(netns: str) -> int:
     return namespaces.identity(netns) if netns else 0
 
 
+def _require_addresses() -> None:
+    """A socket that is bound before its namespace has any route responds from the wrong address."""
+    with Path("/proc/thread-self/net/fib_trie").open("rb") as routes:
+        if not routes.read(1):
+            raise OSError(errno.EINVAL, "the namespace has no address yet")
+
+
 def open_sockets(netns: str, address: str, port: int) -> tuple[socket.socket, socket.socket]:
     with contextlib.ExitStack() as stack:
         if netns:
             stack.enter_context(namespaces.entered(netns))
+        _require_addresses()
         udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         tcp = socket.socket(socket.AF_INET, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
     try:

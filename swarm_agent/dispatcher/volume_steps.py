@@ -51,6 +51,8 @@ def _build_step(
     retain = {s.snapshot for s in volume.standbys} | {
         n for o in volume.operations for n in (o.snapshot, o.parent)
     }
+    node_id = volume.owner if serves else operations.get_executor(volume, operation)
+    kept = {copy.snapshot for copy in volume.copies if copy.node_id == node_id}
     step = VolumeStep(
         id=operations.make_step_id(volume, operation),
         action=name,
@@ -60,7 +62,7 @@ def _build_step(
         operation_id=operation.id,
         replicated=volume.replicated,
         snapshot=operation.snapshot,
-        retain=tuple(sorted(retain - {0})),
+        retain=tuple(sorted((retain | kept) - {0})),
         existing="keep" if operation.kind == "replicate" else operation.existing,
         keep_as=operations.make_kept_name(volume, operation),
         backup_id=operation.backup_id,
@@ -76,13 +78,15 @@ def _build_step(
             step, action="serve" if serves else "pull", peer=peer_id, peer_addr=addr, final=name == "sync"
         )
     if name == "prune":
-        names = [copy.name for copy in operations.list_pruned(volume, operation) if copy.name]
+        pruned = operations.list_pruned(volume, operation)
+        names = [copy.name for copy in pruned if copy.name]
         if operation.kind == "remove" and operation.target == volume.owner:
             names.append(volume.id)
         replicates = operation.target in (volume.owner, *(standby.node_id for standby in volume.standbys))
-        return replace(
-            step, names=tuple(names), retain=step.retain if replicates and operation.kind == "prune" else ()
-        )
+        if replicates and operation.kind == "prune":
+            kept |= retain
+        kept -= {0, *(copy.snapshot for copy in pruned)}
+        return replace(step, names=tuple(names), retain=tuple(sorted(kept)))
     if name in ("image", "fetch"):
         step = _add_image(store, step)
     if operation.backup is not None and name not in ("image", "seal", "activate"):

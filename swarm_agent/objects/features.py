@@ -79,6 +79,7 @@ LEVELS: dict[int, Level] = {
             "retrying the waiting tasks of a service",
             "histories, checks and password changes of volume backups",
             "volume moves that wait for their task, and copies into the pool while the task runs",
+            "keeping a standby's snapshot when other data replaces its volume",
             "named backup targets, and backups of the swarm's state to them",
         ),
         in_spec=lambda spec: "a backup target" if volume_options.TARGET_LABEL in spec.labels else "",

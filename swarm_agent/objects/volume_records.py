@@ -27,6 +27,7 @@ class KeptCopy(_Part, frozen=True, kw_only=True):
     name: str  # "": only staged data or snapshots
     reason: str  # "moved", "partial" (no name), or "diverged": it may have data that the owner lacks
     at: int = 0
+    snapshot: int = 0  # the copy is this snapshot of a standby, and has no name (feature level 6)
 
 
 class VolumeBackup(_Part, frozen=True, kw_only=True):

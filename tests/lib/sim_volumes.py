@@ -1,6 +1,6 @@
 """Volumes for simulated hosts: a volume is a list of numbered rows, and every running task appends to it.
 
-The nodes trust the leader: they have none of the real executor's own checks, which would hide its bugs.
+The nodes trust the leader: they have few of the real executor's own checks, which would hide its bugs.
 """
 
 from __future__ import annotations
@@ -53,14 +53,15 @@ class SimStorage:
         if pooled:
             self.pool[name] = rows
 
-    def list_copies(self, standbys):
-        """All data that an operator could get back from this host. ``standbys``: the promotable snapshots."""
+    def list_copies(self, standbys, kept):
+        """All data that an operator could get back from this host, with promotable and kept snapshots."""
         yield from map(self.read, self.host.engine.volumes)
         yield from self.pool.values()
         for name, snapshots in self.snapshots.items():
             yield from (
                 rows for n, rows in snapshots.items() if n >= standbys.get((name, self.host.name), math.inf)
             )
+            yield from (rows for n, rows in snapshots.items() if (name, self.host.name, n) in kept)
 
     async def prepare_start(self, name):
         if name in self.pool and name not in self.host.engine.volumes:
@@ -126,6 +127,8 @@ class SimStorage:
 
     def _prune(self, step):
         for copy in step.names:
+            if any(copy in container.volumes for container in self.host.engine.running()):
+                raise SwarmError(f"volume {copy} is in use by a container")
             self.pool.pop(copy, None)
             if copy in self.host.engine.volumes:
                 self.host.engine._drop_volume(copy)
@@ -213,6 +216,7 @@ class SimVolumes:
         self.rewinds = set()  # volumes whose next writer may continue from other data, by the user's choice
         self.rewinding = set()  # operation ids and volumes: a rewind is allowed once it reports success
         self._standbys = {}
+        self._kept = set()
         self._backup_ids = itertools.count(1)
         cluster.prepare_host = self._equip
         self._tick()
@@ -232,7 +236,13 @@ class SimVolumes:
                 for standby in volume.standbys
                 if standby.epoch == volume.epoch and (node := store.nodes.get(standby.node_id))
             }
-        copies = [rows for storage in self.storages.values() for rows in storage.list_copies(self._standbys)]
+            self._kept = {
+                (volume.id, node.description.hostname, copy.snapshot)
+                for volume in store.volumes.all()
+                for copy in volume.copies
+                if (node := store.nodes.get(copy.node_id))
+            }
+        copies = [rows for s in self.storages.values() for rows in s.list_copies(self._standbys, self._kept)]
         return set().union(*copies, *(rows for stored in self.backups.values() for _, rows in stored))
 
     @contextlib.contextmanager

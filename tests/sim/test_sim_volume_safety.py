@@ -51,6 +51,17 @@ async def rewind(world, verb, **body):
     world.rewinding |= {(started["ID"], name) for name in started["Volumes"]}
 
 
+async def destroy(world, host):
+    """A host fails for good, with its disk."""
+    node_id, storage = host.node_id, world.storages[host.name]
+    await host.power_cut()
+    with world.accept_loss():
+        for data in (host.engine.volumes, storage.pool, storage.snapshots):
+            data.clear()
+    await asyncio.sleep(20)
+    await world.cluster.api("DELETE", f"/nodes/{node_id}", query="force=1")
+
+
 async def stop_and_delete(world, host):
     await world.cluster.remove("db")
     await asyncio.sleep(10)
@@ -226,6 +237,69 @@ def test_progress_postpones_the_deadline(monkeypatch):
     simulate(copy_for_longer_than_the_timeout)
 
 
+async def destroy_the_owner_during_a_restore(world, onto_standby=False):
+    source, _ = await world.deploy(ON_REQUEST | REPLICATED, workers=3)
+    standby = world.cluster.host_of(world.record.standbys[0].node_id).name
+    (third,) = set(WORKERS) - {source, standby}
+    assert await world.run("backup") == ""
+    await asyncio.sleep(12)
+    await rewind(world, "restore", Node=standby if onto_standby else third)
+    await world.reach("activate")
+    await destroy(world, world.cluster[source])
+    await world.settle()
+    with contextlib.suppress(ApiError):
+        await world.run("prune")
+    world.check()
+    (kept,) = (copy.snapshot for copy in world.record.copies if copy.snapshot)
+    assert kept in world.storages[standby].snapshots["data"]
+    assert await world.run("prune", Force=True) == ""
+    assert kept not in world.storages[standby].snapshots["data"]
+    assert not world.record.copies
+
+
+def test_snapshot_is_kept_on_a_standby_that_becomes_the_owner():
+    simulate(destroy_the_owner_during_a_restore, True)
+
+
+async def prune_the_copy_that_a_task_falls_back_to(world):
+    source, target = await world.deploy()
+    assert await world.run("move", Node=target) == ""
+    world.is_pinned = False
+    await world.cluster.set_node(target, Availability="drain")
+    await asyncio.sleep(0.5)
+    with contextlib.suppress(ApiError):
+        await world.request("prune")
+    await asyncio.sleep(1)
+    assert "data" in world.cluster[source].engine.volumes, "the task's copy was deleted"
+    await world.until("the task runs on the source", lambda: world.owner == source)
+
+
+def test_standby_is_not_promoted_after_a_failed_removal():
+    async def scenario(world):
+        source, standby = await world.deploy(REPLICATED)
+        world.is_pinned = False
+        await world.cluster.remove("db")
+        await asyncio.sleep(5)
+        await destroy(world, world.cluster[source])
+        world.storages[standby].late_errors["prune"] = "the engine is restarting"
+        await world.request("remove", Force=True)
+        await world.until("it fails", lambda: not world.record.operation)
+        assert not managed.list_promotable(world.cluster.store, world.record)
+        await world.create(REPLICATED)
+        await world.request("use", Node=standby, AllowEmpty=True)
+        await world.settle()
+
+    simulate(scenario)
+
+
+def discard_snapshots(patch):
+    patch.setattr(operations, "keep_snapshots", lambda _, volume, *__: volume)
+
+
+def prune_used_copies(patch):
+    patch.setattr(managed, "find_copy_user", lambda *_: "")
+
+
 def trust_moved_copies(patch):
     patch.setattr(ownership, "_is_deleted", lambda *_: False)
 
@@ -281,6 +355,8 @@ def leave_readers(patch):
 
 
 PLANTED = [
+    (discard_snapshots, destroy_the_owner_during_a_restore, "in no copy or backup"),
+    (prune_used_copies, prune_the_copy_that_a_task_falls_back_to, "copy was deleted"),
     (trust_moved_copies, prune_after_the_owners_copy_was_deleted, "in no copy or backup"),
     (report_errors_after_installing, fail_after_the_data_was_replaced, "acknowledged rows"),
     (retry_the_same_standby, fail_over_past_a_broken_standby, "the other standby takes over"),
@@ -356,6 +432,13 @@ class User:
     async def use(self):
         await self.world.request("use", Node=self.pick(), AllowEmpty=True)
 
+    async def use_each(self):
+        """A waiting task names the volume to choose a copy of, which need not be the first."""
+        body = {"Node": self.pick(), "AllowEmpty": True}
+        for name in self.names:
+            with contextlib.suppress(ApiError):
+                await self.cluster.api("POST", f"/swarm-agent/volumes/{name}/use", body)
+
     async def remove(self):
         await self.cluster.remove("db")
         await asyncio.sleep(5)
@@ -410,19 +493,11 @@ class User:
         await interrupt(self.world, host, fault, self.rng.choice((1, 22)), wait=False)
 
     async def destroy_host(self):
-        """A host fails for good, with its disk."""
         if len(self.workers) < len(WORKERS):
             return
         host = self.cluster[self.rng.choice((self.world.owner or self.pick(), self.pick()))]
-        node_id = host.node_id
         self.workers.remove(host.name)
-        await host.power_cut()
-        with self.world.accept_loss():
-            storage = self.world.storages[host.name]
-            for data in (host.engine.volumes, storage.pool, storage.snapshots):
-                data.clear()
-        await asyncio.sleep(20)
-        await self.cluster.api("DELETE", f"/nodes/{node_id}", query="force=1")
+        await destroy(self.world, host)
 
     async def recover(self):
         """Bring the service back with the remedies of the manual."""
@@ -431,7 +506,7 @@ class User:
             await self.cluster.set_node(name, Availability="active")
         await self.cluster.scale("db", 1)
         remedies = [self.fail_over, self.restore, lambda: self.restore(Force=True)]
-        for remedy in remedies + ([] if self.world.is_pinned else [self.use]):
+        for remedy in remedies + ([] if self.world.is_pinned else [self.use_each]):
             await asyncio.sleep(20)
             if not self.world.owner:
                 with contextlib.suppress(ApiError):

@@ -16,7 +16,7 @@ from swarm_agent.objects.leases import LEASE_S
 from swarm_agent.objects.records import Node, Service, Task
 from swarm_agent.objects.specs import Mount
 from swarm_agent.objects.volume_options import BackupPolicy, VolumePolicy
-from swarm_agent.objects.volume_records import ManagedVolume, VolumeStandby
+from swarm_agent.objects.volume_records import KeptCopy, ManagedVolume, VolumeStandby
 from swarm_agent.objects.volumes import (
     MAINTENANCE_LABEL,
     TEMPLATED,
@@ -130,6 +130,18 @@ def list_tasks(view: View, volume: ManagedVolume) -> list[Task]:
         and not task.preset
         and volume.id in claims.get_mounts(view, task)
     ]
+
+
+def find_copy_user(view: View, volume: ManagedVolume, copies: Iterable[KeptCopy]) -> str:
+    """An error if a task has fallen back to one of these copies. Its claim follows only once it runs."""
+    for copy in copies:
+        for task in view.tasks.by("node", copy.node_id) if copy.name == volume.id else ():
+            if not task.status.state.terminal and volume.id in claims.get_mounts(view, task):
+                return (
+                    f"the copy of volume {volume.id} on {get_hostname(view, copy.node_id)} is in use by "
+                    f"{task.service_name}.{task.slot}: see swarmctl volume ls"
+                )
+    return ""
 
 
 def _is_orphaned(view: View, task: Task) -> bool:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import arrival, backups, managed
 from swarm_agent.control.volumes.steps import compute_deadline, get_rule
+from swarm_agent.objects import features
 from swarm_agent.objects.volume_records import (
     KeptCopy,
     ManagedVolume,
@@ -182,6 +183,8 @@ def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation, no
         return f"node {volume.hostname} is back with the current data"
     if operation.kind == "prune" and not operation.done and managed.is_lost(view, volume):
         return managed.format_location(view, volume)  # a kept copy may be the only one now
+    if operation.kind == "prune" and not operation.done:
+        return _find_prune_error(view, volume, operation)
     if operation.kind == "replicate" and operation.done:
         return ""
     if "adopt" in operation.steps and volume.epoch and not managed.wants_standbys(view, volume.id):
@@ -197,6 +200,12 @@ def find_error(view: View, volume: ManagedVolume, operation: VolumeOperation, no
         if lost_node(view.nodes.get(node_id)):
             return f"{operation.steps[0]}: node {managed.get_hostname(view, node_id)} is unavailable"
     return ""
+
+
+def _find_prune_error(view: View, volume: ManagedVolume, operation: VolumeOperation) -> str:
+    if lost_node(view.nodes.get(operation.target)):
+        return f"prune: node {managed.get_hostname(view, operation.target)} is unavailable"
+    return managed.find_copy_user(view, volume, list_pruned(volume, operation))
 
 
 def _find_start_error(view: View, volume: ManagedVolume, operation: VolumeOperation, overdue: bool) -> str:
@@ -284,10 +293,15 @@ def _keep_remains(view: View, volume: ManagedVolume, operation: VolumeOperation,
     creates = operation.kind == "adopt" and (not volume.epoch or "reattach" in operation.steps)
     if operation.kind in NEW_EPOCH and step != "check" and not creates:
         volume = keep_copy(volume, operation.target, "", "partial", now)
+    if operation.kind == "remove":  # the snapshot may be gone, so a failover cannot rely on it
+        volume = keep_snapshots(view, volume, now, operation.target)
+        rest = (replace(s, epoch=0) if s.node_id == operation.target else s for s in volume.standbys)
+        volume = replace(volume, standbys=tuple(rest))
     if step != "activate":
         return volume
     if operation.target == volume.owner and operation.error == CANCELLED:
-        volume = mark_diverged(volume)  # the node may yet complete the installation
+        # the node may yet complete the installation
+        volume = mark_diverged(keep_snapshots(view, volume, now))
     reason = _classify_displaced(volume, operation)
     if has_copy(view.nodes.get(operation.target), aside):
         volume = keep_copy(volume, operation.target, aside, reason, now)
@@ -323,8 +337,20 @@ def _record_attempt(
 
 
 def keep_copy(volume: ManagedVolume, node_id: str, name: str, reason: str, now: int) -> ManagedVolume:
-    others = (c for c in volume.copies if (c.node_id, c.name) != (node_id, name))
+    others = (c for c in volume.copies if c.snapshot or (c.node_id, c.name) != (node_id, name))
     return replace(volume, copies=(*others, KeptCopy(node_id=node_id, name=name, reason=reason, at=now)))
+
+
+def keep_snapshots(view: View, volume: ManagedVolume, now: int, node_id: str = "") -> ManagedVolume:
+    """Record the standbys' snapshots as diverged copies. The owner's disk may have failed unnoticed."""
+    if view.cluster is None or view.cluster.feature_level < features.LEVEL_6:
+        return volume
+    kept = (
+        KeptCopy(node_id=s.node_id, name="", reason="diverged", at=now, snapshot=s.snapshot)
+        for s in volume.standbys
+        if s.snapshot and s.epoch == volume.epoch and node_id in ("", s.node_id)
+    )
+    return replace(volume, copies=(*volume.copies, *kept))
 
 
 def mark_diverged(volume: ManagedVolume) -> ManagedVolume:
@@ -353,7 +379,9 @@ def change_owner(view: View, volume: ManagedVolume, node_id: str, reason: str, n
         hostname=managed.get_hostname(view, node_id),
         epoch=volume.epoch + 1,
         lost_at=0,
-        copies=tuple(c for c in volume.copies if c.node_id != node_id or c.name not in ("", volume.id)),
+        copies=tuple(
+            c for c in volume.copies if c.snapshot or c.node_id != node_id or c.name not in ("", volume.id)
+        ),
         standbys=tuple(s for s in volume.standbys if s.node_id != node_id),
         operations=(),
     )
@@ -361,7 +389,9 @@ def change_owner(view: View, volume: ManagedVolume, node_id: str, reason: str, n
 
 def _commit(view: View, old: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
     kind, aside = operation.kind, make_kept_name(old, operation)
-    volume = mark_diverged(old) if kind == "restore" else old
+    volume = old
+    if kind == "restore":
+        volume = mark_diverged(old if operation.forced else keep_snapshots(view, old, now))
     reason = _classify_displaced(volume, operation)
     if kind == "failover":  # the standby may be older than the source of the last move
         volume = protect_copies(volume, since=operation.snapshot)

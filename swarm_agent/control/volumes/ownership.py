@@ -312,9 +312,8 @@ def _follow_claim(tx: Transaction, volume: ManagedVolume) -> ManagedVolume:
         chosen = claim.pending or (lost_node(owner) and claim.current.hostname == volume.hostname)
         if not chosen or not (lost_node(owner) or managed.is_stopped(view, volume)):
             return volume
-    volume = operations.change_owner(
-        view, operations.mark_diverged(volume), claim.current.node_id, "diverged", tx.now
-    )
+    volume = operations.mark_diverged(operations.keep_snapshots(view, volume, tx.now))
+    volume = operations.change_owner(view, volume, claim.current.node_id, "diverged", tx.now)
     # it is adopted again, at once, if the labels ask for it
     return replace(
         volume, replicated=False, results={k: r for k, r in volume.results.items() if k != "adopt"}

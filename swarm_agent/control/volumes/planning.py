@@ -306,13 +306,17 @@ class VolumePlanner:
     def plan_prune(self, volume: ManagedVolume, node_id: str, *, force: bool) -> list[ManagedVolume]:
         self._check_source(volume, "")  # otherwise a kept copy may be the only one
         copies = [copy for copy in volume.copies if node_id in ("", copy.node_id)]
-        nodes = [copy.node_id for copy in copies if force or operations.is_superseded(copy)]
-        if copies and not nodes:
-            names = ", ".join(f"{c.name} on {managed.get_hostname(self._view, c.node_id)}" for c in copies)
+        pruned = [copy for copy in copies if force or operations.is_superseded(copy)]
+        if error := managed.find_copy_user(self._view, volume, pruned):
+            raise FailedPrecondition(error)
+        if copies and not pruned:
+            names = ", ".join(
+                f"{c.name or 'a snapshot'} on {managed.get_hostname(self._view, c.node_id)}" for c in copies
+            )
             raise FailedPrecondition(
                 f"{names} may have data that the current copy lacks: pass --force to delete it"
             )
-        return self._begin_on_each(volume, "prune", nodes, force=force)
+        return self._begin_on_each(volume, "prune", [copy.node_id for copy in pruned], force=force)
 
     def plan_removal(self, volume: ManagedVolume, *, force: bool) -> list[ManagedVolume]:
         users = [user.name for user in managed.list_users(self._view, volume.id)]

@@ -1,12 +1,16 @@
-"""Refuses to start an imported service while Docker Swarm runs it on the same data."""
+"""Refuses to start an imported service while Docker Swarm runs it on the same data.
+
+It also protects the migration's journal, on which that decision and the way back depend.
+"""
 
 from __future__ import annotations
 
 import json
+from typing import Any
 
 from swarm_agent.objects import defaults, handover
 from swarm_agent.objects.errors import FailedPrecondition
-from swarm_agent.objects.records import Service
+from swarm_agent.objects.records import Config, Secret, Service
 from swarm_agent.objects.specs import ServiceSpec
 from swarm_agent.store import View
 
@@ -31,6 +35,22 @@ def check_change(view: View, before: Service, after: Service) -> None:
         )
 
 
+def check_journal_unused(view: View, owner: Secret | Config) -> None:
+    """Raises FailedPrecondition if ``owner`` is the journal of a migration that still needs it."""
+    if not isinstance(owner, Config) or owner.spec.name != handover.MIGRATION:
+        return
+    journal = _read_journal(view)
+    if not journal.get("leaving") and any(
+        view.services.get(id_) is not None or entry.get("state") != "imported"
+        for id_, entry in journal.get("services", {}).items()
+    ):
+        raise FailedPrecondition(
+            f"config {handover.MIGRATION} records a migration from Docker Swarm: swarmctl migrate finish "
+            "removes it. To abandon the migration, run swarmctl migrate back --all, and remove the imported "
+            "services first"
+        )
+
+
 def _starts_tasks(before: Service, after: Service) -> bool:
     if before.job is not None and after.job is not None:
         return after.job.iteration != before.job.iteration
@@ -47,7 +67,14 @@ def _is_parked(spec: ServiceSpec) -> bool:
 def _read_state(view: View, service_id: str) -> str:
     """The service's state in the migration's journal, or "" if there is none."""
     try:
-        (journal,) = view.configs.by("name", handover.MIGRATION)
-        return str(json.loads(journal.spec.labels["state"])["services"][service_id]["state"])
-    except (ValueError, LookupError, TypeError):
+        return str(_read_journal(view)["services"][service_id]["state"])
+    except (LookupError, TypeError):
         return ""
+
+
+def _read_journal(view: View) -> dict[str, Any]:
+    try:
+        (journal,) = view.configs.by("name", handover.MIGRATION)
+        return dict(json.loads(journal.spec.labels["state"]))
+    except (ValueError, LookupError, TypeError):
+        return {}

@@ -43,6 +43,16 @@ def runs_unexpectedly(session: TakeoverSession, id_: str) -> bool:
     return not specs.is_parked(side.services[id_]["Spec"])
 
 
+def is_stopped_in_docker(session: TakeoverSession, id_: str) -> bool:
+    return specs.is_parked(session.old.services[id_]["Spec"])
+
+
+def is_unrecorded(session: TakeoverSession, id_: str) -> bool:
+    """Whether a migration has stopped the service in Docker Swarm, and the journal does not show it."""
+    entry = session.journal.services.get(id_)
+    return is_stopped_in_docker(session, id_) and not (entry and entry.digest)
+
+
 def find_switch_blockers(session: TakeoverSession, id_: str) -> Iterator[TakeoverBlocker]:
     spec, entry = session.old.services[id_]["Spec"], session.journal.services.get(id_)
     name, found = spec["Name"], []
@@ -84,6 +94,9 @@ def _find_other_copies(session: TakeoverSession, id_: str) -> Iterator[TakeoverB
 
 def _find_return_blockers(session: TakeoverSession, id_: str) -> Iterator[TakeoverBlocker]:
     new, entry = session.new, session.journal.services.get(id_)
+    if is_unrecorded(session, id_):
+        name = get_name(session.old.services[id_])
+        yield TakeoverBlocker("changed", name, "it was switched, but the migration's journal was lost")
     if entry is None or entry.state == IMPORTED:
         return
     if entry.method != JOB:

@@ -17,6 +17,8 @@ from swarm_agent.takeover.snapshot import (
     SwarmListing,
     get_name,
     has_completed,
+    has_failed_update,
+    is_updating,
     list_running,
     list_unfinished,
     locate_slots,
@@ -35,9 +37,9 @@ REMEDIES = {
     "slot-placement": "run replicas 1 to N on one host each, or accept that a slot may get another's data",
     "running-job": "wait for it, or accept that it loses the group's services",
     "not-running": "repair it, or accept to proceed without the missing tasks",
-    "updating": "complete or roll back the update, or accept that all tasks get the current spec",
+    "updating": "complete or roll back the update, or accept that only the current spec is kept",
     "autolock": "run docker swarm update --autolock on swarm-agent, or accept unlocked managers",
-    "node-unavailable": "start it and its agent, or accept if you are sure that it runs no task",
+    "node-unavailable": "start it and its agent, remove its node, or accept if you are sure it runs no task",
     "changed": "run swarmctl migrate import again",
     "running-twice": "run swarmctl migrate back, then import and switch again",
     "changed-here": "accept to return to the spec that Docker Swarm has",
@@ -53,6 +55,7 @@ class TakeoverBlocker(NamedTuple):
     code: str
     subject: str
     problem: str
+    remedy: str = ""  # if it differs from that of the code
 
     @property
     def id(self) -> str:
@@ -62,7 +65,7 @@ class TakeoverBlocker(NamedTuple):
         return self.code in accepted or self.id in accepted
 
     def show(self, accepted: Sequence[str]) -> Json:
-        shown = {"ID": self.id, "Problem": self.problem, "Remedy": REMEDIES[self.code]}
+        shown = {"ID": self.id, "Problem": self.problem, "Remedy": self.remedy or REMEDIES[self.code]}
         return {**shown, "Accepted": self.is_accepted(accepted)}
 
 
@@ -161,9 +164,19 @@ def find_unsettled(old: SwarmListing, id_: str) -> Iterator[tuple[str, str]]:
         desired = specs.get_replicas(spec) or sum(t["DesiredState"] in ("ready", "running") for t in tasks)
         if (running := len(list_running(tasks))) < desired:
             yield "not-running", f"{running} of {desired} tasks are running"
-        state = dig(old.services[id_], "UpdateStatus", "State")
-        if state and not state.endswith("completed"):
-            yield "updating", f"its update has the state {state}"
+        if is_updating(service := old.services[id_]):
+            hint = ", and no task runs with the current spec" if has_failed_update(service, tasks) else ""
+            yield "updating", f"its update has the state {service['UpdateStatus']['State']}{hint}"
+
+
+def describe_unavailable(side: SwarmListing, id_: str, swarm: str) -> TakeoverBlocker:
+    """A superseded node goes by its id, so that accepting it does not cover an outage of the live host."""
+    name = side.get_hostname(id_)
+    if not side.is_superseded(id_):
+        return TakeoverBlocker("node-unavailable", name, "the host is not ready in both swarms")
+    problem = f"this node of {swarm} is down, and a live one is also named {name}"
+    remedy = f"if the host has rejoined, run docker node rm {id_} on {swarm}; otherwise start it"
+    return TakeoverBlocker("node-unavailable", id_, problem, remedy)
 
 
 def find_swarm_blockers(old: SwarmListing, new: SwarmListing) -> list[TakeoverBlocker]:

@@ -11,6 +11,7 @@ from swarm_agent.objects.handover import COMPLETED, DOCKER_NODE_ID
 from swarm_agent.takeover import blockers, specs
 from swarm_agent.takeover.client import Json, SwarmApiError, TakeoverError, dig
 from swarm_agent.takeover.journal import IMPORTED, JournalEntry
+from swarm_agent.takeover.recovery import recover_entries
 from swarm_agent.takeover.secret_reader import read_secrets
 from swarm_agent.takeover.session import TakeoverSession
 from swarm_agent.takeover.snapshot import PREDEFINED, get_name, has_completed
@@ -73,6 +74,7 @@ class SwarmImporter:
         self._errors: dict[str, str] = {}  # by the id of a network that was rejected
 
     def run(self) -> None:
+        recover_entries(self._session, self._match_existing())
         self._copy_settings()
         self._remove_outdated_services()
         self._remove_replaced_objects()
@@ -86,6 +88,14 @@ class SwarmImporter:
                 entry.digest = specs.digest_spec(service["Spec"])
                 entry.rejected = self._copy_service(service, entry)
         self._session.save()
+
+    def _match_existing(self) -> dict[str, str]:
+        """Our id by Docker's, for nodes and for the objects that have a namesake here."""
+        ids = self._ids | {i: get_name(n) for i, n in self._old.networks.items() if get_name(n) in PREDEFINED}
+        for kind in _KINDS:
+            ours = {get_name(item): id_ for id_, item in getattr(self._new, kind).items()}
+            ids |= {i: ours[get_name(o)] for i, o in getattr(self._old, kind).items() if get_name(o) in ours}
+        return ids
 
     def _copy_settings(self) -> None:
         """Only what has changed in Docker Swarm, so that a second import keeps changes made here."""

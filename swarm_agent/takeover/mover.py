@@ -10,11 +10,20 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from swarm_agent.takeover import specs
+from swarm_agent.takeover.blockers import TakeoverBlocker
 from swarm_agent.takeover.client import Json, StepTimeoutError, SwarmApi, TakeoverError, dig
 from swarm_agent.takeover.groups import JOB, OVERLAP, STOP_FIRST
 from swarm_agent.takeover.journal import IMPORTED, RETURNING, SWITCHED, SWITCHING
 from swarm_agent.takeover.session import TakeoverSession
-from swarm_agent.takeover.snapshot import SERVICE_ID, get_name, list_running, list_unfinished, locate_slots
+from swarm_agent.takeover.snapshot import (
+    SERVICE_ID,
+    get_name,
+    has_failed_update,
+    is_updating,
+    list_running,
+    list_unfinished,
+    locate_slots,
+)
 
 STABLE_S = 5.0  # as Docker monitors an update; also lets its routing mesh learn new tasks
 _HEAD_START_SHARE = 0.2  # of the timeout
@@ -39,8 +48,11 @@ class GroupMover:
             entry.method, entry.reason = session.choose_method(id_)
         self._overlapping = [id_ for id_ in ids if self._entries[id_].method == OVERLAP]
         self._exclusive = [id_ for id_ in ids if self._entries[id_].method == STOP_FIRST]
+        self._assist: Callable[[], object] | None = None  # runs between the polls of any wait
+        self._untouched: set[str] = set()  # on a return, the overlapping services that Docker never stopped
         self._claimed: set[str] = set()  # services whose hosts are known from their volumes
         self._restartable: set[str] = set()
+        self._replaced: set[str] = set()  # tasks from before a restart, which a global service keeps
         self._seen: dict[str, float] = {}  # when each task was first seen running
 
     def activate(self) -> None:
@@ -48,6 +60,9 @@ class GroupMover:
         overlapping, exclusive = self._overlapping, self._exclusive
         if not self._forward:
             self._locate_volumes()
+            self._untouched = {
+                id_ for id_ in overlapping if not specs.is_restricted(self._get_target(id_)["Spec"])
+            }
         self._record_hosts()
         history = {task["ID"] for task in self._list_tasks(self._target, *overlapping)}
         for id_ in overlapping:
@@ -58,19 +73,33 @@ class GroupMover:
                 self._wait(
                     partial(self._find_starting, history), self._session.waiter.timeout * _HEAD_START_SHARE
                 )
-            if self._forward:  # a port without a task here still leads to Docker
-                self._set_handover(exclusive, "all")
+            if self._forward:
+                self._reject_failed_updates()
+                self._set_handover(exclusive, "all")  # a port without a task here still leads to Docker
             self._record_hosts()
-            self._stop(exclusive)
-            for id_ in exclusive:
-                self._start(id_)
-            self._wait_healthy(exclusive, 0)
-            self._restartable.update(overlapping)
-            self._wait_healthy(overlapping, 0)
-            # All hosts at once: the old tasks have lost their peers.
+            self._assist = partial(self._follow_exclusive, set(), set())
+            self._move_exclusive()
+            self._wait_healthy(0)
+            self._restartable.update(overlapping)  # one may yet exit for having lacked its database
             self._set_handover(overlapping, "all" if self._forward else "none")
-        self._wait_healthy(overlapping + exclusive, STABLE_S)
+        if overlapping or exclusive:
+            self._session.log(f"  checking the health of {self._name(*overlapping, *exclusive)}")
+        self._assist = self._restart_failing
+        self._wait_healthy(STABLE_S)
+        self._assist = None
         self._hand_over(overlapping + exclusive)
+
+    def _move_exclusive(self) -> None:
+        """Stop them all, then start them. Writers, which may share volumes, wait only for one another."""
+        sides = (self._session.old.services, self._session.new.services)
+        writers = [
+            id_ for id_ in self._exclusive if any(specs.is_writer(dig(side, id_, "Spec")) for side in sides)
+        ]
+        self._stop(self._exclusive)
+        for ids in (writers, [id_ for id_ in self._exclusive if id_ not in writers]):
+            self._wait_stopped(self._source, ids)
+            for id_ in ids:
+                self._start(id_)
 
     def complete(self) -> None:
         """Stop what is left in the source swarm."""
@@ -79,26 +108,45 @@ class GroupMover:
         except StepTimeoutError as err:
             self._session.log(f"  {err}")
         self._stop(self._overlapping)
+        self._wait_stopped(self._source, self._overlapping)
         for id_, entry in self._entries.items():
             if entry.method != JOB:
                 self._session.update_service(self._target, id_, self._unpin)
-                for api in (self._source, self._target):  # so that a rollback cannot undo the move
-                    if self._list_existing(api, [id_]):
-                        self._session.update_service(api, id_, dict, force=True)
+                for api in (self._source, self._target):
+                    self._replace_previous_spec(api, id_)
             entry.state = SWITCHED if self._forward else IMPORTED
         self._session.save()
+
+    def _replace_previous_spec(self, api: SwarmApi, id_: str) -> None:
+        """Write the spec again, so that a rollback cannot undo the move.
+
+        Any write resumes a paused update and replaces the rollback target, so Docker gets no needless one.
+        """
+        if self._forward or api is self._agent:
+            needed = bool(self._list_existing(api, [id_]))
+        else:
+            needed = specs.rolls_back_to_move(self._get_target(id_))
+        if needed:
+            self._session.update_service(api, id_, dict, force=True)
+
+    def _get_target(self, id_: str) -> Json:
+        return dict(self._target.get(f"/services/{id_}"))
 
     def _wait(self, find_obstacle: Callable[[], str], timeout: float | None = None) -> None:
         def find_as_owner() -> str:
             if obstacle := find_obstacle():
                 self._session.journal.check_owner()
+                if assist := self._assist:
+                    self._assist = None  # it may wait too
+                    assist()
+                    self._assist = assist
             return obstacle
 
         self._session.waiter.wait(find_as_owner, timeout)
 
     def _unpin(self, spec: Json) -> Json:
-        # Docker would not keep a task with its data.
-        return spec if specs.is_writer(spec) and not self._forward else specs.restore(spec)
+        stays = specs.is_writer(spec) and not self._forward  # Docker would not keep a task with its data
+        return specs.restore(spec) if specs.is_restricted(spec) and not stays else spec
 
     def _name(self, *ids: str) -> str:
         return ", ".join(get_name(self._session.old.services[id_]) for id_ in ids)
@@ -144,26 +192,38 @@ class GroupMover:
             spec = self._source.get(f"/services/{id_}")["Spec"]
             slots = {n: self._session.pairs.get(node, node) for n, node in locate_slots(spec, tasks).items()}
             complete = not specs.is_scaled_down(spec) and len(slots) == specs.get_replicas(spec)
-            if entry.state == IMPORTED and self._forward:
-                self._set_hosts(id_, slots)
-                entry.running = len(list_running(tasks))
-            elif slots and complete and (list_running(tasks) or id_ not in self._claimed):
+            current = slots and complete and (list_running(tasks) or id_ not in self._claimed)
+            if current or (entry.state == IMPORTED and self._forward):
                 self._set_hosts(id_, slots)
             if specs.is_writer(spec) and specs.get_replicas(spec) is None and entry.method != JOB:
                 self._require_engines(id_, tasks)
         for id_ in self._exclusive:
             self._list_hosts(id_)  # fail before anything stops
+        if self._forward:
+            self._count_running([id_ for id_, entry in self._entries.items() if entry.state == IMPORTED])
         for entry in self._entries.values():
             entry.state = SWITCHING if self._forward else RETURNING
         self._session.save()
+
+    def _count_running(self, ids: Sequence[str]) -> None:
+        """Record how many healthy tasks a move must reach. A crash loop's short runs do not count."""
+        tasks = self._list_tasks(self._source, *ids)
+        running = list_running(tasks)
+        if {t["ServiceID"] for t in running} & {t["ServiceID"] for t in tasks if _has_exited(t)}:
+            self._session.waiter.sleep(STABLE_S)
+            lasting = {task["ID"] for task in list_running(self._list_tasks(self._source, *ids))}
+            running = [task for task in running if task["ID"] in lasting]
+        for id_ in ids:
+            self._entries[id_].running = sum(task["ServiceID"] == id_ for task in running)
 
     def _require_engines(self, id_: str, tasks: list[Json]) -> None:
         """A global writer would also start on a host that cannot confirm the stop of its old task."""
         session = self._session
         source, target = (session.old, session.new)[:: 1 if self._forward else -1]
-        ready = {target.get_hostname(i) for i, n in target.nodes.items() if n["Status"]["State"] == "ready"}
-        for name in (source.get_hostname(task["NodeID"]) for task in list_unfinished(tasks)):
-            if name in session.unavailable and name in ready:
+        paired = {*session.pairs, *session.pairs.values()}
+        ready = {target.get_hostname(i) for i in target.nodes.keys() - paired if target.is_ready(i)}
+        for node in {task["NodeID"] for task in list_unfinished(tasks)} - paired:
+            if (name := source.get_hostname(node)) in ready:
                 raise TakeoverError(f"{self._name(id_)} may still run on {name}, which cannot be queried")
 
     def _list_hosts(self, id_: str) -> list[str]:
@@ -172,7 +232,7 @@ class GroupMover:
         nodes = {ours: ours if self._forward else theirs for theirs, ours in session.pairs.items()}
         missing = [host for host in hosts if host not in nodes]
         if missing and specs.is_writer(session.old.services[id_]["Spec"]):
-            name = session.new.get_hostname(session.old.get_hostname(missing[0]))
+            name = (session.old if missing[0] in session.old.nodes else session.new).describe_node(missing[0])
             raise TakeoverError(
                 f"the data of {self._name(id_)} is on {name}, which is not ready in both swarms"
             )
@@ -180,7 +240,7 @@ class GroupMover:
 
     def _start(self, id_: str) -> None:
         session, target = self._session, self._target
-        spec = target.get(f"/services/{id_}")["Spec"]
+        spec = self._get_target(id_)["Spec"]
         if not specs.is_scaled_down(spec):
             return
         if specs.is_parked(spec) and id_ in self._exclusive:
@@ -215,8 +275,6 @@ class GroupMover:
         for id_ in self._list_existing(self._source, ids):
             self._session.log(f"  stopping {self._name(id_)} in {self._source.name}")
             self._session.update_service(self._source, id_, partial(self._park, id_))
-        if ids:
-            self._wait_stopped(self._source, ids)
 
     def _park(self, id_: str, spec: Json) -> Json:
         if not self._forward:
@@ -227,12 +285,11 @@ class GroupMover:
 
     def _wait_stopped(self, api: SwarmApi, ids: Sequence[str]) -> None:
         """The tasks show that nothing is about to start, and the engines that nothing still runs."""
+        if not ids:
+            return
         session = self._session
         side = session.new if api is self._agent else session.old
-        engines = session.pairs
-        if api is self._agent:
-            engines = {id_: id_ for id_ in side.nodes if side.get_hostname(id_) not in session.unavailable}
-            engines |= {id_: id_ for id_ in session.pairs.values()}
+        engines = {id_: id_ for id_ in session.reachable} if api is self._agent else session.pairs
 
         def find_obstacle() -> str:
             for task in list_unfinished(self._list_tasks(api, *ids)):
@@ -263,28 +320,73 @@ class GroupMover:
                 return f"{self._name(id_)} has {count} of {desired} healthy tasks{cause}"
         return ""
 
-    def _wait_healthy(self, ids: Sequence[str], stable: float) -> None:
-        def find_obstacle() -> str:
-            obstacle = self._find_unhealthy(ids, stable)
-            if obstacle and (failing := self._list_failing()):
-                self._restartable.difference_update(failing)
-                self._restart(failing)
-            return obstacle
+    def _wait_healthy(self, stable: float) -> None:
+        session, ids = self._session, self._exclusive + self._overlapping
+        try:
+            self._wait(partial(self._find_unhealthy, ids, stable), session.waiter.timeout + stable)
+        except StepTimeoutError as err:
+            if self._forward:
+                raise
+            # A service that is broken in Docker Swarm must not make the return impossible.
+            for id_ in ids:
+                if problem := self._find_unhealthy([id_], stable):
+                    blocker = TakeoverBlocker("not-running", self._name(id_), problem)
+                    if not blocker.is_accepted(session.accepted):
+                        raise StepTimeoutError(f"{err}. Repair it, or accept {blocker.id}") from err
+                    session.log(f"  accepted {blocker.id}: {problem}")
+                    self._entries[id_].running = 0
 
-        if ids and stable:
-            self._session.log(f"  checking the health of {self._name(*ids)}")
-        self._wait(find_obstacle, self._session.waiter.timeout + stable)
+    def _follow_exclusive(self, arrived: set[str], routed: set[str]) -> None:
+        """Once a stopped service is healthy in the target swarm, lead clients to whatever runs there.
 
-    def _list_failing(self) -> list[str]:
-        """The services that lack tasks after some have exited, and have not been restarted yet."""
-        tasks = self._list_tasks(self._target, *self._restartable)
-        exited = {task["ServiceID"] for task in tasks if _has_exited(task)}
-        return [id_ for id_ in sorted(exited) if self._find_unhealthy([id_], 0)]
+        The old tasks have lost their peers, so ports wait neither for other services nor for other hosts.
+        """
+        running = {t["ServiceID"] for t in list_running(self._list_tasks(self._target, *self._entries))}
+        for id_ in running.intersection(self._exclusive) - arrived:
+            if not self._find_unhealthy([id_], 0):
+                arrived.add(id_)
+                self._restartable.update(self._overlapping)  # it may be the one that they lacked
+        if arrived:
+            ready = [id_ for id_ in self._overlapping if id_ in running - routed]
+            self._set_handover(ready, "all" if self._forward else "none")
+            routed.update(ready)
+            routed.difference_update(self._restart_failing())
+
+    def _restart_failing(self) -> list[str]:
+        """Restart the restartable services that lack tasks after some have exited, and return them."""
+        tasks = [t for t in self._list_tasks(self._target, *self._restartable) if _has_exited(t)]
+        exited = sorted({task["ServiceID"] for task in tasks if task["ID"] not in self._replaced})
+        failing = [id_ for id_ in exited if self._find_unhealthy([id_], 0) and self._may_restart(id_)]
+        if failing:
+            self._restartable.difference_update(failing)
+            self._replaced.update(task["ID"] for task in tasks if task["ServiceID"] in failing)
+            self._restart(failing)
+        return failing
+
+    def _may_restart(self, id_: str) -> bool:
+        """Whether a restart is worth the rollback target, which an untouched service would lose."""
+        if id_ not in self._untouched:
+            return True
+        live = sum(t["DesiredState"] in ("ready", "running") for t in self._list_tasks(self._target, id_))
+        return live < self._entries[id_].running and not is_updating(self._get_target(id_))
 
     def _find_starting(self, history: set[str]) -> str:
         tasks = self._list_tasks(self._target, *self._overlapping)
         failed = {task["ServiceID"] for task in tasks if _has_exited(task) and task["ID"] not in history}
-        return self._find_unhealthy([id_ for id_ in self._overlapping if id_ not in failed], STABLE_S)
+        skipped = failed | self._untouched
+        return self._find_unhealthy([id_ for id_ in self._overlapping if id_ not in skipped], STABLE_S)
+
+    def _reject_failed_updates(self) -> None:
+        """Abort if a spec runs in neither swarm: moving its database will not help."""
+        old = self._session.old
+        for id_ in self._overlapping:
+            if has_failed_update(old.services[id_], self._list_tasks(self._source, id_)) and (
+                problem := self._find_unhealthy([id_], STABLE_S)
+            ):
+                raise SwitchAbortedError(
+                    f"{problem}, and its current spec does not run in Docker Swarm either: "
+                    f"run docker service rollback {self._name(id_)}, and import again"
+                )
 
     def _restart(self, ids: Sequence[str]) -> None:
         """Reset the restart delay and attempts of services that failed without their database."""

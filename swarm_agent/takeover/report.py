@@ -46,7 +46,7 @@ def list_swarm_notices(old: SwarmListing) -> Iterator[str]:
             yield f"secret {get_name(secret)} has a template or a driver, and is not copied"
     for id_, node in old.nodes.items():
         if not _is_usable(node):
-            yield f"{old.get_hostname(id_)} is down or does not run Linux, and is left out of the inventory"
+            yield f"{old.describe_node(id_)} is down or does not run Linux, and is left out of the inventory"
 
 
 def _is_usable(node: Json) -> bool:
@@ -87,11 +87,8 @@ def _get_address(node: Json) -> str:
 
 
 def _describe_host(node: Json) -> Json:
+    """Omits labels and availability: the import copies them, and site.yml would revert later changes."""
     host: Json = {"ansible_host": _get_address(node), "swarm_advertise_addr": _get_address(node)}
-    if labels := node["Spec"].get("Labels"):
-        host["swarm_node_labels"] = labels
-    if node["Spec"]["Availability"] != "active":
-        host["swarm_node_availability"] = node["Spec"]["Availability"]
     for resource in dig(node, "Description", "Resources", "GenericResources") or ():
         resources = host.setdefault("swarm_agent_generic_resources", {})
         if named := resource.get("NamedResourceSpec"):

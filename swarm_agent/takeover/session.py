@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from swarm_agent.takeover import groups
-from swarm_agent.takeover.blockers import TakeoverBlocker, TakeoverFacts
+from swarm_agent.takeover.blockers import TakeoverBlocker, TakeoverFacts, describe_unavailable
 from swarm_agent.takeover.client import (
     Json,
     StepTimeoutError,
@@ -32,7 +32,8 @@ class TakeoverSession:
         self.old, self.new = SwarmListing(), SwarmListing()
         self.facts = TakeoverFacts()
         self.pairs: dict[str, str] = {}  # our node id by Docker's, for the hosts that respond
-        self.unavailable: list[str] = []  # host names
+        self.reachable: set[str] = set()  # our nodes whose engines respond
+        self.node_blockers: list[TakeoverBlocker] = []
         self.result: Json = {"Changed": False, "Actions": [], "Groups": [], "Blockers": [], "Notices": []}
 
     @property
@@ -79,27 +80,23 @@ class TakeoverSession:
 
     def _pair_nodes(self) -> str:
         """Each engine knows its id in Docker Swarm. Host names need not be unique."""
-        old = SwarmListing(nodes={node["ID"]: node for node in self.docker.get("/nodes")})
-        self.pairs, missing = {}, set()
-        for node in self.agent.get("/nodes"):
-            info = None
-            if node["Status"]["State"] == "ready":
-                with contextlib.suppress(SwarmApiError):
-                    info = self.agent.send("GET", engine_path(node["ID"], "info"))
-            if info is None:
-                missing.add(node["Description"]["Hostname"])
-            elif (id_ := info["Swarm"]["NodeID"]) in old.nodes and old.nodes[id_]["Status"][
-                "State"
-            ] == "ready":
-                self.pairs[id_] = node["ID"]
-        self.unavailable = sorted(
-            missing | {old.get_hostname(i) for i in old.nodes.keys() - self.pairs.keys()}
+        old, new = (
+            SwarmListing(nodes={node["ID"]: node for node in api.get("/nodes")})
+            for api in (self.docker, self.agent)
         )
-        return ", ".join(b.id for b in self.list_node_blockers() if not b.is_accepted(self.accepted))
-
-    def list_node_blockers(self) -> list[TakeoverBlocker]:
-        problem = "the host is not ready in both swarms"
-        return [TakeoverBlocker("node-unavailable", name, problem) for name in self.unavailable]
+        self.pairs, self.reachable = {}, set()
+        for ours in filter(new.is_ready, new.nodes):
+            with contextlib.suppress(SwarmApiError):
+                id_ = self.agent.send("GET", engine_path(ours, "info"))["Swarm"]["NodeID"]
+                self.reachable.add(ours)
+                if id_ in old.nodes and old.is_ready(id_):
+                    self.pairs[id_] = ours
+        found = {describe_unavailable(old, i, self.docker.name) for i in old.nodes.keys() - self.pairs.keys()}
+        found |= {describe_unavailable(new, i, self.agent.name) for i in new.nodes.keys() - self.reachable}
+        self.node_blockers = sorted(found)
+        superseded = {id_ for side in (old, new) for id_ in side.nodes if side.is_superseded(id_)}
+        awaited = (b for b in self.node_blockers if b.subject not in superseded)
+        return ", ".join(b.id for b in awaited if not b.is_accepted(self.accepted))
 
     def choose_method(self, id_: str) -> tuple[str, str]:
         entry = self.journal.services.get(id_) or JournalEntry()

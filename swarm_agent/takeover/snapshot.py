@@ -31,6 +31,19 @@ class SwarmListing:
     def get_hostname(self, node_id: str) -> str:
         return str(dig(self.nodes.get(node_id), "Description", "Hostname") or node_id)
 
+    def is_ready(self, node_id: str) -> bool:
+        return bool(self.nodes[node_id]["Status"]["State"] == "ready")
+
+    def is_superseded(self, node_id: str) -> bool:
+        """Whether a node is down and a live one has its name, as after its host has left and rejoined."""
+        name = self.get_hostname(node_id)
+        live = {id_ for id_, node in self.nodes.items() if node["Status"]["State"] != "down"}
+        return node_id in self.nodes.keys() - live and name in map(self.get_hostname, live)
+
+    def describe_node(self, node_id: str) -> str:
+        name = self.get_hostname(node_id)
+        return f"the earlier node {node_id} named {name}" if self.is_superseded(node_id) else name
+
 
 def get_name(item: Json) -> str:
     return str(item.get("Spec", item)["Name"])
@@ -99,6 +112,18 @@ def list_running(tasks: list[Json]) -> list[Json]:
 
 def list_unfinished(tasks: list[Json]) -> list[Json]:
     return [t for t in tasks if t.get("NodeID") and t["Status"]["State"] not in TERMINAL]
+
+
+def is_updating(service: Json) -> bool:
+    """Whether an update or a rollback is in progress or paused."""
+    return not (dig(service, "UpdateStatus", "State") or "completed").endswith("completed")
+
+
+def has_failed_update(service: Json, tasks: list[Json]) -> bool:
+    """Whether an update is unfinished, and only tasks of an earlier spec are running."""
+    running = {specs.compute_digest(dig(task, "Spec", "ContainerSpec")) for task in list_running(tasks)}
+    current = specs.compute_digest(specs.get_container(service["Spec"]))
+    return is_updating(service) and bool(running) and current not in running
 
 
 def locate_slots(spec: Json, tasks: list[Json]) -> dict[int, str]:

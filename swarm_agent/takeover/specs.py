@@ -77,6 +77,11 @@ def is_parked(spec: Json) -> bool:
     return handover.PARKED in list_constraints(spec)
 
 
+def is_restricted(spec: Json) -> bool:
+    """Whether a migration has parked or pinned it."""
+    return bool(_read_undo(spec))
+
+
 def is_scaled_down(spec: Json) -> bool:
     """Whether it is parked, or only some of its replicas have been started."""
     return is_parked(spec) or "Replicas" in _read_undo(spec)
@@ -186,6 +191,12 @@ def compute_digest(value: Any) -> str:
 def digest_spec(spec: Json) -> str:
     """Changes with what a user changes, but not with what a migration does."""
     return compute_digest(set_handover(restore(spec), None))
+
+
+def rolls_back_to_move(service: Json) -> bool:
+    """Whether the previous spec is a stage of a move, as opposed to the user's own rollback target."""
+    spec, previous = service["Spec"], service.get("PreviousSpec") or service["Spec"]
+    return _read_undo(previous) != _read_undo(spec) and digest_spec(previous) == digest_spec(spec)
 
 
 def list_dropped(sent: Json, stored: Json) -> list[str]:

@@ -78,7 +78,7 @@ def _remember_choices(session: TakeoverSession) -> None:
 
 def _describe(session: TakeoverSession, *, forward: bool = True) -> None:
     selected = groups.select_groups(session.old, session.options.groups)
-    found = session.list_node_blockers()
+    found = list(session.node_blockers)
     if forward:
         found += [*blockers.find_swarm_blockers(session.old, session.new), *find_changed_settings(session)]
     session.result["Blockers"] = report.show_blockers(found, session.accepted)
@@ -110,6 +110,10 @@ def _check(session: TakeoverSession) -> None:
         _require_agent(session)
     except TakeoverError:
         session.facts.containers = session.docker.get("/containers/json")
+        down = [id_ for id_ in session.old.nodes if not session.old.is_ready(id_)]
+        session.node_blockers = [
+            blockers.describe_unavailable(session.old, id_, session.docker.name) for id_ in down
+        ]
         notice = "without swarm-agent, volumes that images declare are found on this host only"
         session.result["Notices"].append(notice)
     else:
@@ -124,7 +128,7 @@ def _check(session: TakeoverSession) -> None:
 
 def _import(session: TakeoverSession) -> None:
     _begin(session, imported=False)
-    found = session.list_node_blockers() + blockers.find_swarm_blockers(session.old, session.new)
+    found = session.node_blockers + blockers.find_swarm_blockers(session.old, session.new)
     session.result["Blockers"] = report.show_blockers(found, session.accepted)
     _require_unblocked(session.result)
     session.journal.cluster = session.old.swarm["ID"]
@@ -144,7 +148,7 @@ def _move(session: TakeoverSession, *, forward: bool) -> None:
     for group in shown:
         if session.result["Changed"] and not session.options.check:
             session.refresh()  # the previous group may have taken minutes
-            session.result["Blockers"] = report.show_blockers(session.list_node_blockers(), session.accepted)
+            session.result["Blockers"] = report.show_blockers(session.node_blockers, session.accepted)
         _require_unblocked(session.result)
         members = groups.find_groups(session.old).get(group["Name"])
         if members is None:
@@ -152,6 +156,8 @@ def _move(session: TakeoverSession, *, forward: bool) -> None:
         group.update(assessment.describe(session, group["Name"], members, forward=forward))
         ids = assessment.list_movable(session, members)
         done = group["State"] == goal and not any(assessment.runs_unexpectedly(session, id_) for id_ in ids)
+        # A superseded switch may have stopped a service that the return had left alone.
+        done &= forward or not any(assessment.is_stopped_in_docker(session, id_) for id_ in ids)
         if done or not ids or _list_open(group):
             continue
         _log_accepted(session, session.result)
@@ -194,7 +200,7 @@ def _finish(session: TakeoverSession) -> None:
     if not journal.leaving:
         _begin(session)
         found = [
-            *session.list_node_blockers(),
+            *session.node_blockers,
             *finish.find_blockers(session),
             *find_changed_settings(session),
         ]

@@ -9,6 +9,7 @@ import msgspec
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.leader.writes import must_be_free, write_spec, write_until
 from swarm_agent.api.resolve import content_of, resolve
+from swarm_agent.control import takeover_guard
 from swarm_agent.control.references import references, versions
 from swarm_agent.control.volumes.backups import list_secrets
 from swarm_agent.http.server import Response, json_response
@@ -57,6 +58,8 @@ class SecretWrites:
         def change(now: Any) -> list[Put | Delete]:
             if not now.spec_version and version != now.version:  # an old row without a ``spec_version``
                 raise OutOfSequence
+            if "state" not in (spec.labels or ()):
+                takeover_guard.check_journal_unused(backend.store, now)
             labelled = msgspec.structs.replace(now.spec, labels=spec.labels)
             return [Put(msgspec.structs.replace(now, spec=labelled), now.version)]
 
@@ -93,6 +96,7 @@ class SecretWrites:
 
 def removal(view: View, owner: Secret | Config) -> list[Put | Delete]:
     """The writes that remove a secret or config. Raises InvalidSpec if a service uses it."""
+    takeover_guard.check_journal_unused(view, owner)
     users = _users(view, owner)
     if users:
         word = "service" if len(users) == 1 else "services"

@@ -18,6 +18,7 @@ from swarm_agent.takeover.steps import run_step
 HOSTS = "123"
 PASSWORD = b"sword\0fish\n"
 STOP_S = 4
+CRASH = "sha256:bad"
 
 
 class Killed(BaseException):
@@ -51,11 +52,16 @@ def mount(source, **more):
 
 
 class FakeSwarm(SwarmApi):
-    """Forgets a task before its container has stopped, as Docker does when a node is slow."""
+    """Forgets a task before its container has stopped, as Docker does when a node is slow.
+
+    As in Docker, any update replaces ``PreviousSpec``, clears ``UpdateStatus`` and replaces outdated tasks.
+    The image CRASH fails. A task with the label "needs" fails unless that service runs in the same swarm.
+    """
 
     def __init__(self, name, world):
         super().__init__(name, None, Waiter(20, world.get_time, world.sleep))
-        self.world, self.tasks, self.broken = world, [], set()
+        self.world, self.tasks, self.stop_times = world, [], {}
+        self.broken, self.crashing = set(), set()  # services whose new tasks never start, or fail
         self.objects = {kind: {} for kind in ("swarm", "nodes", "services", "networks", "secrets", "configs")}
         self.add("swarm", "", {})["ID"] = name
         for host in HOSTS:
@@ -79,17 +85,21 @@ class FakeSwarm(SwarmApi):
 
     def schedule(self, id_):
         spec = self.objects["services"].get(id_, {}).get("Spec") or make_spec(id_, 0)
-        nodes = sorted(self.objects["nodes"], reverse=self.name == "old")
+        nodes = sorted((self.name + host for host in HOSTS), reverse=self.name == "old")
         for match in map(specs.NODE_ID.fullmatch, specs.list_constraints(spec)):
             nodes = [node for node in nodes if (node == match[2]) == (match[1] == "==")]
-        count = len(nodes) if "Global" in spec["Mode"] else specs.get_replicas(spec)
+        count = specs.get_replicas(spec)
         if count is None:
             count = "swarm-agent.schedule" not in spec.get("Labels", {})
+        slots = dict.fromkeys(range(1, count + 1), nodes)
+        if "Global" in spec["Mode"]:  # its data belongs to the host
+            slots = {int(node[-1]): [node] for node in nodes}
         for task in self.list_tasks(id_):
-            if task["Slot"] > count or task["NodeID"] not in nodes:
+            outdated = task["Spec"]["ContainerSpec"] != specs.get_container(spec)
+            if task["Slot"] not in slots or task["NodeID"] not in nodes or outdated:
                 self.tasks.remove(task)
-                self.world.stopping.append((self.world.time + STOP_S, task))
-        for slot in range(1, count + 1):
+                self.world.stopping.append((self.world.time + self.stop_times.get(id_, STOP_S), task))
+        for slot, nodes in slots.items():
             if nodes and all(task["Slot"] != slot for task in self.list_tasks(id_)):
                 self.start(id_, spec, slot, min(nodes, key=[t["NodeID"] for t in self.list_tasks(id_)].count))
         if value := spec.get("Labels", {}).get(specs.HANDOVER):
@@ -107,15 +117,38 @@ class FakeSwarm(SwarmApi):
             "State": "starting" if id_ in self.broken else state,
             "ContainerStatus": {"ContainerID": "c"},
         }
+        container = specs.get_container(spec)
+        needs = container.get("Labels", {}).get("needs")
+        if id_ in self.crashing or container["Image"] == CRASH or (needs and not self.is_running(needs)):
+            state, status["State"] = "shutdown", "failed"
         task = {
             "ID": str(len(world.started)),
             "ServiceID": id_,
             "Slot": slot,
             "NodeID": node,
             "CreatedAt": "",
+            "Spec": clone(spec["TaskTemplate"]),
         }
         self.tasks.append({**task, "DesiredState": state, "Status": status})
         world.started.append(id_)
+
+    def is_running(self, id_):
+        return any(task["Status"]["State"] == "running" for task in self.list_tasks(id_))
+
+    def fail(self, task, *, restart):
+        """``restart``: whether the restart policy has a replacement waiting."""
+        task["DesiredState"], task["Status"]["State"] = "shutdown", "failed"
+        if restart:
+            self.tasks.append(task | {"ID": "next", "DesiredState": "ready", "Status": {"State": "ready"}})
+
+    def pause_update(self, id_):
+        """The state after an update to a crashing image has replaced the first task."""
+        service = self.objects["services"][id_]
+        service.update(PreviousSpec=clone(service["Spec"]), UpdateStatus={"State": "paused"})
+        specs.get_container(service["Spec"])["Image"] = CRASH
+        first = self.list_tasks(id_)[0]
+        first["Spec"] = clone(service["Spec"]["TaskTemplate"])
+        self.fail(first, restart=True)
 
     def list_tasks(self, *ids):
         return [task for task in self.tasks if task["ServiceID"] in ids]
@@ -172,6 +205,8 @@ class FakeSwarm(SwarmApi):
         elif method == "POST":
             if int(query["version"]) != item["Version"]["Index"]:
                 raise SwarmApiError(500, "update out of sequence")
+            if kind == "services":
+                item.update(PreviousSpec=item["Spec"], UpdateStatus=None)
             item.update(Spec=body, Version={"Index": item["Version"]["Index"] + 1})
         if method != "GET" and kind == "services":
             self.schedule(id_)
@@ -182,7 +217,7 @@ class World:
     def __init__(self):
         self.time, self.writes, self.killed, self.faults = 0, 0, False, {}
         self.stopping, self.started, self.data, self.left = [], [], {}, set()
-        self.volumes, self.log = [], []
+        self.volumes, self.log, self.watchers = [], [], []
         self.old, self.new = FakeSwarm("old", self), FakeSwarm("new", self)
 
     def get_time(self):
@@ -190,6 +225,8 @@ class World:
 
     def sleep(self, _):
         self.time += 3
+        for watcher in self.watchers:
+            watcher()
 
     def list_alive(self):
         return [*self.old.tasks, *self.new.tasks, *(task for end, task in self.stopping if end > self.time)]

@@ -100,6 +100,36 @@ def test_parked_writer_starts_only_by_a_switch(tmp_path, state, change, read_onl
     play(tmp_path, scenario)
 
 
+@pytest.mark.parametrize("action", ["remove", "relabel"])
+@pytest.mark.parametrize(
+    ("state", "exists", "leaving", "refused"),
+    [
+        (journal.IMPORTED, True, [], True),
+        (journal.SWITCHED, True, [], True),
+        (journal.SWITCHED, False, [], True),
+        (journal.SWITCHED, True, ["n1"], False),
+        (journal.IMPORTED, False, [], False),
+    ],
+)
+def test_journal_is_kept_while_a_service_needs_it(tmp_path, action, state, exists, leaving, refused):
+    async def scenario(home):
+        spec = {"Name": "db", "TaskTemplate": {"ContainerSpec": {"Image": "db"}}}
+        id_ = (await home.ask("POST", "/services/create", spec))[1]["ID"] if exists else "removed"
+        labels = {"state": json.dumps({"services": {id_: {"state": state}}, "leaving": leaving})}
+        await home.ask("POST", "/configs/create", {"Name": MIGRATION, "Data": "Cg==", "Labels": labels})
+
+        async def relabel(labels):
+            config = await home.get(journal.PATH)
+            path = f"{journal.PATH}/update?version={config['Version']['Index']}"
+            return await home.ask("POST", path, config["Spec"] | {"Labels": labels})
+
+        assert (await relabel(labels | {"owner": "next"}))[0] == 200
+        status, body = await (home.ask("DELETE", journal.PATH) if action == "remove" else relabel({}))
+        assert (status >= 400, "swarmctl migrate finish" in str(body)) == (refused, refused)
+
+    play(tmp_path, scenario)
+
+
 @pytest.mark.parametrize("state", [journal.IMPORTED, journal.SWITCHED])
 @pytest.mark.parametrize("change", ["deploy job", "run job", "scale", "new image", "label"])
 def test_unparked_writer_starts_no_task_before_its_switch(tmp_path, state, change):

@@ -99,7 +99,8 @@ def test_inventory_avoids_names_ports_and_subnets_in_use():
     swarm = report.build_inventory(old)["all"]["children"]["swarm"]
     assert list(swarm["children"]["managers"]["hosts"]) == ["host1-old1", "host1-old2"]
     worker = swarm["children"]["workers"]["hosts"]["host3"]
-    assert (worker["swarm_node_labels"], worker["swarm_node_availability"]) == ({"db": "true"}, "drain")
+    # site.yml would drain the node again, and replace its labels, in every run.
+    assert worker == {"ansible_host": "192.0.2.3", "swarm_advertise_addr": "192.0.2.3"}
     assert swarm["vars"]["swarm_agent_join_port"] == 2388
     assert swarm["vars"]["swarm_node_network"] == "10.224.0.0/12"
 

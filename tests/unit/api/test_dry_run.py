@@ -118,7 +118,7 @@ def test_every_change_has_one() -> None:
         "/swarm-agent/volumes/x/accept",
         # these take DryRun in their body
         *(f"/swarm-agent/volumes/x/{verb}" for verb in ("move", "failover", "backup", "restore")),
-        *(f"/swarm-agent/volumes/x/{verb}" for verb in ("prune", "remove", "cancel")),
+        *(f"/swarm-agent/volumes/x/{verb}" for verb in ("prune", "remove", "cancel", "rekey")),
         "/swarm-agent/mutes",
         "/swarm-agent/mutes/x",
     }

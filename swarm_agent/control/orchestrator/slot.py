@@ -456,13 +456,13 @@ def _start(p: Transaction, service: Service, task: Task, tasks: list[Task]) -> N
             return
         # Counted from when they were asked to stop, which may be long after this task was created.
         since = max(task.created_at or p.now, task.start_after, *(p.changed_at(t) for t in leaving))
-        patience = (
+        deadline = (
             since
             + max(MINUTE, *(_get_grace(p, t) + KILL_MARGIN for t in leaving))
             + options(service.spec.labels).drain
         )
-        if p.now < patience:
-            p.wake(key, patience)
+        if p.now < deadline:
+            p.wake(key, deadline)
             return
     current = p.view.tasks.get(task.id)
     if current is not None:

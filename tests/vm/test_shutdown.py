@@ -22,10 +22,11 @@ while :; do sleep 999 & wait; done
 
 @pytest.fixture(scope="module", autouse=True)
 def services(swarm):
-    commit = f"{DOCKER} commit --change 'STOPSIGNAL SIGUSR2' $made {SIGNAL_IMAGE}"
+    commit = f"{DOCKER} commit $made {SIGNAL_IMAGE}"
+    create = f"{DOCKER} create --stop-signal SIGUSR2 {IMAGE}"
     for number in NUMBERS:
         swarm.ssh(number, f"mkdir -p /srv/stops && : >{LOG}")
-        swarm.ssh(number, f"made=$({DOCKER} create {IMAGE}) && {commit} && {DOCKER} rm $made")
+        swarm.ssh(number, f"made=$({create}) && {commit} && {DOCKER} rm $made")
     options = (
         "--mode global --stop-grace-period 2m --mount type=bind,src=/srv/stops,dst=/stops --entrypoint sh"
     )
@@ -72,7 +73,7 @@ def test_restart_of_the_agent_or_the_engine_stops_no_task(swarm):
 )
 def test_plain_reboot_stops_tasks_cleanly_and_loses_no_request(swarm, number, other):
     wait_until_complete(swarm)
-    if not swarm.list_processes("front", number):  # an earlier reboot has moved both
+    if not all(swarm.list_processes("front", n) for n in NUMBERS):  # an earlier reboot has moved both
         swarm.ssh(MANAGER, "swarmctl rebalance --apply front")
     swarm.expect("a replica on each host", lambda: all(swarm.list_processes("front", n) for n in NUMBERS))
     swarm.expect("both replicas to respond", lambda: len(swarm.list_backends(other, PORT) - {None}) == 2)

@@ -24,6 +24,8 @@ def test_clock_jump_stops_no_task_and_no_healing(name, hours):
             engine.fail(engine.running()[-1])  # the second time, the replacement
             await asyncio.sleep(1)
             await cluster.until_running("web", 4, 20)
+        findings = (await cluster.api("GET", "/swarm-agent/doctor"))["Findings"]
+        assert "CLOCK_OFF" not in [one["Code"] for one in findings]
 
     play(scenario, managers=1, workers=1)
 

@@ -40,10 +40,11 @@ def findings(
     marks places where the caller may pause: in a large swarm, this takes long."""
     nodes = sorted(view.nodes.all(), key=lambda n: (n.description.hostname, n.id))
     away = {node.data_addr for node in nodes if not _is_addressable(node)}
+    wall = _estimate_wall_time(examined or {}, now)
     for node in nodes:
         yield from _node(view, node, now)
         if examined is not None and node.status.state != NodeState.DOWN:
-            found = _examined(name(node), examined.get(node.id), now, away)
+            found = _examined(name(node), examined.get(node.id), wall, away)
             yield from (one for one in found if not _is_explained(one, node))
     yield None
     yield from _releases(nodes)
@@ -65,6 +66,11 @@ def findings(
         yield None
     yield from labels.find_in_other_objects(view)
     yield from managed_volumes.find_state_problems(view)
+
+
+def _estimate_wall_time(examined: Mapping[str, Examination], now: int) -> int:
+    """After a clock was set back, the swarm's time is ahead of every host's, the leader's too."""
+    return min(now, max((one.clock for one in examined.values()), default=now))
 
 
 def name(node: Node) -> str:

@@ -19,7 +19,8 @@ LAST_0_2 = "41dcaea"
 LAST_0_3_0 = "c988b7b"
 LAST_0_3 = "97a7eb90"
 LAST_0_4 = "2a5b828b"
-LATEST = "3443a9e7"
+LAST_0_5 = "3443a9e7"
+LATEST = "b5096a3e"
 FIXTURES = ROOT / "tests" / "fixtures" / "releases"
 
 

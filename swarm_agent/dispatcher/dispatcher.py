@@ -149,7 +149,7 @@ class Dispatcher:
         self.sessions[node_id] = session
         self.on_level()
         self._beat(session, session.period_s)
-        session.networks = self.networks.open(node_id, session.touch)
+        session.networks = self.networks.open(node_id, session.touch, hello.networks)
         reader = asyncio.create_task(self._read(session, requests), name=f"session {node_id}")
         try:
             yield session.build_welcome(self._store.feature_level)

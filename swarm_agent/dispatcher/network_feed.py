@@ -7,7 +7,7 @@ part are woken.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from swarm_agent.dispatcher.network_view import ClusterNetworkState, Concerned
 from swarm_agent.rpc.messages import Networks
@@ -17,21 +17,28 @@ log = logging.getLogger(__name__)
 
 
 class NetworkFeed:
-    """The feed of one session. ``wake`` is called when there may be something to send."""
+    """The feed of one session. ``wake`` is called when there may be something to send.
 
-    def __init__(self, feeds: NetworkFeeds, node_id: str, wake: Callable[[], None]) -> None:
+    ``kept``: the digests of the parts that the node has from an earlier session.
+    """
+
+    def __init__(
+        self, feeds: NetworkFeeds, node_id: str, wake: Callable[[], None], kept: Mapping[str, int]
+    ) -> None:
         self.node_id = node_id
         self.wake = wake
         self._feeds = feeds
         self._versions: dict[str, int] = {}  # part -> version sent last
         self._stale: dict[str, None] = {}  # sent parts that have changed since
         self._regrouped = True  # the set of parts may have changed
-        self._whole = True
+        self._kept = kept  # until the first message
+        self._whole = not kept
         self._sequence = 0
 
     def restart(self) -> None:
         """Send the whole view next; the node requested it."""
         self._whole = self._regrouped = True
+        self._kept = {}
         self.wake()
 
     def part_changed(self, name: str) -> None:
@@ -71,6 +78,7 @@ class NetworkFeed:
             for name in dropped:
                 del self._versions[name]
             self._feeds.subscribe(self, wanted)
+            dropped += self._resume(wanted)
             told = [name for name in wanted if name in self._stale or name not in self._versions]
         else:
             told = [name for name in self._stale if name in self._versions]
@@ -81,12 +89,25 @@ class NetworkFeed:
             self._versions[name] = part.version
         self._stale.clear()
         self._regrouped = False
-        if not (parts or dropped or self._whole):
+        if not (parts or dropped or self._whole) and self._sequence:
             return None
         self._sequence += 1
         message = Networks(self._sequence, tuple(parts), dropped, whole=self._whole)
         self._whole = False
         return message
+
+    def _resume(self, wanted: Mapping[str, None]) -> tuple[str, ...]:
+        """Count the parts that the node has kept as sent, and return those that it no longer needs."""
+        kept, self._kept = self._kept, {}
+        for name, digest in kept.items():
+            if name in wanted:
+                part = self._feeds.state.part(name)
+                self._versions[name] = part.find_version(digest)
+                if self._versions[name] != part.version:
+                    self._stale[name] = None
+                else:
+                    self._stale.pop(name, None)
+        return tuple(name for name in kept if name not in wanted)
 
 
 class NetworkFeeds:
@@ -101,8 +122,10 @@ class NetworkFeeds:
         self._told: dict[NetworkFeed, dict[str, None]] = {}
         self._subscribers: dict[str, dict[NetworkFeed, None]] = {}  # part -> feeds that subscribe to it
 
-    def open(self, node_id: str, wake: Callable[[], None]) -> NetworkFeed:
-        feed = NetworkFeed(self, node_id, wake)
+    def open(
+        self, node_id: str, wake: Callable[[], None], kept: Mapping[str, int] | None = None
+    ) -> NetworkFeed:
+        feed = NetworkFeed(self, node_id, wake, kept or {})
         self._feeds.setdefault(node_id, {})[feed] = None
         return feed
 

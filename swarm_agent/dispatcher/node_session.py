@@ -62,6 +62,7 @@ class NodeSession:
             slowness=slowness.get_own() if swarm_level >= features.LEVEL_5 else 0,
             reconnect_s=self.reconnect_s,
             checks=self.takes_checks,
+            resumes=swarm_level >= features.LEVEL_9,
         )
 
     def touch(self) -> None:

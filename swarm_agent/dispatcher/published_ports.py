@@ -6,6 +6,7 @@ Owns the part that all nodes share, with the ports of the ingress mode. Ports of
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Callable
 from typing import Any
 
@@ -29,7 +30,7 @@ class IngressPorts:
         self._store = store
         self._put = put
         self._numbers: dict[str, int] = {}  # id of a service with ingress ports -> its number
-        self._last_number = 0
+        self._taken: set[int] = set()  # these numbers
         # id of such a service -> ids of its tasks in the part -> their keys
         self._backends: dict[str, dict[str, str]] = {}
         self._behind: dict[str, str] = {}  # key of a backend in the part -> task id
@@ -39,12 +40,19 @@ class IngressPorts:
         ports = published(self._store.services.get(service_id), "ingress")
         begins = bool(ports) and service_id not in self._numbers
         if begins:
-            self._last_number += 1
-            self._numbers[service_id] = self._last_number
+            self._numbers[service_id] = self._take_number(service_id)
             self._backends[service_id] = {}
         entry = Published(self._numbers[service_id], ports) if ports else None
         self._put(self.part, f"published/{service_id}", entry)
         return begins
+
+    def _take_number(self, service_id: str) -> int:
+        """Derive it from the id, so that all leaders have the same entries and nodes can keep theirs."""
+        number = zlib.crc32(service_id.encode())
+        while number in self._taken:
+            number += 1
+        self._taken.add(number)
+        return number
 
     def service_changed(self, service_id: str) -> None:
         """Derive the ingress ports of a service, and its backends if necessary."""
@@ -54,7 +62,8 @@ class IngressPorts:
         elif f"published/{service_id}" not in self.part.entries and service_id in self._numbers:
             for task_id in list(self._backends[service_id]):
                 self._set_backend(service_id, task_id, "")
-            del self._numbers[service_id], self._backends[service_id]
+            self._taken.remove(self._numbers.pop(service_id))
+            del self._backends[service_id]
 
     def derive_backend(self, service_id: str, task_id: str) -> None:
         """Derive the entry of a task behind ingress ports, if its service has any."""

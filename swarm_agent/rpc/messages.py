@@ -60,6 +60,7 @@ class Hello(msgspec.Struct, frozen=True, tag="hello"):
     local_addr: str = ""  # one that the host really has, unlike an advertised one behind NAT
     refused: bool = False  # since its last session, it was refused as a second host with this identity
     leasing: bool = False  # it runs strict singletons
+    networks: dict[str, int] = {}  # digests of the parts of its network view; only if ``Welcome`` offered it
 
 
 class Beat(msgspec.Struct, frozen=True, tag="beat"):
@@ -142,6 +143,7 @@ class Welcome(msgspec.Struct, frozen=True, tag="welcome"):
     slowness: int = 0  # the manager's; 0: it ignores that of nodes
     reconnect_s: float = 0.0  # a worker that loses this leader may wait so long before it tries another
     checks: bool = False  # it understands ``CheckReport`` (feature level 7)
+    resumes: bool = False  # all managers omit the parts that ``Hello.networks`` lists (feature level 9)
 
 
 class Trust(msgspec.Struct, frozen=True, tag="trust"):
@@ -175,7 +177,8 @@ class Contents(msgspec.Struct, frozen=True, tag="contents"):
 
 class Networks(msgspec.Struct, frozen=True, tag="networks"):
     """Changes of the node's network view (``network.model.view_parts``). ``whole``: they replace everything that was sent before. ``sequence``
-    increases by one; a node that misses a message, or computes another digest, asks for the whole view (``NetworksWanted``)."""
+    increases by one; a node that misses a message, or computes another digest, asks for the whole view (``NetworksWanted``). A session's first
+    message is ``whole``, or it changes the view that ``Hello.networks`` described."""
 
     sequence: int
     parts: tuple[msgspec.Raw, ...]  # of ``ViewPart``, each encoded once for all nodes

@@ -9,6 +9,7 @@ import sys
 import time
 from unittest import mock
 
+import msgspec
 import uvloop
 
 from swarm_agent import daemon
@@ -42,10 +43,27 @@ class UnappliedNetwork(FakeNodeNetwork):
         self.calls.clear()
 
 
-class UndecodedView:
-    """Decoding the network views of all nodes would take more CPU than the managers do."""
+class PartHead(msgspec.Struct):
+    name: str
+    digest: int
 
-    def take(self, *message, whole):
+
+decode_head = msgspec.msgpack.Decoder(PartHead).decode
+
+
+class UndecodedView:
+    """Keeps only digests: decoding the views of all nodes would take more CPU than the managers do."""
+
+    def __init__(self):
+        self.digests = {}
+
+    def resume(self):
+        return dict(self.digests)
+
+    def take(self, sequence, parts, dropped, *, whole):
+        for name in list(self.digests) if whole else dropped:
+            del self.digests[name]
+        self.digests |= {head.name: head.digest for head in map(decode_head, parts)}
         return self
 
 

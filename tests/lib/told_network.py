@@ -24,6 +24,10 @@ class ToldNode:
         self.bytes = 0
         self.woken = 0
 
+    def reconnect(self, feeds: NetworkFeeds) -> None:
+        """Start a new session that resumes the view."""
+        self.feed = feeds.open(self.feed.node_id, self._woken, self._received.resume())
+
     def _woken(self) -> None:
         self.woken += 1
 

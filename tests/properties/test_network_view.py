@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -309,7 +310,26 @@ def test_what_is_told_change_by_change_is_what_the_whole_store_says(
         elif rng.random() < 0.05:
             feeds.close(told.pop(node_id).feed)
             continue
+        elif rng.random() < 0.2:
+            feeds.close(told[node_id].feed)
+            told[node_id].reconnect(feeds)
         node = cluster.store.nodes.get(node_id)
         if node is not None:
             assert told[node_id].hear() == WholeView(cluster.store).view(node)
     assert feeds.faults == 0
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_next_leader_sends_nothing_that_a_node_has(seed):
+    cluster = Changing(random.Random(seed))
+    feeds = NetworkFeeds(cluster.store)
+    cluster.store.watch(lambda _index, changed: feeds.apply(changed))
+    nodes = [ToldNode(feeds, node_id) for node_id in NODES]
+    for _ in range(60):
+        cluster.happens()
+        views = [node.hear() for node in nodes]
+    following = NetworkFeeds(cluster.store)
+    for node, view in zip(nodes, views, strict=True):
+        node.reconnect(following)
+        assert node.hear() == view
+        assert node.messages[-1].parts == ()

@@ -137,6 +137,8 @@ class SessionAgent:
         self._takes_usage = False  # the manager accepts usage reports
         self._stretches = False  # the swarm waits longer for a slow node
         self._reconnect_s = 0.0  # see ``Welcome``
+        self._view = ReceivedView()
+        self._resumes = False  # see ``Welcome``
         self._local = False  # the manager runs in this process
         self._handshake_timeouts: dict[str, int] = {}  # in a row, by address
         self._welcome_factors: dict[str, int] = {}  # by address, doubled with each timeout
@@ -267,9 +269,12 @@ class SessionAgent:
             if window and retry_until is not None and clock() < retry_until and not hint:
                 hint = tried
                 await asyncio.sleep(self._rng.uniform(0, window / 10))
-            elif window and (retry_until is not None or not hint or hint == vain):
-                await asyncio.sleep(self._rng.uniform(0, window / 5 if retry_until is None else window))
+            elif window and retry_until is not None:
+                spread = self._rng.uniform(0, window / 5 if self._resumes else window)
+                await asyncio.sleep(max(0.0, min(clock(), retry_until) + spread - clock()))
                 retry_until = None
+            elif window and (not hint or hint == vain):
+                await asyncio.sleep(self._rng.uniform(0, window / 5))
             elif hint and hint != vain:
                 await asyncio.sleep(self._rng.uniform(0, BACK_OFF_S[0]))
             else:
@@ -334,11 +339,13 @@ class SessionAgent:
     async def _open(self, call: Call, addr: str, connect_timeout_s: float) -> Welcome:
         self._described = None  # hello contains a newer description
         self._outdated = ""
+        kept = self._view.resume()
         hello = msgspec.structs.replace(
             self._hello(),
             slowness=slowness.get_own(),
             refused=bool(self.refusal),
             leasing=self._orders.lease_wanted(),
+            networks=kept if self._resumes else {},
         )
         self._local = addr == hello.rpc_addr
         try:
@@ -359,6 +366,7 @@ class SessionAgent:
             raise SwarmError(f"unexpected first message {welcome!r}")
         self._welcome_factors.clear()
         self._handshake_timeouts.clear()
+        self._resumes = welcome.resumes
         self._reconnect_s = 0.0 if hello.rpc_addr else welcome.reconnect_s
         return welcome
 
@@ -388,8 +396,7 @@ class SessionAgent:
                 orders.put_nowait(message)
 
     async def _obey(self, orders: asyncio.Queue[Down]) -> None:
-        tasks = AssignedTasks()
-        view = ReceivedView()
+        tasks, view = AssignedTasks(), self._view
         held: list[Assignments] = []  # until the full network view arrives: it may have their networks
         while True:
             message = await orders.get()

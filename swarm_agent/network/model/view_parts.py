@@ -3,7 +3,7 @@
 A view consists of *parts*: one that all members share (``SWARM``), one with the services published on all hosts (``INGRESS``), one for each network
 the node has tasks on, and the node's own. A part is a set of entries by key. The sender keeps each part once for all nodes that receive it. A node is
 sent the entries that changed, the keys that were removed, and a digest of the resulting part. If its own digest differs, or it has missed a message,
-it requests the full view.
+it requests the full view. A new session starts from the digests of the parts that the node has.
 
 The digest is the sum of a 64-bit hash of each entry's key and bytes, modulo 2^64. It does not depend on the order, and updating it costs only as much
 as the change. It covers the bytes as sent, so entries of a kind that this release does not know are included.
@@ -13,6 +13,7 @@ Pure. Defines the format for both ends; ``dispatcher.network_view`` decides the 
 
 from __future__ import annotations
 
+from array import array
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
@@ -120,13 +121,14 @@ def _mark(key: str, data: bytes) -> int:
 class SentPart:
     """The sender's copy of a part, with its latest changes. ``version`` counts changed entries."""
 
-    __slots__ = ("_encoded", "_first", "_log", "digest", "entries", "name")
+    __slots__ = ("_digests", "_encoded", "_first", "_log", "digest", "entries", "name")
 
     def __init__(self, name: str) -> None:
         self.name = name
         self.entries: dict[str, _Entry] = {}
         self.digest = 0
         self._log: list[str] = []  # changed keys, one for each version since ``_first``
+        self._digests = array("Q")  # for each of them, the digest before the change
         self._first = 1
         self._encoded: dict[int, Raw] = {}  # encoded changes, by the version they are based on
 
@@ -159,13 +161,20 @@ class SentPart:
         return True
 
     def _changed(self, key: str, by: int) -> None:
+        self._digests.append(self.digest)
         self.digest = (self.digest + by) & _DIGEST_MASK
         self._encoded.clear()
         self._log.append(key)
         most = max(LOGGED, len(self.entries))
         if len(self._log) > 2 * most:
             self._first += most
-            del self._log[:most]
+            del self._log[:most], self._digests[:most]
+
+    def find_version(self, digest: int) -> int:
+        """Return a version that had this digest, or 0 if none is remembered."""
+        if digest == self.digest:
+            return self.version
+        return self._first + self._digests.index(digest) if digest in self._digests else 0
 
     def since(self, version: int) -> Raw:
         """The changes since ``version``, as an encoded ``ViewPart``; the full part if ``version`` is 0 (none yet) or too old. Encoded once for all
@@ -266,12 +275,17 @@ class _ReceivedPart:
 
 
 class ReceivedView:
-    """A node's view, as received in one session."""
+    """A node's view, as received. It outlives sessions."""
 
     def __init__(self) -> None:
         self._parts: dict[str, _ReceivedPart] = {}
         self._expected = 1  # the sequence number of the next message
         self.lost = True  # changes cannot be applied until a full view has arrived
+
+    def resume(self) -> dict[str, int]:
+        """Expect the first message of a new session, and return the digests from which that may start."""
+        self._expected = 1
+        return {} if self.lost else {name: part.digest for name, part in self._parts.items()}
 
     def take(
         self, sequence: int, parts: tuple[Raw, ...], dropped: tuple[str, ...], *, whole: bool
@@ -279,19 +293,19 @@ class ReceivedView:
         """The view after a message; None if the message does not fit the present state (``lost``): then request a full view."""
         if whole:
             self._parts.clear()
-            self.lost = False
         elif self.lost or sequence != self._expected:
             self.lost = True
             return None
         self._expected = sequence + 1
+        self.lost, matches = True, True  # an entry that cannot be decoded leaves it lost
         for name in dropped:
             self._parts.pop(name, None)
         for raw in parts:
             part = _decode_part(raw)
             if part.whole:
                 self._parts.pop(part.name, None)
-            if not self._parts.setdefault(part.name, _ReceivedPart()).take(part):
-                self.lost = True
+            matches &= self._parts.setdefault(part.name, _ReceivedPart()).take(part)
+        self.lost = not matches
         return None if self.lost else self._view()
 
     def differing(self, digests: Mapping[str, int]) -> tuple[str, ...]:

@@ -128,11 +128,14 @@ def test_growth_reopens_sessions_gradually():
     run(main())
 
 
-@pytest.mark.parametrize(("rpc_addr", "earliest", "latest"), [("", 20, 32), ("own", 0, 0.1)])
-def test_only_workers_stagger_their_reconnects(rpc_addr, earliest, latest):
+@pytest.mark.parametrize(
+    ("rpc_addr", "resumes", "earliest", "latest"),
+    [("", False, 20, 32), ("", True, 7, 8.6), ("own", True, 0, 0.1)],
+)
+def test_only_workers_stagger_their_reconnects(rpc_addr, resumes, earliest, latest):
     async def measure(seed):
         clock, attempts = asyncio.get_running_loop().time, {}
-        messages = [Welcome("s", 20 * 10**9, reconnect_s=25)]
+        messages = [Welcome("s", 20 * 10**9, reconnect_s=25, resumes=resumes)]
 
         async def read():
             if not messages:

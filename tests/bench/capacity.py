@@ -4,9 +4,8 @@ import argparse
 import contextlib
 import json
 import os
-import platform
-import re
 import resource
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -19,12 +18,14 @@ from urllib.parse import quote
 import grpc
 
 from tests.bench.api import Client
+from tests.bench.scale import describe_machine
 from tests.bench.sections import write_section
 from tests.bench.subjects import cpu_seconds, pss_mb
 from tests.cluster.network.daemon_side import engine_request
 from tests.cluster.network.lab import ROOT, Space, until
 
 BEGIN = "<!-- from here on: written by ./run bench capacity -->"
+JOIN, CHANGE = "join, 20 at a time", "leader change, by kill -9"
 REPLICAS = 30
 PUBLISHED = 20  # one service in so many has a published port
 # Managers limit connections by source address, so the agents must not share one.
@@ -33,22 +34,23 @@ tcp dport { 2377, 2378 } snat to numgen inc mod 250 map { %s }; }; }"""
 METHOD = """\
 ## Capacity
 
-`./run bench capacity`, one run: three manager daemons with fake engines, {nodes:,} agents and {tasks:,}
-tasks, on loopback. Each service has {replicas} replicas and its own overlay; one in {published} publishes a
-port. The agents share one process. Each joins with a token and runs the real session over its own gRPC and
-TLS connection, with default heartbeats and usage reports. They start no containers, and receive network
-views without decoding them.
+`./run bench capacity`, on {machine}, grpcio {grpc}.
+Medians of {runs} runs. Three manager daemons with fake engines serve {nodes:,} agents and {tasks:,} tasks, on
+loopback. Each service has {replicas} replicas and its own overlay; one in {published} publishes a port. The
+agents share one process. Each joins with a token and runs the real session over its own gRPC and TLS
+connection, with default heartbeats and usage reports. They start no containers, and receive network views
+without decoding their entries.
 
-Everything shares {cores} cores ({cpu}); Python {python}, grpcio {grpc}. The load average before the run
-was {load:.1f}, and the run's nice value {nice}. A leader change ends when every agent has its tasks from the
-new leader. CPU is in seconds.
+All processes share the cores. A leader change ends when every agent has its tasks from the new leader; it
+takes {ratio} times as long as the join. Times have their range, and the count of workers marked down is the
+highest. CPU is in seconds.
 
 | phase | time, s | workers marked down | sessions opened | CPU, leader | CPU, agents | leader's PSS, MB |
 |---|---|---|---|---|---|---|
 {phases}
 
-In the API phase, one client calls the leader and one a follower, without pauses. With fewer than 100 calls,
-the p99 is the longest.
+In the API phase, one client calls the leader and one a follower, without pauses. The table has
+the calls of all runs. With fewer than 100 calls, the p99 is the longest.
 
 | call | calls | p50, ms | p99, ms |
 |---|---|---|---|
@@ -64,7 +66,7 @@ class Swarm:
         self.space = Space("capacity", mounts=True)
         stack.callback(self.space.close)
         self.space.run("nft", SOURCES % ", ".join(f"{n}: 10.94.1.{n + 1}" for n in range(250)))
-        self.managers, self.rows = {}, []
+        self.managers, self.phases = {}, {}
         for number in (1, 2, 3):
             self.space.run("ip", "addr", "add", f"10.94.0.{number}/16", "dev", "lo")
             self.start_manager(number)
@@ -145,11 +147,23 @@ class Swarm:
         took = time.monotonic() - started
         used = {key: value - before[key] for key, value in self._count().items()}
         leader = self.find_leader()
-        self.rows.append(
-            f"| {name} | {took:.1f} | {used['down']} | {used['sessions']:,} | {used[leader]:.1f} "
-            f"| {used['agents']:.1f} | {pss_mb([self.managers[leader].pid]):.0f} |"
-        )
-        print(self.rows[-1], flush=True)
+        memory = pss_mb([self.managers[leader].pid])
+        self.phases[name] = (took, used["down"], used["sessions"], used[leader], used["agents"], memory)
+        print(format_phase(name, [self.phases[name]]), flush=True)
+
+
+def format_phase(name, runs):
+    times, down, *others = zip(*runs, strict=True)
+    sessions, leader, agents, memory = map(statistics.median, others)
+    return (
+        f"| {name} | {statistics.median(times):.1f} ({min(times):.1f} to {max(times):.1f}) | {max(down)} "
+        f"| {sessions:,.0f} | {leader:.1f} | {agents:.1f} | {memory:.0f} |"
+    )
+
+
+def format_call(name, took):
+    p50, p99 = (sorted(took)[int(len(took) * share)] for share in (0.5, 0.99))
+    return f"| {name} | {len(took)} | {p50:.0f} | {p99:.0f} |"
 
 
 def encode_filter(key, value):
@@ -208,64 +222,60 @@ def call_api(swarm, number, seconds, latencies):
         call("list all tasks", "GET", "/tasks")
 
 
-def run_phases(swarm, services, seconds):
-    """Returns the rows of the API's table."""
-    with swarm.measure("join, 20 at a time"):
+def run_phases(swarm, services, seconds, latencies):
+    with swarm.measure(JOIN):
         swarm.wait_for_sessions()
     with swarm.measure("create all services, until their tasks run"):
         deploy(swarm, services)
     with swarm.measure("idle"):
         time.sleep(5)
-    latencies, leader = defaultdict(list), swarm.find_leader()
+    leader = swarm.find_leader()
     with swarm.measure("API calls"), ThreadPoolExecutor() as pool:
         list(pool.map(lambda n: call_api(swarm, n, seconds, latencies), (leader, leader % 3 + 1)))
-    rows = []
-    for name, took in sorted(latencies.items()):
-        p50, p99 = (sorted(took)[int(len(took) * share)] for share in (0.5, 0.99))
-        rows.append(f"| {name} | {len(took)} | {p50:.0f} | {p99:.0f} |")
-    print(*rows, sep="\n", flush=True)
     killed = next(node["ID"] for node in swarm.list_managers() if node["ManagerStatus"].get("Leader"))
-    with swarm.measure("leader change, by kill -9"):
+    with swarm.measure(CHANGE):
         swarm.managers.pop(swarm.find_leader()).kill()
         swarm.wait_for_sessions()
     with swarm.measure("after the leader change"):
         time.sleep(10)
         # This also shows that the count of nodes marked down works.
         until(lambda: time.sleep(0.5) or killed in swarm.list_marked_down(), "the old leader to be down", 180)
-    return rows
 
 
 def main(argv):
     parser = argparse.ArgumentParser(prog="./run bench capacity", allow_abbrev=False)
     parser.add_argument("--nodes", type=int, default=1000, help="agents, and services (default 1000)")
-    parser.add_argument("--seconds", type=float, default=30, help="of API calls (default 30)")
+    parser.add_argument("--seconds", type=float, default=15, help="of API calls (default 15)")
+    parser.add_argument("--runs", type=int, default=3, help="each with a new swarm (default 3)")
     parser.add_argument("--keep", type=Path, help="a new directory in which logs and state are kept")
     arguments = parser.parse_args(argv)
-    if not 4 <= arguments.nodes <= 1020:
-        parser.error("--nodes must be between 4 and 1020")
+    if not 4 <= arguments.nodes <= 1020 or arguments.runs < 1:
+        parser.error("--nodes must be between 4 and 1020, and --runs at least 1")
     if os.geteuid():
         sys.exit("./run bench capacity needs root: it creates a network namespace")
     _, files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
-    load = os.getloadavg()[0]
-    with contextlib.ExitStack() as stack:
-        folder = arguments.keep or Path(stack.enter_context(tempfile.TemporaryDirectory())) / "swarm"
-        folder.mkdir()
-        swarm = Swarm(stack, folder.resolve(), arguments.nodes)
-        calls = run_phases(swarm, arguments.nodes, arguments.seconds)
-    model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
+    runs, latencies = [], defaultdict(list)
+    for number in range(arguments.runs):
+        with contextlib.ExitStack() as stack:
+            folder = (arguments.keep or Path(stack.enter_context(tempfile.TemporaryDirectory()))) / str(
+                number
+            )
+            folder.mkdir(parents=True)
+            swarm = Swarm(stack, folder.resolve(), arguments.nodes)
+            run_phases(swarm, arguments.nodes, arguments.seconds, latencies)
+            runs.append(swarm.phases)
     text = METHOD.format(
         nodes=arguments.nodes,
         tasks=arguments.nodes * REPLICAS,
         replicas=REPLICAS,
         published=PUBLISHED,
-        cores=os.cpu_count(),
-        cpu=model[1] if model else platform.machine(),
-        python=platform.python_version(),
+        machine=describe_machine(engine=False),
         grpc=grpc.__version__,
-        load=load,
-        nice=os.nice(0),
-        phases="\n".join(swarm.rows),
-        calls="\n".join(calls),
+        runs=len(runs),
+        ratio=f"{statistics.median(run[CHANGE][0] / run[JOIN][0] for run in runs):.2f}",
+        phases="\n".join(format_phase(name, [run[name] for run in runs]) for name in runs[0]),
+        calls="\n".join(format_call(*item) for item in sorted(latencies.items())),
     )
+    print(text)
     write_section(ROOT / "docs" / "benchmarks.md", BEGIN, text)

@@ -69,11 +69,11 @@ def list_haproxy_pids(host):
 
 def measure(client, port, pids, seconds):
     """Return requests per second, and microseconds of the proxy's CPU time for each."""
-    root = programs.require("wrk")
-    libraries = ":".join(map(str, root.glob("usr/lib/*-linux-gnu")))
-    wrk = f"env LD_LIBRARY_PATH={libraries} {root}/usr/bin/wrk -t1 -c{CONNECTIONS} -d{seconds} --timeout 10"
+    wrk = programs.build_command("wrk", "usr/bin/wrk")
     before = cpu_seconds(pids)
-    report = client(*wrk.split(), f"https://{HOST}:{port}/")
+    report = client(
+        *wrk, "-t1", f"-c{CONNECTIONS}", f"-d{seconds}", "--timeout=10", f"https://{HOST}:{port}/"
+    )
     assert "Non-2xx" not in report, report
     assert "Socket errors" not in report, report
     requests = int(re.search(r"(\d+) requests in", report)[1])

@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import json
 import os
+import re
 import statistics
 import subprocess
 import sys
@@ -20,15 +22,26 @@ from typing import NamedTuple
 
 from swarm_agent.network.model.contract import VirtualIP
 from swarm_agent.objects.ipv6 import ipv6_of
+from tests.bench.scale import describe_machine
 from tests.bench.sections import write_section
-from tests.cluster.network.lab import ROOT, Cluster, lab, run
+from tests.cluster import programs
+from tests.cluster.network.lab import ROOT, Cluster, lab, run, until
 
 BEGIN = "<!-- from here on: written by ./run bench network -->"
-WIRE = str(Path(__file__).with_name("wire.py"))
-PORT, PUBLISHED = 7001, 8080
+DNS_CLIENT = str(Path(__file__).with_name("dns_client.py"))
+PORT, PUBLISHED = 7001, 8080  # of iperf3; HTTP has the next ones
 VIP, SUBNET6 = "10.0.9.200", "fd00:9::/64"
-SECONDS = "0.5"
-UNITS = {"stream": "Gbit/s", "connect": "connections/s", "ping": "round trip, µs"}
+UNITS = {"stream": "Gbit/s", "requests": "requests/s", "connections": "connections/s"}
+CONNECTIONS = 16
+HTTP_SERVER = f"""global
+  nbthread 1
+  maxconn 1000
+frontend bench
+  mode http
+  timeout client 10s
+  bind :::{PORT + 1} v4v6
+  http-request return status 200 content-type text/plain string ok
+"""
 
 
 class Way(NamedTuple):
@@ -41,16 +54,41 @@ class Way(NamedTuple):
     peer: str = ""
 
 
+def pin(role: str) -> list[str]:
+    """Give client and server a core each. Where the scheduler puts them would outweigh the path."""
+    cores = sorted(os.sched_getaffinity(0))
+    return ["taskset", "--cpu-list", str(cores[0 if role == "client" else -1])]
+
+
 @contextlib.contextmanager
-def sink(enter: list[str]) -> Iterator[None]:
-    command = [*enter, sys.executable, WIRE, "sink", str(PORT)]
-    with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
-        assert process.stdout is not None
-        assert process.stdout.readline() == b"ready\n"
-        try:
-            yield
-        finally:
-            process.kill()
+def serve(enter: list[str], folder: Path) -> Iterator[None]:
+    (folder / "haproxy.cfg").write_text(HTTP_SERVER)
+    commands = (
+        [*programs.build_command("iperf3", "usr/bin/iperf3"), "--server", f"--port={PORT}"],
+        [*programs.build_command("haproxy", "usr/sbin/haproxy"), "-f", f"{folder}/haproxy.cfg"],
+    )
+    with contextlib.ExitStack() as stack:
+        for command in commands:
+            process = subprocess.Popen([*enter, *pin("server"), *command], stdout=subprocess.DEVNULL)
+            stack.enter_context(process)
+            stack.callback(process.kill)
+        ports = (f":{PORT} ", f":{PORT + 1} ")
+        until(lambda: all(port in run(*enter, "ss", "-Hltn") for port in ports), "the servers")
+        yield
+
+
+def measure_way(way: Way, kind: str, seconds: int) -> float:
+    client = [*way.enter, *pin("client")]
+    if kind == "stream":
+        options = (f"--client={way.address}", f"--port={way.port}", f"--time={seconds}", "--json")
+        report = json.loads(run(*client, *programs.build_command("iperf3", "usr/bin/iperf3"), *options))
+        return report["end"]["sum_received"]["bits_per_second"] / 1e9
+    host = f"[{way.address}]" if ":" in way.address else way.address
+    options = ("-t1", f"-c{CONNECTIONS}", f"-d{seconds}", f"http://{host}:{way.port + 1}/")
+    close = ("--header", "Connection: close") if kind == "connections" else ()
+    report = run(*client, *programs.build_command("wrk", "usr/bin/wrk"), *close, *options)
+    assert "Non-2xx" not in report, report
+    return float(re.search(r"Requests/sec: +(\S+)", report)[1])
 
 
 def prepare(two: Cluster) -> list[Way]:
@@ -65,7 +103,7 @@ def prepare(two: Cluster) -> list[Way]:
 
     two.overlay("app", 4096, "10.0.9.0/24", subnet6=SUBNET6)
     two.vips.append(VirtualIP("app", "web", "web", VIP))
-    two.ports.append(("web", "tcp", PUBLISHED, PORT, "ingress"))
+    two.ports += [("web", "tcp", PUBLISHED + offset, PORT + offset, "ingress") for offset in (0, 1)]
     two.apply()
     two.task("t2", 2, "web", 10, app="10.0.9.12")
     two.task("c1", 1, "client", 11, app="10.0.9.11")
@@ -95,43 +133,44 @@ Values = dict[tuple[str, str], list[float]]
 """What was measured, by kind of measurement and name of the way; in the order of the rounds."""
 
 
-def measure(rounds: int) -> tuple[list[Way], Values]:
+def measure(rounds: int, seconds: int) -> tuple[list[Way], Values]:
     found: Values = defaultdict(list)
     with contextlib.ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory())
         two = stack.enter_context(lab(Path(folder), (1, 2)))
         ways = prepare(two)
-        stack.enter_context(sink(two.hosts[2].space.enter))
-        stack.enter_context(sink(two.inside("t2")))
+        stack.enter_context(serve(two.hosts[2].space.enter, Path(folder)))
+        stack.enter_context(serve(two.inside("t2"), Path(folder)))
         for number in range(1, rounds + 1):
             print(f"round {number} of {rounds}", flush=True)
             for kind in UNITS:
                 for way in ways:
-                    ends = (way.address, str(way.port), SECONDS)
-                    found[kind, way.name].append(float(run(*way.enter, sys.executable, WIRE, kind, *ends)))
-            asked = ("dns", two.underlay.gateway(1), "web", SECONDS)
-            found["dns", ""].append(float(run(*two.inside("c1"), sys.executable, WIRE, *asked)))
+                    found[kind, way.name].append(measure_way(way, kind, seconds))
+            asked = (two.underlay.gateway(1), "web", str(seconds))
+            found["dns", ""].append(float(run(*two.inside("c1"), sys.executable, DNS_CLIENT, *asked)))
         return ways, found
 
 
 METHOD = """## Network throughput
 
-`./run bench network`, on {cores} cores: two hosts, with the task on the second. Medians of {rounds} rounds of {seconds} s.
-Bold figures are median ratios to the baseline, with their range; higher is better. Client and server are in Python.
+`./run bench network`, on {machine}.
+Two hosts, with the task on the second. iperf3 sends one TCP stream. wrk keeps {connections} connections to HAProxy busy,
+or opens one for each request. Client and server have a core each. Medians of {rounds} alternating rounds of {seconds} s.
+Bold figures are median ratios to the baseline, with their range; higher is better.
 
 """
 
 
 def ratio(way: Way, kind: str, found: Values) -> str:
-    """How the way did beside its peer, round by round; more is better, also for round trips."""
+    """How the way did beside its peer, round by round."""
     if not way.peer:
         return ""
     pairs = zip(found[kind, way.name], found[kind, way.peer], strict=True)
-    ratios = sorted(theirs / ours if kind == "ping" else ours / theirs for ours, theirs in pairs)
+    ratios = sorted(ours / theirs for ours, theirs in pairs)
     return f" = **{statistics.median(ratios):.2f}** ({ratios[0]:.2f} to {ratios[-1]:.2f})"
 
 
-def render(ways: list[Way], found: Values) -> str:
+def render(ways: list[Way], found: Values, seconds: int) -> str:
     rounds = len(found["dns", ""])
     lines = ["| path | baseline | " + " | ".join(UNITS.values()) + " |", "|---|---|---|---|---|"]
     for way in ways:
@@ -142,14 +181,19 @@ def render(ways: list[Way], found: Values) -> str:
         lines.append(f"| {way.name} | {way.peer} | {' | '.join(cells)} |")
     answers = sorted(found["dns", ""])
     last = f"The DNS server returns {statistics.median(answers):,.0f} responses per second to one client ({answers[0]:,.0f} to {answers[-1]:,.0f})."
-    head = METHOD.format(cores=os.cpu_count(), seconds=SECONDS, rounds=rounds)
+    head = METHOD.format(machine=describe_machine(), connections=CONNECTIONS, seconds=seconds, rounds=rounds)
     return head + "\n".join(lines) + f"\n\n{last}\n"
 
 
 def main(arguments: list[str]) -> None:
     parser = argparse.ArgumentParser(prog="./run bench network", allow_abbrev=False)
-    parser.add_argument("--rounds", type=int, default=9, help="how often everything is measured (default 9)")
-    text = render(*measure(parser.parse_args(arguments).rounds))
+    parser.add_argument("--rounds", type=int, default=5, help="how often everything is measured (default 5)")
+    parser.add_argument("--seconds", type=int, default=2, help="of each measurement (default 2)")
+    options = parser.parse_args(arguments)
+    if min(options.rounds, options.seconds) < 1:
+        parser.error("--rounds and --seconds must be at least 1")
+    programs.download("iperf3", "haproxy", "wrk")
+    text = render(*measure(options.rounds, options.seconds), options.seconds)
     print(text)
     write_section(ROOT / "docs" / "benchmarks.md", BEGIN, text)
 

@@ -10,7 +10,7 @@ METHOD = """\
 # Benchmarks
 
 All hosts and clients share one machine, so compare ratios within a table. Sections were measured separately, on
-cores of different speeds. Where a section names no CPU model or engine version, they were not recorded.
+cores of different speeds.
 
 ## Three hosts
 

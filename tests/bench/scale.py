@@ -115,12 +115,12 @@ def format_row(label, first, second):
     return f"| {label} | {' | '.join(cells)} | {ratio} |"
 
 
-def describe_machine():
+def describe_machine(*, engine=True):
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
-    engine = run("dockerd", "--version").split()[2].rstrip(",")
+    docker = f", Docker Engine {run('dockerd', '--version').split()[2].rstrip(',')}" if engine else ""
     return (
         f"{os.cpu_count()} cores ({model[1] if model else platform.machine()}), Linux {platform.release()},\n"
-        f"swarm-agent {__version__}, Python {platform.python_version()}, Docker Engine {engine}"
+        f"swarm-agent {__version__}, Python {platform.python_version()}{docker}"
     )
 
 

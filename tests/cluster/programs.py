@@ -19,6 +19,7 @@ PACKAGES = {
     "haproxy": "haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1",
     "websockets": "python3-websockets",
     "wrk": "wrk libluajit-5.1-2",
+    "iperf3": "iperf3 libiperf0 libsctp1",
     "ufw": "ufw",
     "firewalld": "firewalld python3-firewall python3-nftables python3-cap-ng python3-dbus python3-gi "
     "gir1.2-glib-2.0 libgirepository-1.0-1 libglib2.0-0 libffi8 "
@@ -32,6 +33,13 @@ def require(name):
     if not root.exists():
         pytest.skip(f"needs {name}: run python -m tests.cluster.programs")
     return root
+
+
+def build_command(name, path):
+    """Return the command that runs an unpacked program with its libraries."""
+    root = require(name)
+    libraries = ":".join(map(str, root.glob("usr/lib/*-linux-gnu")))
+    return ["env", f"LD_LIBRARY_PATH={libraries}", f"{root}/{path}"]
 
 
 def _unpack(name, root):

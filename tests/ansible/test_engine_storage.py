@@ -55,12 +55,11 @@ def test_switch_of_storage_is_recognised(engine, applied, stated, switching):
     ],
 )
 def test_only_the_nftables_backend_needs_forwarding(stated, settings):
-    path = COLLECTION / "roles/swarm_engine/tasks/main.yml"
-    tasks = DataLoader().load_from_file(str(path), trusted_as_template=True)
-    (task,) = (task for task in tasks if "IP forwarding" in task["name"])
     templar = build_templar({"taken_up": None}, {}, stated)
-    assert all(map(templar.evaluate_conditional, task["when"])) == (settings is not None)
-    (file,) = templar.template(task["swarm.cluster.swarm_files"]["files"])
+    assert templar.evaluate_conditional(trust_as_template("swarm_engine_has_backend")) == (
+        settings is not None
+    )
+    file = templar.template(trust_as_template("{{ swarm_engine_forwarding_file }}"))
     assert file["state"] == ("file" if settings else "absent")
     assert file["content"].splitlines()[2:] == [
         f"ExecStartPre=/bin/sh -c 'echo 1 >/proc/sys/net/{setting}'" for setting in settings or ()

@@ -64,6 +64,34 @@ def test_drift_by_hand(swarm: Swarm, inventory: Path) -> None:
     wait_for("all tasks", lambda: sum(map(len, swarm.running(1, "echo").values())) == 8, timeout=60)
 
 
+SINGLE_FAULTS = (
+    {
+        "systemctl disable swarm-agent-net": "Start the network plugin and the agent",
+        "rm /usr/local/bin/swarmctl": UNITS,
+        "sed -i /^DOCKER_HOST=/d /etc/environment": "Configure DOCKER_HOST",
+        "rm -r /etc/docker/certs.d": "Configure daemon.json and registry certificates",
+    },
+    {
+        "systemctl disable docker": "Start the engine",
+        "chmod 644 /etc/swarm-agent/agent.toml": UNITS,
+        "rm /opt/swarm-agent/current": "Install the program",
+    },
+)
+
+
+@pytest.mark.parametrize("faults", SINGLE_FAULTS)
+def test_single_fault_is_repaired(swarm: Swarm, inventory: Path, faults: dict[str, str]) -> None:
+    """One on each host, because any other difference would make it run the roles."""
+    for number, command in enumerate(faults, 1):
+        swarm.hosts.ssh(number, command)
+    repaired = play(inventory)
+    expected = {(task, swarm.hosts.name(number)) for number, task in enumerate(faults.values(), 1)}
+    assert (repaired.code, repaired.changed) == (0, expected), repaired.said
+    again = play(inventory)
+    assert (again.code, again.changed) == (0, set()), again.said
+    assert UNITS not in again.said, "a host without drift has run the roles"
+
+
 @pytest.mark.parametrize("stopped", [(1,), (1, 2, 3)])
 def test_managers_that_stop_between_two_tasks(
     swarm: Swarm, inventory: Path, stopped: tuple[int, ...]

@@ -14,35 +14,93 @@
       # A playbook that has run roles before this one has checked them, and the roles have set variables of their own since.
       when: not cluster_checked | default(false)
 
+# Each task costs a process for each host, even if it is skipped. So hosts that need no change leave a play early.
 - name: Install the engine and the agent on all hosts
   hosts: managers:workers
   gather_facts: false
+  vars:
+    cluster_installed: "{{ swarm_agent_drift.differences | default(none) == [] }}"
   pre_tasks:
     - name: Run preflight checks
-      ansible.builtin.include_role:
+      ansible.builtin.import_role:
         name: swarm.cluster.swarm_agent
         tasks_from: check.yml
 
     - name: Check the ports between the hosts
-      ansible.builtin.include_role:
+      ansible.builtin.import_role:
         name: swarm.cluster.swarm_agent
         tasks_from: ports.yml
 
+    - name: Look for an unfinished upgrade
+      ansible.builtin.set_fact:
+        cluster_unfinished: >-
+          {{ ansible_play_hosts | map('extract', hostvars)
+             | map(attribute='ansible_facts.cluster_host.unfinished_upgrade') is any }}
+      run_once: true
+
     - name: Migrate an earlier state format
-      ansible.builtin.import_tasks: tasks/check_format.yml
+      ansible.builtin.include_tasks: tasks/check_format.yml
+      when: cluster_unfinished
+
+    - name: Get the nodes
+      ansible.builtin.import_role:
+        name: swarm.cluster.swarm_manager
+        tasks_from: nodes.yml
+        public: true
+
+    - name: Look for drift
+      ansible.builtin.import_role:
+        name: swarm.cluster.swarm_agent
+        tasks_from: drift.yml
+
+    - name: Check the optional features of hosts without drift
+      ansible.builtin.include_tasks: tasks/extras.yml
+      when:
+        - cluster_installed
+        - swarm_engine_check_repository or swarm_agent_extras.values() is any
+
+    - name: Skip the roles on hosts without drift
+      ansible.builtin.meta: end_host
+      when:
+        - cluster_installed
+        - not swarm_engine_source.pending | default(false)
   roles:
     - role: swarm.cluster.swarm_engine
     - role: swarm.cluster.swarm_agent
 
+# All managers or none, because the role's tasks depend on which host is the first.
 - name: Configure managers
   hosts: managers
   gather_facts: false
+  vars:
+    cluster_drifts: "{{ ansible_play_hosts | map('extract', hostvars) | map(attribute='swarm_agent_drift', default={}) }}"
+    cluster_configured: >-
+      {{ cluster_drifts | map(attribute='node_as_desired', default=false) is all
+         and cluster_drifts | selectattr('differences') | length == 0 }}
+  pre_tasks:
+    - name: Declare the settings of a swarm without drift
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_manager
+        tasks_from: settings.yml
+      when:
+        - swarm_manager_has_settings
+        - cluster_configured
+
+    - name: Skip the role if no manager has drift
+      ansible.builtin.meta: end_play
+      when: cluster_configured
   roles:
     - role: swarm.cluster.swarm_manager
 
 - name: Configure workers
   hosts: workers
   gather_facts: false
+  pre_tasks:
+    - name: Skip the role on workers without drift
+      ansible.builtin.meta: end_host
+      when:
+        - swarm_agent_drift.node_as_desired | default(false)
+        - swarm_agent_drift.differences == []
   roles:
     - role: swarm.cluster.swarm_worker
 
@@ -52,6 +110,10 @@
   gather_facts: false
   serial: 1
   tasks:
+    - name: Skip hosts that have passed
+      ansible.builtin.meta: end_host
+      when: ansible_facts.cluster_host.smoke_test.passed
+
     - name: Run the smoke test
       ansible.builtin.import_tasks: tasks/smoke_test.yml
 

@@ -16,6 +16,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _client
 SOCKET = "/run/swarm-agent/docker.sock"
 STATE = Path("/var/lib/swarm-agent")
 MIGRATION = "migration"  # a directory in STATE, while a migration is unfinished
+SAVED_HEARTBEAT = "swarm-agent-saved-heartbeat"  # a label of the swarm, so that any later run finds it
 CHECK_TIMEOUT_S = 300
 STANDBY_TIMEOUT_S = 30
 _FIRST_LEVEL_WITH_CHECK = 4
@@ -41,6 +42,18 @@ def read_membership() -> dict[str, Any]:
 
 def has_format_1() -> bool:
     return "front_door_port" in read_membership()
+
+
+def needs_migration() -> bool:
+    return has_format_1() or (bool(read_membership()) and (STATE / MIGRATION).exists())
+
+
+def is_heartbeat_held(agent: Any) -> bool:
+    """Whether this host is a manager, and an interrupted run has left the heartbeat period lengthened."""
+    with contextlib.suppress(_client.ApiError):
+        if read_membership().get("role") == "manager":
+            return SAVED_HEARTBEAT in agent.get("/swarm")["Spec"]["Labels"]
+    return False
 
 
 def fetch_unlock_key(agent: Any) -> str:

@@ -79,36 +79,7 @@ import shutil
 import tempfile
 
 from ansible.module_utils.basic import AnsibleModule
-
-
-def read(path):
-    """The contents of a regular file; None for anything else."""
-    if not os.path.isfile(path):
-        return None
-    with open(path, encoding="utf-8", errors="replace") as file:
-        return file.read()
-
-
-def difference(item):
-    """(before, after) as text, or None if all is as it should be."""
-    path, state = item["path"], item["state"]
-    link = os.readlink(path) if os.path.islink(path) else None
-    if state == "not_empty":
-        empty = link is None and os.path.isdir(path) and not os.listdir(path)
-        return ("%s is there, empty\n" % path, "") if empty else None
-    if state == "absent":
-        return ("%s is there\n" % path, "") if os.path.lexists(path) else None
-    if state == "link":
-        now = "link to %s\n" % link if link is not None else (read(path) or "")
-        return None if link == item["target"] else (now, "link to %s\n" % item["target"])
-    now = None if link is not None else read(path)
-    mode = os.stat(path).st_mode & 0o7777 if now is not None else None
-    wanted = int(item["mode"], 8)
-    if now == item["content"] and mode == wanted:
-        return None
-    if now == item["content"]:
-        return ("mode %04o\n" % mode, "mode %04o\n" % wanted)
-    return (now or "", item["content"])
+from ansible_collections.swarm.cluster.plugins.module_utils import _files
 
 
 def put(item):
@@ -141,28 +112,11 @@ def put(item):
 
 
 def main():
-    module = AnsibleModule(
-        argument_spec={
-            "files": {
-                "type": "list",
-                "elements": "dict",
-                "required": True,
-                "options": {
-                    "path": {"type": "path", "required": True},
-                    "state": {"type": "str", "choices": ["file", "link", "absent", "not_empty"], "default": "file"},
-                    "content": {"type": "str"},
-                    "target": {"type": "path"},
-                    "mode": {"type": "str", "default": "0644"},
-                },
-                "required_if": [("state", "file", ("content",)), ("state", "link", ("target",))],
-            }
-        },
-        supports_check_mode=True,
-    )
+    module = AnsibleModule(argument_spec={"files": dict(_files.ARGUMENT, required=True)}, supports_check_mode=True)
     changed, diffs = [], []
     try:
         for item in module.params["files"]:
-            found = difference(item)
+            found = _files.compare(item)
             if found is None:
                 continue
             changed.append(item["path"])

@@ -125,7 +125,7 @@ import time
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _confinement, _haproxy, _platforms, _ports, _process, _python
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _confinement, _haproxy, _platforms, _ports, _process, _python, _upgrade
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, about_engine
 
 # Each command is tried in a temporary network namespace of its own.
@@ -450,6 +450,7 @@ def main():
         "daemon_json": settings,
         "swarm": membership(_client.Client.of(module), 0.0 if module.check_mode or "member" not in params["checks"] else 20.0),
         "stored": read_stored_membership(),
+        "unfinished_upgrade": "agent" in params["checks"] and (_upgrade.needs_migration() or _upgrade.is_heartbeat_held(_upgrade.connect())),
         "ssh_accounts": list_ssh_accounts(),
         "time": time.time(),
     }

@@ -93,7 +93,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _client, _las
 AGENT = "swarm-agent.service"
 NETWORK = "swarm-agent-net.service"
 HEARTBEAT_NS = 300 * 10**9  # no node is marked down while the agents restart
-SAVED_HEARTBEAT = "swarm-agent-saved-heartbeat"  # a label of the swarm, so that any later run finds it
 STATE_FILES = ("raft", "certificates", "keys.json", "membership.json")
 # Format 1 does not know these tables, and would leave them outdated.
 LATER_TABLES = ("ip6 swarm", "inet swarm_guard")
@@ -140,16 +139,15 @@ class Migration:
         membership = _upgrade.read_membership()
         host = {
             "format_1": _upgrade.has_format_1(),
-            "needed": _upgrade.has_format_1() or (bool(membership) and self.directory.exists()),
+            "needed": _upgrade.needs_migration(),
             "manager": membership.get("role") == "manager",
             "node_id": membership.get("node_id", ""),
             "nodes": [],
-            "held": False,
+            "held": _upgrade.is_heartbeat_held(self.agent),
         }
-        if host["manager"]:
+        if host["manager"] and host["needed"]:
             with contextlib.suppress(_client.ApiError):
-                host["held"] = SAVED_HEARTBEAT in self.agent.get("/swarm")["Spec"]["Labels"]
-                host["nodes"] = self.agent.get("/nodes") if host["needed"] else []
+                host["nodes"] = self.agent.get("/nodes")
         return {"host": host}
 
     def prepare(self) -> None:
@@ -166,7 +164,7 @@ class Migration:
         swarm = self.agent.get("/swarm")
         period = swarm["Spec"]["Dispatcher"]["HeartbeatPeriod"]
         if period < HEARTBEAT_NS:
-            swarm["Spec"]["Labels"][SAVED_HEARTBEAT] = str(period)
+            swarm["Spec"]["Labels"][_upgrade.SAVED_HEARTBEAT] = str(period)
             swarm["Spec"]["Dispatcher"]["HeartbeatPeriod"] = HEARTBEAT_NS
             self._update(swarm)
         return {"unlock_key": _upgrade.fetch_unlock_key(self.agent)}
@@ -176,7 +174,7 @@ class Migration:
             return  # its open sessions would keep the long period, and every node would be marked down
         self.agent.patience = _last_good.RETURN_S
         swarm = self.agent.get("/swarm")
-        if period := swarm["Spec"]["Labels"].pop(SAVED_HEARTBEAT, None):
+        if period := swarm["Spec"]["Labels"].pop(_upgrade.SAVED_HEARTBEAT, None):
             if swarm["Spec"]["Dispatcher"]["HeartbeatPeriod"] == HEARTBEAT_NS:  # else a user has set it since
                 swarm["Spec"]["Dispatcher"]["HeartbeatPeriod"] = int(period)
             self._update(swarm)

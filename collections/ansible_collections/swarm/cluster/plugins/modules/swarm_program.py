@@ -107,7 +107,6 @@ wanted:
 """
 
 import configparser
-import hashlib
 import os
 import platform
 import shutil
@@ -118,6 +117,7 @@ from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _last_good, _platforms, _python, _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils._versions import find_current, is_installed, name_version
 
 LAUNCHER = """#!{python}
 from {module} import {attribute}
@@ -173,15 +173,6 @@ def launchers(entry_points, environment):
         os.chmod(path, 0o755)
 
 
-def name_version(source: str, python: _python.AgentPython, portable_digest: str) -> str:
-    """The directory's name. It differs between interpreters, so that choosing another one installs the agent again."""
-    if not python.path:
-        source += "." + portable_digest
-    elif not _python.is_packaged(python):
-        source += "." + hashlib.sha256(python.path.encode()).hexdigest()[:8]
-    return "%s-%s" % (source, python.tag)
-
-
 def install(archive, directory, wanted, chosen, python_archive):
     final = os.path.join(directory, wanted)
     shutil.rmtree(final, ignore_errors=True)
@@ -215,19 +206,6 @@ def prune(directory, current, keep):
     old = sorted((v for v in versions if v not in (current, "current")), key=lambda v: (v == last_good, os.stat(os.path.join(directory, v)).st_mtime))
     for version in old[: max(0, len(old) - max(1, keep - 1))]:
         shutil.rmtree(os.path.join(directory, version))
-
-
-def is_installed(directory: str, version: str) -> bool:
-    complete = os.path.isfile(os.path.join(directory, version, ".complete"))
-    return complete and _last_good.is_loadable(directory, version)
-
-
-def present(directory):
-    try:
-        current = os.readlink(os.path.join(directory, "current"))
-    except OSError:
-        return ""
-    return current if is_installed(directory, current) else ""
 
 
 def prepare_switch(module, directory, wanted):
@@ -282,7 +260,7 @@ def main():
         module.fail_json(msg="the agent needs the package %s: install it, or set swarm_agent_python to portable" % python.package)
     if wanted:
         wanted = name_version(wanted, python, module.params["python_digest"])
-    before = present(directory)
+    before = find_current(directory)
     result = {
         "changed": bool(wanted) and before != wanted,
         "version": before,

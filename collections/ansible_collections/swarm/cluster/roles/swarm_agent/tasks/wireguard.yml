@@ -1,6 +1,5 @@
 ---
 - name: Install wireguard-go if available
-  when: "'wireguard-go' in ansible_facts.cluster_host.missing"
   block:
     - name: Install wireguard-go
       swarm.cluster.swarm_packages:

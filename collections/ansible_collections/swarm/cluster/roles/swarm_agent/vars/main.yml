@@ -126,20 +126,86 @@ swarm_agent_own_files:
   - /etc/swarm-agent/agent.toml
   - /etc/systemd/system/swarm-agent.service
   - /etc/systemd/system/swarm-agent-net.service
-# Units whose process does not run with the program, unit file and configuration that are there now, whoever changed them. So a run that
+swarm_agent_files:
+  - path: /etc/swarm-agent/agent.toml
+    content: "{{ swarm_agent_toml }}"
+    mode: "0600"
+  # Without the operator's CA, only identities can connect.
+  - path: /etc/swarm-agent/api
+    state: "{{ 'absent' if swarm_agent_api_addr and not swarm_agent_api_certificates else 'not_empty' }}"
+  - path: /etc/systemd/system/swarm-agent.service
+    content: "{{ lookup('ansible.builtin.template', 'swarm-agent.service.j2', template_vars=swarm_agent_marks.agent) }}"
+  - path: /etc/systemd/system/swarm-agent-net.service
+    content: "{{ lookup('ansible.builtin.template', 'swarm-agent-net.service.j2', template_vars=swarm_agent_marks.net) }}"
+  - path: /etc/systemd/system/swarm-agent-wireguard.service
+    state: "{{ 'file' if swarm_agent_wireguard_go else 'absent' }}"
+    content: "{{ lookup('ansible.builtin.template', 'swarm-agent-wireguard.service.j2') }}"
+  # With the systemd cgroup driver, each container is a unit. Units stop in the reverse of this order.
+  - path: /etc/systemd/system/docker-.scope.d/swarm-agent.conf
+    content: |
+      # Written by the role swarm.cluster.swarm_agent. At a shutdown, the agent stops its tasks first.
+      [Unit]
+      Before=swarm-agent.service
+  # needrestart exempts the engine, too. Otherwise a library upgrade may restart all managers at once.
+  - path: /etc/needrestart/conf.d/swarm-agent.conf
+    content: |
+      # Written by the role swarm.cluster.swarm_agent.
+      $nrconf{override_rc}{qr(^swarm-agent)} = 0;
+  - path: /usr/local/bin/swarmctl
+    state: link
+    target: "{{ swarm_agent_directory }}/current/bin/swarmctl"
+  # A docker context is a file whose name is a digest of the context's name. The second one is for use while the agent is down.
+  - path: "/root/.docker/contexts/meta/{{ 'swarm' | ansible.builtin.hash('sha256') }}/meta.json"
+    state: "{{ 'absent' if swarm_agent_socket == 'own' else 'file' }}"
+    content: "{{ lookup('ansible.builtin.template', 'context.json.j2', template_vars=swarm_agent_contexts.swarm) }}"
+  - path: "/root/.docker/contexts/meta/{{ 'engine' | ansible.builtin.hash('sha256') }}/meta.json"
+    state: "{{ 'absent' if swarm_agent_socket == 'own' else 'file' }}"
+    content: "{{ lookup('ansible.builtin.template', 'context.json.j2', template_vars=swarm_agent_contexts.engine) }}"
+  # Where docker.socket listens, and the link at its usual path after a reboot.
+  - path: /etc/systemd/system/docker.socket.d/swarm-agent.conf
+    state: "{{ 'file' if swarm_agent_socket == 'replace' else 'absent' }}"
+    content: "{{ lookup('ansible.builtin.template', 'docker.socket.conf.j2') }}"
+  - path: /etc/tmpfiles.d/swarm-agent.conf
+    state: "{{ 'file' if swarm_agent_socket == 'replace' else 'absent' }}"
+    content: "{{ lookup('ansible.builtin.template', 'tmpfiles.conf.j2') }}"
+# The task files of optional features, and whether this host needs them.
+swarm_agent_extras:
+  api_certificates: "{{ swarm_agent_api_addr != '' and swarm_agent_api_certificates != '' }}"
+  ssh_account: "{{ swarm_agent_ssh_account != '' or ansible_facts.cluster_host.ssh_accounts | length > 0 }}"
+  wireguard: "{{ swarm_agent_wireguard_go and 'wireguard-go' in ansible_facts.cluster_host.missing }}"
+  volumes: "{{ swarm_agent_volumes | bool }}"
+  selinux: "{{ swarm_agent_selinux }}"
+# Units whose process does not run with the desired unit file and configuration, whoever changed them. So a run that
 # was interrupted between writing and restarting is continued.
-swarm_agent_stale: >-
+swarm_agent_reconfigured: >-
   {%- set found = [] -%}
   {%- for name, mark in [('swarm-agent-net.service', swarm_agent_marks.net.mark), ('swarm-agent.service', swarm_agent_marks.agent.mark)] -%}
   {%- set unit = ansible_facts.cluster_host.units[name] -%}
   {%- if unit.process and (
-      unit.reload or ('/etc/systemd/system/' ~ name) in swarm_agent_written.paths
-      or unit.process.version != swarm_agent_program.wanted or unit.process.unit != mark
+      unit.reload or unit.process.unit != mark
       or (name == 'swarm-agent.service' and unit.process.configuration != swarm_agent_toml | ansible.builtin.hash('sha256'))) -%}
   {%- set _ = found.append(name) -%}
   {%- endif -%}
   {%- endfor -%}
   {{ found }}
+# The same units, and those whose file was just written or whose process runs another version.
+swarm_agent_stale: >-
+  {%- set found, reconfigured = [], swarm_agent_reconfigured -%}
+  {%- for name in ['swarm-agent-net.service', 'swarm-agent.service'] -%}
+  {%- set process = ansible_facts.cluster_host.units[name].process -%}
+  {%- if process and (name in reconfigured or ('/etc/systemd/system/' ~ name) in swarm_agent_written.paths
+                      or process.version != swarm_agent_program.wanted) -%}
+  {%- set _ = found.append(name) -%}
+  {%- endif -%}
+  {%- endfor -%}
+  {{ found }}
+# The role's work that the facts show, for drift.yml.
+swarm_agent_due:
+  a restart of the agent: "{{ swarm_agent_reconfigured | length > 0 }}"
+  the agent's Python: "{{ ansible_facts.cluster_host.agent_python.package != '' }}"
+  the engine's socket: "{{ swarm_agent_engine != ansible_facts.cluster_host.engine.socket }}"
+  an unfinished upgrade: "{{ ansible_facts.cluster_host.unfinished_upgrade }}"
+swarm_agent_has_place: "{{ swarm_agent_socket == 'replace' or ansible_facts.cluster_host.engine.aside }}"
 # With replace, a link to the agent's socket at the engine's usual path. Otherwise, nothing is left at the path that replace moves the
 # engine's socket to.
 swarm_agent_place: >-

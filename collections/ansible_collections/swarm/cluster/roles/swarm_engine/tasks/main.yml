@@ -23,21 +23,8 @@
 # Not for the iptables backend, which drops forwarded packets by default only if it has turned forwarding on itself.
 - name: Turn on IP forwarding before the engine starts
   swarm.cluster.swarm_files:
-    files:
-      - path: /etc/systemd/system/docker.service.d/swarm-agent.conf
-        state: "{{ 'file' if swarm_engine_forwarding else 'absent' }}"
-        content: |
-          # Written by the role swarm.cluster.swarm_engine.
-          [Service]
-          {% for setting in swarm_engine_forwarding %}
-          ExecStartPre=/bin/sh -c 'echo 1 >/proc/sys/net/{{ setting }}'
-          {% endfor %}
-  when:
-    - not swarm_engine_guest | bool
-    - >-
-      'firewall-backend' in swarm_engine_merged
-      or 'firewall-backend' in ansible_facts.cluster_host.daemon_json.settings
-      or 'firewall-backend' in swarm_engine_differing
+    files: ["{{ swarm_engine_forwarding_file }}"]
+  when: swarm_engine_has_backend
 
 - name: Install required packages
   swarm.cluster.swarm_packages:

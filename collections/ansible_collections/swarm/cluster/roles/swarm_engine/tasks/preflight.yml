@@ -43,9 +43,7 @@
       WARNING: {{ inventory_hostname }} uses the containerd image store, whose images and container layers
       stay in containerd's root (/var/lib/containerd) although data-root is set. To move them, set root in
       /etc/containerd/config.toml
-  when:
-    - ansible_facts.cluster_host.engine.containerd_store | default(false)
-    - swarm_engine_merged['data-root'] | default('/var/lib/docker') != '/var/lib/docker'
+  when: swarm_engine_store_is_elsewhere
 
 - name: Refuse to switch the image store under running containers
   ansible.builtin.fail:

@@ -106,3 +106,28 @@ swarm_engine_switching: >-
 swarm_engine_forwarding: >-
   {{ [] if swarm_engine_merged['firewall-backend'] | default('') != 'nftables' or swarm_engine_merged['ip-forward'] | default(true) is false
      else ['ipv4/ip_forward'] + (['ipv6/conf/all/forwarding'] if swarm_engine_merged.ipv6 | default(false) else []) }}
+swarm_engine_forwarding_file:
+  path: /etc/systemd/system/docker.service.d/swarm-agent.conf
+  state: "{{ 'file' if swarm_engine_forwarding else 'absent' }}"
+  content: |
+    # Written by the role swarm.cluster.swarm_engine.
+    [Service]
+    {% for setting in swarm_engine_forwarding %}
+    ExecStartPre=/bin/sh -c 'echo 1 >/proc/sys/net/{{ setting }}'
+    {% endfor %}
+# Whether a firewall backend is set, or was set until now.
+swarm_engine_has_backend: >-
+  {{ not swarm_engine_guest | bool
+     and ('firewall-backend' in swarm_engine_merged
+          or 'firewall-backend' in ansible_facts.cluster_host.daemon_json.settings
+          or 'firewall-backend' in swarm_engine_differing) }}
+swarm_engine_store_is_elsewhere: >-
+  {{ ansible_facts.cluster_host.engine.containerd_store | default(false)
+     and swarm_engine_merged['data-root'] | default('/var/lib/docker') != '/var/lib/docker' }}
+# The role's work and warnings that the facts show, for swarm_agent's drift.yml.
+swarm_engine_due:
+  the engine's applied settings: "{{ swarm_engine_reload or swarm_engine_restart }}"
+  the engine's packages: "{{ swarm_engine_upgrade | bool or ansible_facts.cluster_host.missing_recommends | length > 0 }}"
+  the engine's metrics port: "{{ ansible_facts.cluster_host.metrics.blocks_engine }}"
+  the containerd store: "{{ swarm_engine_store_is_elsewhere }}"
+  guest mode: "{{ swarm_engine_guest | bool }}"

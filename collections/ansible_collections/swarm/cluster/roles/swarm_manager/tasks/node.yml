@@ -8,12 +8,7 @@
     availability: "{{ swarm_node_availability | default(omit) }}"
     labels: "{{ swarm_node_labels | default(omit) }}"
     labels_mode: replace
-    # Without them, tasks that wait for this node would start on empty volumes elsewhere.
-    keep_labels:
-      - swarm-agent.before-maintenance
-      - swarm-agent.maintenance
-      - swarm-agent.docker-node-id
-      - swarm-agent.proxy  # follows the group swarm_proxies
+    keep_labels: "{{ swarm_manager_kept_labels }}"
   delegate_to: "{{ swarm_manager_seed or inventory_hostname }}"
   # Roles of managers change one at a time, because each change affects the majority.
   throttle: "{{ (swarm_manager_role == 'manager') | ternary(1, 0) }}"

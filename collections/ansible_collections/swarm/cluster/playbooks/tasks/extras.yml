@@ -1,0 +1,12 @@
+---
+# The parts of the roles that drift.yml does not cover. They compare the host themselves.
+- name: Set up Docker's package repository
+  ansible.builtin.include_role:
+    name: swarm.cluster.swarm_engine
+    tasks_from: repository.yml
+  when: swarm_engine_check_repository
+
+- name: Set up the agent's optional features
+  ansible.builtin.include_role:
+    name: swarm.cluster.swarm_agent
+    tasks_from: extras.yml

@@ -1,0 +1,45 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection: compare files and links with their desired state."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Any
+
+ARGUMENT = {
+    "type": "list",
+    "elements": "dict",
+    "options": {
+        "path": {"type": "path", "required": True},
+        "state": {"type": "str", "choices": ["file", "link", "absent", "not_empty"], "default": "file"},
+        "content": {"type": "str"},
+        "target": {"type": "path"},
+        "mode": {"type": "str", "default": "0644"},
+    },
+    "required_if": [("state", "file", ("content",)), ("state", "link", ("target",))],
+}
+
+
+def read(path: Path) -> str | None:
+    """Return the contents of a regular file, or None for anything else."""
+    return path.read_text(encoding="utf-8", errors="replace") if path.is_file() else None
+
+
+def compare(item: dict[str, Any]) -> tuple[str, str] | None:
+    """Return the present and the desired state as text, or None if they are the same."""
+    path, state = Path(item["path"]), item["state"]
+    link = os.readlink(path) if path.is_symlink() else None  # noqa: PTH115 - Path would normalise it
+    if state == "not_empty":
+        empty = link is None and path.is_dir() and not any(path.iterdir())
+        return (f"{path} is there, empty\n", "") if empty else None
+    if state == "absent":
+        return (f"{path} is there\n", "") if os.path.lexists(path) else None
+    if state == "link":
+        shown = f"link to {link}\n" if link is not None else (read(path) or "")
+        return None if link == item["target"] else (shown, f"link to {item['target']}\n")
+    content = None if link is not None else read(path)
+    if content != item["content"]:
+        return (content or "", item["content"])
+    mode, desired = path.stat().st_mode & 0o7777, int(item["mode"], 8)
+    return None if mode == desired else (f"mode {mode:04o}\n", f"mode {desired:04o}\n")

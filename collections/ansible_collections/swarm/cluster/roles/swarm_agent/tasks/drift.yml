@@ -1,0 +1,33 @@
+---
+# For site.yml, after check.yml and swarm_manager's nodes.yml: finds out in one call whether the roles have work
+# on this host. A new task in one of them needs a comparison here, or belongs into extras.yml.
+- name: Compare the host with the inventory
+  swarm.cluster.swarm_drift_info:
+    known: "{{ (swarm_engine_due | combine(swarm_agent_due)) | dict2items | selectattr('value') | map(attribute='key') }}"
+    commands: "{{ swarm_engine_required }}"
+    units: >-
+      {{ ([] if swarm_engine_guest | bool else ['docker.service'])
+         + (['swarm-agent-wireguard.service'] if swarm_agent_wireguard_go else []) }}
+    files: >-
+      {{ swarm_agent_files + ([swarm_agent_place] if swarm_agent_has_place else [])
+         + ([swarm_engine_forwarding_file] if swarm_engine_has_backend else []) }}
+    engine_settings: "{{ swarm_engine_wanted }}"
+    engine_certificates: "{{ swarm_engine_certificates }}"
+    environment_line: DOCKER_HOST=unix://{{ swarm_agent_api }}
+    environment_line_present: "{{ swarm_agent_socket == 'context' }}"
+    source: "{{ swarm_agent_found }}"
+    python: "{{ swarm_agent_python }}"
+    directory: "{{ swarm_agent_directory }}"
+    own_files: "{{ swarm_agent_own_files }}"
+    node:
+      record: "{{ swarm_manager_nodes[ansible_facts.cluster_host.swarm.node_id] | default({}) }}"
+      role: "{{ 'manager' if 'managers' in group_names else 'worker' }}"
+      availability: "{{ swarm_node_availability | default(omit) }}"
+      labels: "{{ swarm_node_labels | default(omit) }}"
+      keep_labels: "{{ swarm_manager_kept_labels }}"
+  register: swarm_agent_drift
+  when:
+    - ansible_facts.cluster_host.swarm.state == 'active'
+    - ansible_facts.cluster_host.engine.answers
+    # Ansible's private_role_vars hides the other role's variables.
+    - swarm_engine_required is defined

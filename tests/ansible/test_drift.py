@@ -1,0 +1,154 @@
+"""The comparison that lets a host skip the roles misses nothing that they would change."""
+
+import json
+import random
+import re
+
+import pytest
+import yaml
+from ansible_collections.swarm.cluster.plugins.module_utils import _drift
+from ansible_collections.swarm.cluster.plugins.modules.swarm_engine_settings import SettingsModule
+
+from tests.ansible.test_playbooks import COLLECTION, tasks
+
+LINE = "DOCKER_HOST=unix:///run/swarm-agent/docker.sock"
+KEPT = "swarm-agent.proxy"
+# The tasks that a host without drift skips, and what makes it run them.
+COVERED = {
+    "swarm_engine/tasks/main.yml": {
+        "Preflight": "check.yml, commands, and the containerd store in swarm_engine_due",
+        "Set up Docker's package repository": "extras.yml",
+        "Free the engine's metrics port": "swarm_engine_due",
+        "Configure daemon.json and registry certificates": "engine_settings, engine_certificates",
+        "Turn on IP forwarding before the engine starts": "files",
+        "Install required packages": "commands, swarm_engine_due",
+        "Show that the pinned release is not installed yet": "site.yml",
+        "Show which recommended packages are missing": "swarm_engine_due",
+        "Reload the engine": "swarm_engine_due",
+        "Silence notifications": "swarm_engine_due",
+        "Restart the engine": "swarm_engine_due",
+        "End the silence of notifications": "swarm_engine_due",
+        "Start the engine": "units",
+        "Show settings deferred in guest mode": "swarm_engine_due",
+    },
+    "swarm_agent/tasks/main.yml": {
+        "Run preflight checks": "check.yml",
+        "Install the agent": "below",
+        "Start stopped services": "units, own_files",
+        "Restart outdated services": "swarm_agent_due, source, files",
+        "Start the remaining services": "units",
+    },
+    "swarm_agent/tasks/install.yml": {
+        "Install the agent's Python": "swarm_agent_due",
+        "Install the program": "source",
+        "Set up optional features": "extras.yml",
+        "Write the configuration and unit files": "files",
+        "Configure DOCKER_HOST": "environment_line",
+        "Move the engine's socket": "swarm_agent_due",
+        "Update the Docker socket link": "files",
+    },
+    "swarm_manager/tasks/main.yml": dict.fromkeys(
+        (
+            *("Preflight", "Find the swarm", "Fail if a swarm may already exist", "Create a swarm"),
+            *("Find the new swarm", "Join the swarm", "Configure the node", "Record the host as a manager"),
+        ),
+        "node",
+    )
+    | {"Declare the swarm's settings": "site.yml"},
+    "swarm_worker/tasks/main.yml": dict.fromkeys(
+        (
+            *("Preflight", "Find the swarm", "Check that there is a swarm to join"),
+            *("Join the swarm", "Configure the node"),
+        ),
+        "node",
+    ),
+}
+
+
+class Module:
+    def __init__(self, params, *, check):
+        self.params, self.check_mode, self.warnings = params, check, []
+        self.warn = self.warnings.append
+
+
+@pytest.mark.parametrize("path", COVERED)
+def test_each_task_has_a_comparison(path):
+    """A new task needs one in swarm_agent's drift.yml, or it would never run on existing hosts."""
+    names = [task["name"] for task in tasks(yaml.safe_load((COLLECTION / "roles" / path).read_text()))]
+    assert names == list(COVERED[path])
+
+
+def test_each_declared_setting_runs_its_task():
+    role = COLLECTION / "roles/swarm_manager"
+    conditions = [task["when"] for task in yaml.safe_load((role / "tasks/settings.yml").read_text())]
+    guard = yaml.safe_load((role / "vars/main.yml").read_text())["swarm_manager_has_settings"]
+    used = set(re.findall(r"swarm_\w+", str(conditions))) - {"swarm_manager_seed"}
+    assert used == set(re.findall(r"swarm_\w+", guard))
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_engine_differs_exactly_if_its_module_would_act(tmp_path, seed):
+    rng, directory, record = random.Random(seed), tmp_path / "docker", tmp_path / "record.json"
+    directory.mkdir()
+
+    def draw():
+        return {key: rng.randrange(2) for key in ("debug", "mtu", "data-root") if rng.random() < 0.6}
+
+    def run(*, check):
+        paths = {"directory": str(directory), "record": str(record)}
+        options = {"settings": settings, "certificates": certificates, "state": "present", "purge": True}
+        module = Module({**options, **paths, "keep": []}, check=check)
+        return SettingsModule(module).run()["changed"] or bool(module.warnings)
+
+    for _ in range(15):
+        settings = draw()
+        certificates = [{"name": name, "content": rng.choice("xy")} for name in "ab" if rng.random() < 0.5]
+        assert _drift.compare_engine(settings, certificates, directory, record) or not run(check=True)
+        run(check=False)
+        assert bool(_drift.compare_engine(settings, certificates, directory, record)) == run(check=True)
+        if rng.random() < 0.5:
+            (directory / "daemon.json").write_text(json.dumps(draw()))
+            assert _drift.compare_engine(settings, certificates, directory, record) or not run(check=True)
+
+
+@pytest.mark.parametrize(
+    ("content", "mode", "present", "differs"),
+    [
+        (None, 0, False, False),
+        (None, 0, True, True),
+        (f"A=b\n{LINE}\n", 0o644, True, False),
+        (f"A=b\n{LINE}", 0o644, False, True),
+        (f"# {LINE}\n", 0o644, True, True),
+        ("", 0o666, False, True),
+    ],
+)
+def test_environment_is_compared(tmp_path, content, mode, present, differs):
+    path = tmp_path / "environment"
+    if content is not None:
+        path.write_text(content)
+        path.chmod(mode)
+    assert bool(_drift.compare_environment(LINE, present=present, path=path)) == differs
+
+
+@pytest.mark.parametrize(
+    ("spec", "desired", "same"),
+    [
+        ({}, {}, True),
+        ({"Availability": "drain", "Labels": {"a": "1"}}, {}, True),
+        ({}, {"role": "manager"}, False),
+        ({"Role": "manager"}, {"role": "manager"}, False),  # its promotion is unfinished
+        ({}, {"availability": "active"}, True),
+        ({}, {"availability": "pause"}, False),
+        ({"Availability": "drain"}, {"availability": "drain"}, False),
+        ({"Labels": {"a": "1", KEPT: "true"}}, {"labels": {"a": 1}}, True),
+        ({"Labels": {"a": "1", "b": ""}}, {"labels": {"a": 1}}, False),
+        ({"Labels": {KEPT: "true"}}, {"labels": {KEPT: "false"}}, False),
+        ({"Labels": {"a": "True"}}, {"labels": {"a": True}}, False),
+        ({}, {"record": {}}, False),
+        ({}, {"record": {"Status": {"State": "down"}}}, False),
+    ],
+)
+def test_node_is_compared(spec, desired, same):
+    record = {"Status": {"State": "ready"}, "Spec": {"Role": "worker", "Availability": "active", **spec}}
+    usual = {"record": record, "role": "worker", "availability": None, "labels": None, "keep_labels": [KEPT]}
+    assert _drift.is_node_as_desired(usual | desired) == same

@@ -70,7 +70,7 @@ def build_disk(kind: MachineKind, files: Mapping[str, str], directory: Path) -> 
         if kind.kernel_suite:
             _replace_kernel(root, kind.kernel_suite)
         _unpack_agent(root)
-        if kind.architecture == "arm64":
+        if kind.slow_agent:
             _adapt_unit(root)
         if kind.selinux:
             _label(root)

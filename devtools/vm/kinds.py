@@ -17,8 +17,10 @@ class MachineKind:
     suite: str
     extra_packages: str
     architecture: str = "amd64"
+    cpus: int = 1
     selinux: bool = False
     kernel_suite: str = ""  # another release whose kernel it boots
+    slow_agent: bool = False  # its unit gets more time and no priority
 
     @property
     def packages(self) -> str:
@@ -28,7 +30,7 @@ class MachineKind:
 KINDS = {
     "bookworm": MachineKind("bookworm", "apparmor"),
     "trixie": MachineKind("trixie", f"apparmor,{_TRIXIE}"),
-    "linux5": MachineKind("bookworm", "apparmor", kernel_suite="bullseye"),
-    "selinux": MachineKind("trixie", f"selinux-policy-default,{_TRIXIE}", selinux=True),
-    "arm64": MachineKind("bookworm", "apparmor,busybox-static", architecture="arm64"),
+    "linux5": MachineKind("bookworm", "apparmor", kernel_suite="bullseye", slow_agent=True),
+    "selinux": MachineKind("trixie", f"selinux-policy-default,{_TRIXIE}", selinux=True, cpus=2),
+    "arm64": MachineKind("bookworm", "apparmor,busybox-static", architecture="arm64", slow_agent=True),
 }

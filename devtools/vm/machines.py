@@ -176,7 +176,7 @@ class MachineSet:
             options += " security=selinux enforcing=1 sysctl.kernel.printk_ratelimit=0"
         command = [
             *("nsenter", f"--net=/run/netns/{self._netns}", *qemu),
-            *("-nodefaults", "-m", "2048", "-display", "none"),
+            *("-nodefaults", "-m", "2048", "-smp", str(kind.cpus), "-display", "none"),
             *("-serial", f"file:{folder}/console", "-daemonize", "-pidfile", f"{folder}/pid"),
             *("-monitor", f"unix:{folder}/monitor,server,nowait"),
             *("-kernel", f"{folder}/kernel", "-initrd", f"{folder}/initrd", "-append", options),

@@ -1,5 +1,6 @@
 """An arm64 worker in the swarm of an x86-64 manager, which has the oldest kernel that is tested."""
 
+import dataclasses
 import json
 
 import pytest
@@ -12,6 +13,10 @@ pytestmark = pytest.mark.part("vm-arm64")
 
 
 def test_arm64_worker_runs_a_multi_platform_service(acceptance):
+    # Raft's usual timers would take much of an emulated processor.
+    acceptance = dataclasses.replace(
+        acceptance, variables=acceptance.variables | {"swarm_agent_timing": "wan"}
+    )
     manager, worker = acceptance.numbers
     assert acceptance.ssh(manager, "uname -r").startswith("5.10.")
     acceptance.install()

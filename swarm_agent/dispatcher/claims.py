@@ -41,6 +41,7 @@ from swarm_agent.rpc.messages import (
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")  # a terminal would obey some of them
 _MOST: dict[str, int] = dict.fromkeys(("addresses", "subnets", "held_ports"), ADDRESSES)
 _MAX_CONDITIONS = 16
+_MAX_PARTS = 2000  # of a network view that is resumed
 _MOST_NUMBER = 1 << 62
 _KEY_BYTES = 32  # of WireGuard
 _BROADCAST = ipaddress.IPv4Address("255.255.255.255")
@@ -94,6 +95,11 @@ def _kept(name: str, value: Any) -> Any:
 
 def _is_taken(key: bytes, node_id: str, others: Iterable[Node]) -> bool:
     return any(other.id != node_id and other.description.tunnel_key == key for other in others)
+
+
+def limit_hello(hello: Hello) -> Hello:
+    """A node that lists too many parts of a network view receives the whole view instead."""
+    return hello if len(hello.networks) <= _MAX_PARTS else msgspec.structs.replace(hello, networks={})
 
 
 def is_address(said: str) -> bool:

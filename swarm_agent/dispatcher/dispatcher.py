@@ -135,6 +135,7 @@ class Dispatcher:
         hello = await anext(requests, None)
         if not isinstance(hello, Hello):
             raise SwarmError("the first message of a session must be Hello")
+        hello = claims.limit_hello(hello)
         await self._identities.admit(node_id, hello)  # first: a copy must not use up the node's rate limit
         await self._keep_pace(node_id, claims.units(hello))
         session = NodeSession(self._store, node_id, self._new_id(), hello)

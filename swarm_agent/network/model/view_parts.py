@@ -41,6 +41,7 @@ SWARM = "swarm"
 INGRESS = "ingress"
 PROXY = "proxy"  # for proxy hosts alone: it has private keys
 LOGGED = 256  # minimum number of changes kept per part; nodes with an older version get the full part
+_MAX_ENCODED = 32  # cached changes of a part; a node chooses the version that it resumes from
 _DIGEST_MASK = (1 << 64) - 1
 
 
@@ -181,6 +182,8 @@ class SentPart:
         nodes."""
         found = self._encoded.get(version)
         if found is None:
+            if len(self._encoded) >= _MAX_ENCODED:
+                self._encoded.clear()
             found = self._encoded[version] = Raw(msgspec.msgpack.encode(self._part(version)))
         return found
 

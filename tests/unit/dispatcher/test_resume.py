@@ -6,12 +6,13 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.dispatcher import claims
 from swarm_agent.dispatcher.network_feed import NetworkFeeds
 from swarm_agent.network.model.view_parts import LOGGED, ReceivedView, SentPart, ViewPart
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.spec.specs import ClusterSpec
-from swarm_agent.objects.stored.records import Cluster, JoinTokens, RootCA
-from swarm_agent.rpc.messages import Networks
+from swarm_agent.objects.stored.records import Cluster, JoinTokens, NodeDescription, RootCA
+from swarm_agent.rpc.messages import Hello, Networks
 from tests.lib.told_network import ToldNode
 from tests.lib.whole_view import WholeView
 from tests.unit.dispatcher.test_deltas import a_cluster, a_task, play, runs
@@ -76,6 +77,12 @@ def test_forgotten_digest_is_not_found():
         digests[part.version] = part.digest
     found = {version: part.find_version(digest) for version, digest in digests.items()}
     assert found == {version: version if version > LOGGED else 0 for version in digests}
+
+
+@pytest.mark.parametrize(("listed", "taken"), [(2000, 2000), (2001, 0)])
+def test_oversized_list_of_parts_is_ignored(listed, taken):
+    hello = Hello(NodeDescription(), "", networks={f"network/{number}": 0 for number in range(listed)})
+    assert len(claims.limit_hello(hello).networks) == taken
 
 
 def test_view_is_not_resumed_after_an_undecodable_entry():

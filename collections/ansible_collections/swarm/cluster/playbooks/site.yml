@@ -76,15 +76,16 @@
     cluster_drifts: "{{ ansible_play_hosts | map('extract', hostvars) | map(attribute='swarm_agent_drift', default={}) }}"
     cluster_configured: >-
       {{ cluster_drifts | map(attribute='node_as_desired', default=false) is all
-         and cluster_drifts | selectattr('differences') | length == 0 }}
+         and cluster_drifts | selectattr('differences') | length == 0
+         and swarm_manager_seed in ansible_play_hosts }}
   pre_tasks:
     - name: Declare the settings of a swarm without drift
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_manager
         tasks_from: settings.yml
       when:
-        - swarm_manager_has_settings
         - cluster_configured
+        - swarm_manager_has_settings
 
     - name: Skip the role if no manager has drift
       ansible.builtin.meta: end_play
@@ -101,6 +102,8 @@
       when:
         - swarm_agent_drift.node_as_desired | default(false)
         - swarm_agent_drift.differences == []
+        # Otherwise that manager may have failed since, and the role finds another.
+        - hostvars[swarm_manager_seed].swarm_agent_drift.differences | default(none) == []
   roles:
     - role: swarm.cluster.swarm_worker
 

@@ -6,6 +6,7 @@
   delegate_to: "{{ swarm_manager_working | first | default(inventory_hostname) }}"
   run_once: true
   ignore_unreachable: true
+  ignore_errors: true  # or run_once ends the play if the manager is unreachable
   failed_when: false
   register: swarm_manager_listed
   when: swarm_manager_working | length > 0

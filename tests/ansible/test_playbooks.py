@@ -71,3 +71,11 @@ def test_no_task_needs_the_docker_command() -> None:
         for task in tasks(yaml.safe_load(path.read_text())):
             command = str(task.get("ansible.builtin.command") or task.get("ansible.builtin.raw") or "")
             assert "docker" not in command, f"{path}: {task.get('name')}"
+
+
+def test_unreachable_delegate_does_not_end_the_play() -> None:
+    """``run_once`` makes every error fatal, despite ``ignore_unreachable``, unless errors are ignored too."""
+    found = [task for path in FILES for task in tasks(yaml.safe_load(path.read_text()))]
+    once = [task for task in found if task.get("run_once") and task.get("ignore_unreachable")]
+    assert once
+    assert [task["name"] for task in once if not task.get("ignore_errors")] == []

@@ -92,6 +92,18 @@ def test_single_fault_is_repaired(swarm: Swarm, inventory: Path, faults: dict[st
     assert UNITS not in again.said, "a host without drift has run the roles"
 
 
+def test_unreachable_manager_is_passed_over(swarm: Swarm, inventory: Path) -> None:
+    nft = ("exec", swarm.hosts.name(1), "nft")
+    rule = "type filter hook input priority 0; tcp dport 22 reject with tcp reset;"
+    swarm.hosts.engine.docker(*nft, f"table inet cut {{ chain input {{ {rule} }}; }}")
+    try:
+        limited = play(inventory, "--limit", swarm.hosts.name(4))
+    finally:
+        swarm.hosts.engine.docker(*nft, "delete table inet cut")
+    assert (limited.code, limited.changed) == (0, set()), limited.said
+    assert NODE in limited.said
+
+
 @pytest.mark.parametrize("stopped", [(1,), (1, 2, 3)])
 def test_managers_that_stop_between_two_tasks(
     swarm: Swarm, inventory: Path, stopped: tuple[int, ...]

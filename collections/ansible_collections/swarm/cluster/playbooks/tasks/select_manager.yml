@@ -9,6 +9,7 @@
     index_var: cluster_index
   run_once: true
   ignore_unreachable: true
+  ignore_errors: true  # or run_once ends the play if a manager is unreachable
   failed_when: false
   register: cluster_probed
   # In a loop, the variable holds the result of the previous iteration.

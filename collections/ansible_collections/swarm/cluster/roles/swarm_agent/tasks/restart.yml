@@ -17,6 +17,7 @@
   run_once: true
   no_log: true
   ignore_unreachable: true
+  ignore_errors: true  # or run_once ends the play if a manager is unreachable
   changed_when: false
   failed_when: false
 
@@ -42,9 +43,20 @@
       register: swarm_agent_release
       run_once: true
       ignore_unreachable: true
+      ignore_errors: true  # or run_once ends the play if a manager is unreachable
       changed_when: false
-      failed_when: swarm_agent_release.msg is defined and item == groups.managers | last
+      failed_when: false
       when: swarm_agent_hold.results | default([]) | selectattr('unlock_key', 'defined') | length > 0
+
+    - name: Fail if the heartbeat period stays lengthened
+      ansible.builtin.fail:
+        msg: >-
+          no manager has restored the heartbeat period, so lost nodes are noticed late: run site.yml again
+          ({{ swarm_agent_release.results[-1].msg }})
+      run_once: true
+      when:
+        - swarm_agent_release is not skipped
+        - swarm_agent_release.results[-1].msg is defined
 
     - name: End the silence of notifications
       ansible.builtin.include_tasks: silence.yml

@@ -21,6 +21,7 @@
   register: swarm_agent_silenced
   run_once: true
   ignore_unreachable: true
+  ignore_errors: true  # or run_once ends the play if a manager is unreachable
   failed_when: false
   when:
     - not ansible_check_mode

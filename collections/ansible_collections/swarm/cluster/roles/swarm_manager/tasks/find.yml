@@ -27,6 +27,7 @@
   loop: "{{ swarm_manager_outside }}"
   run_once: true
   ignore_unreachable: true
+  ignore_errors: true  # or run_once ends the play if a manager is unreachable
   failed_when: false
   register: swarm_manager_asked
   when: swarm_manager_candidates | length == 0
@@ -57,6 +58,7 @@
   run_once: true
   no_log: true
   ignore_unreachable: true
+  ignore_errors: true  # or run_once ends the play if a manager is unreachable
   failed_when: false
   register: swarm_manager_told
   # In a loop, the variable holds the result of the previous iteration.

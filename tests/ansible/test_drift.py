@@ -1,5 +1,6 @@
 """The comparison that lets a host skip the roles misses nothing that they would change."""
 
+import hashlib
 import json
 import random
 import re
@@ -35,7 +36,7 @@ COVERED = {
         "Run preflight checks": "check.yml",
         "Install the agent": "below",
         "Start stopped services": "units, own_files",
-        "Restart outdated services": "swarm_agent_due, source, files",
+        "Restart outdated services": "source, files",
         "Start the remaining services": "units",
     },
     "swarm_agent/tasks/install.yml": {
@@ -152,3 +153,26 @@ def test_node_is_compared(spec, desired, same):
     record = {"Status": {"State": "ready"}, "Spec": {"Role": "worker", "Availability": "active", **spec}}
     usual = {"record": record, "role": "worker", "availability": None, "labels": None, "keep_labels": [KEPT]}
     assert _drift.is_node_as_desired(usual | desired) == same
+
+
+@pytest.mark.parametrize(
+    ("unit", "process", "differs"),
+    [
+        ({}, {}, False),
+        ({"reload": True}, {}, True),
+        ({"process": None}, {}, True),
+        ({}, {"unit": "older"}, True),
+        ({}, {"unit": ""}, True),
+        ({}, {"configuration": "older"}, True),
+    ],
+)
+def test_process_is_compared_with_the_desired_files(unit, process, differs):
+    text = "Environment=SWARM_AGENT_UNIT=digest\n"
+    files = [{"path": f"/etc/systemd/system/{name}", "content": text} for name in _drift.AGENT_UNITS]
+    files.append({"path": "/etc/swarm-agent/agent.toml", "content": "settings"})
+    usual = {"unit": "digest", "configuration": hashlib.sha256(b"settings").hexdigest()}
+    units = {
+        "swarm-agent-net.service": {"reload": False, "process": usual | {"configuration": ""}},
+        "swarm-agent.service": {"reload": False, "process": usual | process} | unit,
+    }
+    assert _drift.compare_processes(files, units) == ["the process of swarm-agent.service"] * differs

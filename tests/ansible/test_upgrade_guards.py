@@ -7,7 +7,12 @@ from types import SimpleNamespace
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import _last_good, _process, _upgrade
 from ansible_collections.swarm.cluster.plugins.modules import swarm_migration, swarm_unit
-from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import build_wheel, digest_sources
+from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import (
+    build_wheel,
+    digest_sources,
+    read_sources,
+    read_wheel,
+)
 
 from swarm_agent.files.durable_files import read_written, write_atomically
 from swarm_agent.version import compute_version
@@ -147,7 +152,7 @@ def test_heartbeat_is_restored_except_on_format_1(state, host, port_key, seconds
 def test_checkout_wheel_and_agent_agree_on_the_version(tmp_path):
     build_wheel(ROOT, tmp_path)
     assert (
-        digest_sources(ROOT)
-        == digest_sources(next(tmp_path.glob("*.whl")))
+        digest_sources(read_sources(ROOT))
+        == digest_sources(read_wheel(next(tmp_path.glob("*.whl"))))
         == compute_version().partition("+")[2]
     )

@@ -20,7 +20,7 @@ from pathlib import Path
 from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.plugin_utils._portable_python import digest_lock, gather_python
-from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import build_wheel, digest_sources, list_sources
+from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import build_wheel, digest_sources, read_sources, read_wheel
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "swarm-agent" / "wheels"
 # How long a package index may be silent, and how long a pip command may take.
@@ -42,7 +42,7 @@ class Source:
             self.wheel, self.lock = wheels[-1], wheels[-1].parent / "requirements.lock"
             match = _WHEEL.match(self.wheel.name)
             self.version = match.group(1) if match else "0"
-            files = [self.wheel]
+            files, sources = [self.wheel], {}
         else:
             self.wheel, self.lock = None, self.path / "requirements.lock"
             project = self.path / "pyproject.toml"
@@ -54,14 +54,14 @@ class Source:
                     "top directory" % path
                 )
             self.version = _VERSION.search(project.read_text()).group(1)
-            files = [project, *list_sources(self.path)]
+            files, sources = [project], read_sources(self.path)
         if not self.lock.is_file():
             raise AnsibleActionFail("%s is missing: it lists the packages that swarm-agent needs" % self.lock)
         digest = hashlib.sha256()
-        for file in [*files, self.lock]:
-            digest.update(file.name.encode() + b"\0" + hashlib.sha256(file.read_bytes()).digest())
+        for name, data in [*sources.items(), *((file.name, file.read_bytes()) for file in [*files, self.lock])]:
+            digest.update(name.encode() + b"\0" + hashlib.sha256(data).digest())
         try:
-            build = digest_sources(self.wheel or self.path)
+            build = digest_sources(read_wheel(self.wheel) if self.wheel else sources)
         except zipfile.BadZipFile as error:
             raise AnsibleActionFail("%s is not a wheel: %s" % (self.wheel, error)) from None
         # The agent's own version, then a digest that also covers its dependencies.

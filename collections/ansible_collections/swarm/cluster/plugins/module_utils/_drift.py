@@ -7,6 +7,7 @@ miss one, because a host without differences skips the roles.
 
 from __future__ import annotations
 
+import hashlib
 import json
 from pathlib import Path
 from typing import Any
@@ -26,7 +27,9 @@ ENGINE_DIRECTORY = Path("/etc/docker")
 ENGINE_RECORD = Path("/etc/swarm-agent/engine-before.json")
 ENVIRONMENT = Path("/etc/environment")
 ENVIRONMENT_MODE = 0o644
-AGENT_UNITS = ("swarm-agent.service", "swarm-agent-net.service")
+AGENT = "swarm-agent.service"
+CONFIGURATION = "/etc/swarm-agent/agent.toml"
+AGENT_UNITS = (AGENT, "swarm-agent-net.service")
 
 
 def compare_engine(
@@ -65,6 +68,20 @@ def compare_program(params: Json, units: Json) -> list[str]:
         return ["the agent's version"]
     last_good = _last_good.LastGood(directory, params["own_files"])
     return [] if last_good.recorded() == last_good.installed() else [last_good.path]
+
+
+def compare_processes(files: list[Json], units: Json) -> list[str]:
+    """Return the agent's units that were not started from the desired unit file and configuration."""
+    contents = {item["path"]: item["content"] or "" for item in files}
+    configuration = hashlib.sha256(contents.get(CONFIGURATION, "").encode()).hexdigest()
+
+    def is_current(name: str) -> bool:
+        process, text = units[name]["process"], contents.get(f"/etc/systemd/system/{name}", "")
+        if not process or units[name]["reload"] or f"{_process.MARK}={process['unit']}\n" not in text:
+            return False
+        return name != AGENT or process["configuration"] == configuration
+
+    return [f"the process of {name}" for name in AGENT_UNITS if not is_current(name)]
 
 
 def compare_units(units: Json) -> list[str]:

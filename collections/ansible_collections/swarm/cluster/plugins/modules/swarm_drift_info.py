@@ -200,6 +200,7 @@ def list_differences(params: dict[str, Any]) -> list[str]:
         *_drift.compare_engine(params["engine_settings"], params["engine_certificates"]),
         *_drift.compare_environment(params["environment_line"], present=params["environment_line_present"]),
         *_drift.compare_units(units),
+        *_drift.compare_processes(params["files"], units),
         *_drift.compare_program(params, units),
     ]
 

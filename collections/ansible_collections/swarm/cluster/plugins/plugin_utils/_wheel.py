@@ -8,7 +8,9 @@ one, or no index to install one from.
 from __future__ import annotations
 
 import base64
+import contextlib
 import hashlib
+import os
 import re
 import tomllib
 import zipfile
@@ -17,19 +19,24 @@ from pathlib import Path
 _VERSIONED = re.compile(r"swarm_agent/((.*/)?[^./][^/]*\.py|dashboard/assets/[^./][^/]*)")
 
 
-def list_sources(checkout: Path) -> list[Path]:
-    """The package's files, sorted."""
-    paths = (checkout / "swarm_agent").rglob("*")
-    return sorted(path for path in paths if path.is_file() and "__pycache__" not in path.parts)
+def read_sources(checkout: Path) -> dict[str, bytes]:
+    """The package's files by their path in the checkout, sorted. pathlib would be too slow for it."""
+    files, root = {}, f"{checkout}/"
+    for folder, folders, names in os.walk(root + "swarm_agent"):
+        folders[:] = [name for name in folders if name != "__pycache__"]
+        for path in (f"{folder}/{name}" for name in names):
+            with contextlib.suppress(FileNotFoundError), open(path, "rb") as file:
+                files[path.removeprefix(root)] = file.read()
+    return dict(sorted(files.items()))
 
 
-def digest_sources(source: Path) -> str:
-    """The digest in the agent's version (``swarm_agent.version``), of a checkout or a wheel."""
-    if source.is_dir():
-        files = {path.relative_to(source).as_posix(): path.read_bytes() for path in list_sources(source)}
-    else:
-        with zipfile.ZipFile(source) as wheel:
-            files = {name: wheel.read(name) for name in wheel.namelist()}
+def read_wheel(path: Path) -> dict[str, bytes]:
+    with zipfile.ZipFile(path) as wheel:
+        return {name: wheel.read(name) for name in wheel.namelist()}
+
+
+def digest_sources(files: dict[str, bytes]) -> str:
+    """The digest in the agent's version (``swarm_agent.version``), of the files of a checkout or a wheel."""
     digest = hashlib.sha256()
     for name in sorted(filter(_VERSIONED.fullmatch, files)):
         digest.update(name.partition("/")[2].encode() + b"\0" + hashlib.sha256(files[name]).digest())
@@ -41,7 +48,7 @@ def build_wheel(checkout: Path, directory: Path) -> None:
     project = tomllib.loads((checkout / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     stem = f"swarm_agent-{project['version']}"
     info = f"{stem}.dist-info"
-    files = {path.relative_to(checkout).as_posix(): path.read_bytes() for path in list_sources(checkout)}
+    files = read_sources(checkout)
     if (checkout / "LICENSE").is_file():
         files[f"{info}/licenses/LICENSE"] = (checkout / "LICENSE").read_bytes()
     files[f"{info}/METADATA"] = _join_lines(

@@ -113,14 +113,11 @@ swarm_agent_selinux: "{{ ansible_facts.cluster_host.selinux and swarm_agent_seli
 swarm_agent_policy_file: "{{ swarm_agent_directory }}/{{ swarm_agent_module | default('swarm_agent') }}.cil"
 swarm_agent_policy: "{{ lookup('ansible.builtin.file', swarm_agent_policy_file | basename, rstrip=false) }}"
 swarm_agent_is_proxy: "{{ 'swarm_proxies' in group_names }}"
-# Each unit file passes a digest of itself to the process that it starts.
-swarm_agent_marks:
-  net:
-    mark: >-
-      {{ lookup('ansible.builtin.template', 'swarm-agent-net.service.j2', template_vars={'mark': ''}) | ansible.builtin.hash('sha256') }}
-  agent:
-    mark: >-
-      {{ lookup('ansible.builtin.template', 'swarm-agent.service.j2', template_vars={'mark': ''}) | ansible.builtin.hash('sha256') }}
+# Each unit file passes a digest of itself to the process that it starts. A template lookup copies all variables and
+# is slow, so these are rendered once, without the digest, and others only if their file is to exist.
+swarm_agent_unmarked:
+  swarm-agent-net.service: "{{ lookup('ansible.builtin.template', 'swarm-agent-net.service.j2') }}"
+  swarm-agent.service: "{{ lookup('ansible.builtin.template', 'swarm-agent.service.j2') }}"
 # What belongs to a version and is put back with it.
 swarm_agent_own_files:
   - /etc/swarm-agent/agent.toml
@@ -134,12 +131,16 @@ swarm_agent_files:
   - path: /etc/swarm-agent/api
     state: "{{ 'absent' if swarm_agent_api_addr and not swarm_agent_api_certificates else 'not_empty' }}"
   - path: /etc/systemd/system/swarm-agent.service
-    content: "{{ lookup('ansible.builtin.template', 'swarm-agent.service.j2', template_vars=swarm_agent_marks.agent) }}"
+    content: >-
+      {%- set text = swarm_agent_unmarked['swarm-agent.service'] -%}
+      {{ text | replace('SWARM_AGENT_UNIT=', 'SWARM_AGENT_UNIT=' ~ text | ansible.builtin.hash('sha256')) }}
   - path: /etc/systemd/system/swarm-agent-net.service
-    content: "{{ lookup('ansible.builtin.template', 'swarm-agent-net.service.j2', template_vars=swarm_agent_marks.net) }}"
+    content: >-
+      {%- set text = swarm_agent_unmarked['swarm-agent-net.service'] -%}
+      {{ text | replace('SWARM_AGENT_UNIT=', 'SWARM_AGENT_UNIT=' ~ text | ansible.builtin.hash('sha256')) }}
   - path: /etc/systemd/system/swarm-agent-wireguard.service
     state: "{{ 'file' if swarm_agent_wireguard_go else 'absent' }}"
-    content: "{{ lookup('ansible.builtin.template', 'swarm-agent-wireguard.service.j2') }}"
+    content: "{{ lookup('ansible.builtin.template', 'swarm-agent-wireguard.service.j2') if swarm_agent_wireguard_go else '' }}"
   # With the systemd cgroup driver, each container is a unit. Units stop in the reverse of this order.
   - path: /etc/systemd/system/docker-.scope.d/swarm-agent.conf
     content: |
@@ -157,17 +158,17 @@ swarm_agent_files:
   # A docker context is a file whose name is a digest of the context's name. The second one is for use while the agent is down.
   - path: "/root/.docker/contexts/meta/{{ 'swarm' | ansible.builtin.hash('sha256') }}/meta.json"
     state: "{{ 'absent' if swarm_agent_socket == 'own' else 'file' }}"
-    content: "{{ lookup('ansible.builtin.template', 'context.json.j2', template_vars=swarm_agent_contexts.swarm) }}"
+    content: "{{ swarm_agent_context | format(**swarm_agent_contexts.swarm) }}"
   - path: "/root/.docker/contexts/meta/{{ 'engine' | ansible.builtin.hash('sha256') }}/meta.json"
     state: "{{ 'absent' if swarm_agent_socket == 'own' else 'file' }}"
-    content: "{{ lookup('ansible.builtin.template', 'context.json.j2', template_vars=swarm_agent_contexts.engine) }}"
+    content: "{{ swarm_agent_context | format(**swarm_agent_contexts.engine) }}"
   # Where docker.socket listens, and the link at its usual path after a reboot.
   - path: /etc/systemd/system/docker.socket.d/swarm-agent.conf
     state: "{{ 'file' if swarm_agent_socket == 'replace' else 'absent' }}"
-    content: "{{ lookup('ansible.builtin.template', 'docker.socket.conf.j2') }}"
+    content: "{{ lookup('ansible.builtin.template', 'docker.socket.conf.j2') if swarm_agent_socket == 'replace' else '' }}"
   - path: /etc/tmpfiles.d/swarm-agent.conf
     state: "{{ 'file' if swarm_agent_socket == 'replace' else 'absent' }}"
-    content: "{{ lookup('ansible.builtin.template', 'tmpfiles.conf.j2') }}"
+    content: "{{ lookup('ansible.builtin.template', 'tmpfiles.conf.j2') if swarm_agent_socket == 'replace' else '' }}"
 # The task files of optional features, and whether this host needs them.
 swarm_agent_extras:
   api_certificates: "{{ swarm_agent_api_addr != '' and swarm_agent_api_certificates != '' }}"
@@ -175,33 +176,22 @@ swarm_agent_extras:
   wireguard: "{{ swarm_agent_wireguard_go and 'wireguard-go' in ansible_facts.cluster_host.missing }}"
   volumes: "{{ swarm_agent_volumes | bool }}"
   selinux: "{{ swarm_agent_selinux }}"
-# Units whose process does not run with the desired unit file and configuration, whoever changed them. So a run that
+# Units whose process does not run with the program, unit file and configuration that are there now, whoever changed them. So a run that
 # was interrupted between writing and restarting is continued.
-swarm_agent_reconfigured: >-
-  {%- set found = [] -%}
-  {%- for name, mark in [('swarm-agent-net.service', swarm_agent_marks.net.mark), ('swarm-agent.service', swarm_agent_marks.agent.mark)] -%}
-  {%- set unit = ansible_facts.cluster_host.units[name] -%}
-  {%- if unit.process and (
-      unit.reload or unit.process.unit != mark
-      or (name == 'swarm-agent.service' and unit.process.configuration != swarm_agent_toml | ansible.builtin.hash('sha256'))) -%}
-  {%- set _ = found.append(name) -%}
-  {%- endif -%}
-  {%- endfor -%}
-  {{ found }}
-# The same units, and those whose file was just written or whose process runs another version.
 swarm_agent_stale: >-
-  {%- set found, reconfigured = [], swarm_agent_reconfigured -%}
-  {%- for name in ['swarm-agent-net.service', 'swarm-agent.service'] -%}
-  {%- set process = ansible_facts.cluster_host.units[name].process -%}
-  {%- if process and (name in reconfigured or ('/etc/systemd/system/' ~ name) in swarm_agent_written.paths
-                      or process.version != swarm_agent_program.wanted) -%}
+  {%- set found = [] -%}
+  {%- for name, unit in ansible_facts.cluster_host.units | dictsort -%}
+  {%- if unit.process and (
+      unit.reload or ('/etc/systemd/system/' ~ name) in swarm_agent_written.paths
+      or unit.process.version != swarm_agent_program.wanted
+      or unit.process.unit != swarm_agent_unmarked[name] | ansible.builtin.hash('sha256')
+      or (name == 'swarm-agent.service' and unit.process.configuration != swarm_agent_toml | ansible.builtin.hash('sha256'))) -%}
   {%- set _ = found.append(name) -%}
   {%- endif -%}
   {%- endfor -%}
   {{ found }}
 # The role's work that the facts show, for drift.yml.
 swarm_agent_due:
-  a restart of the agent: "{{ swarm_agent_reconfigured | length > 0 }}"
   the agent's Python: "{{ ansible_facts.cluster_host.agent_python.package != '' }}"
   the engine's socket: "{{ swarm_agent_engine != ansible_facts.cluster_host.engine.socket }}"
   an unfinished upgrade: "{{ ansible_facts.cluster_host.unfinished_upgrade }}"
@@ -211,6 +201,8 @@ swarm_agent_has_place: "{{ swarm_agent_socket == 'replace' or ansible_facts.clus
 swarm_agent_place: >-
   {{ {'path': '/run/docker.sock', 'state': 'link', 'target': swarm_agent_api} if swarm_agent_socket == 'replace'
      else {'path': '/run/docker-engine.sock', 'state': 'absent'} }}
+swarm_agent_context: |
+  {"Name": "%(name)s", "Metadata": {"Description": "%(text)s"}, "Endpoints": {"docker": {"Host": "unix://%(path)s", "SkipTLSVerify": false}}}
 swarm_agent_contexts:
   swarm:
     name: swarm

@@ -116,6 +116,7 @@ class Swarm:
         return until(find, "a leader", 60)[0]
 
     def query_agents(self):
+        assert "Traceback" not in (self.folder / "agents.log").read_text(), "an agent has failed: use --keep"
         self.agents.stdin.write(b"\n")
         self.agents.stdin.flush()
         return json.loads(self.agents.stdout.readline())

@@ -60,6 +60,11 @@ class UndecodedView:
     def resume(self):
         return dict(self.digests)
 
+    def differing(self, digests):
+        return tuple(
+            name for name in {*digests, *self.digests} if digests.get(name) != self.digests.get(name)
+        )
+
     def take(self, sequence, parts, dropped, *, whole):
         for name in list(self.digests) if whole else dropped:
             del self.digests[name]
@@ -142,6 +147,9 @@ class Agent:
 
     def silent(self, nodes):
         pass
+
+    def examination_wanted(self, wanted, outdated):
+        assert not outdated, outdated
 
     def assign_volume_steps(self, steps):
         pass

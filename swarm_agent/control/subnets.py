@@ -26,6 +26,7 @@ class Used(NamedTuple):
     connected: bool  # the host has an address in the subnet
     node: str
     device: str
+    span: tuple[int, int, int]  # see ``parse_span``
 
     def __str__(self) -> str:
         return f"node {self.node} {_use(self.subnet, self.device, connected=self.connected)}"
@@ -36,12 +37,14 @@ def _use(subnet: object, device: str, *, connected: bool) -> str:
 
 
 def by_hosts(nodes: Iterable[Node]) -> list[Used]:
-    """The subnets that the swarm's hosts themselves use, sorted by hostname."""
-    return [
-        Used(ipaddress.ip_network(s.subnet), s.connected, node.description.hostname or node.id, s.device)
-        for node in sorted(nodes, key=lambda n: (n.description.hostname, n.id))
-        for s in node.description.subnets
-    ]
+    """The subnets that the swarm's hosts themselves use, sorted by hostname. A shared one is listed once."""
+    found: dict[tuple[str, bool], Used] = {}
+    for node in sorted(nodes, key=lambda n: (n.description.hostname, n.id)):
+        for s in node.description.subnets:
+            if (s.subnet, s.connected) not in found:
+                name, subnet = node.description.hostname or node.id, ipaddress.ip_network(s.subnet)
+                found[s.subnet, s.connected] = Used(subnet, s.connected, name, s.device, parse_span(s.subnet))
+    return list(found.values())
 
 
 def collision(wanted: IPNetwork, nodes: Iterable[Node]) -> Used | None:
@@ -51,7 +54,9 @@ def collision(wanted: IPNetwork, nodes: Iterable[Node]) -> Used | None:
 
 def hidden(overlay: IPNetwork, hosts: Iterable[Used]) -> Used | None:
     """The first of the hosts' subnets that tasks on this overlay cannot reach. Subnets are chosen within wide routes only if nothing else is free."""
-    found = (u for u in hosts if _is_in_the_way(overlay, u.subnet, connected=u.connected))
+    _, first, last = parse_span(str(overlay))
+    near = (u for u in hosts if u.span[1] <= last and first <= u.span[2])  # ``overlaps`` is slow
+    found = (u for u in near if _is_in_the_way(overlay, u.subnet, connected=u.connected))
     return next(found, None)
 
 

@@ -68,6 +68,15 @@ def test_a_collision_names_node_and_device() -> None:
     assert str(hidden(wanted("10.9.0.0/16"), by_hosts(nodes))) == "node a has a route to 10.9.0.0/16 (tun0)"
 
 
+def test_shared_subnet_is_listed_once() -> None:
+    """Each network is compared with this list, on the leader's event loop."""
+    nodes = [node(f"n{number}", lan("10.0.0.0/24"), lan(f"10.1.{number}.0/24")) for number in range(3)]
+    assert [(used.node, str(used.subnet)) for used in by_hosts(nodes)] == [
+        ("n0", "10.0.0.0/24"),
+        *((f"n{number}", f"10.1.{number}.0/24") for number in range(3)),
+    ]
+
+
 def test_ipv6_subnets_are_compared_too() -> None:
     nodes = [
         node("a", lan("10.0.0.0/24"), lan("2001:db8:1::/64"), HostSubnet(subnet="fd00::/8", device="wg0"))

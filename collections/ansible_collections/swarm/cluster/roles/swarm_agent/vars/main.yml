@@ -201,8 +201,9 @@ swarm_agent_has_place: "{{ swarm_agent_socket == 'replace' or ansible_facts.clus
 swarm_agent_place: >-
   {{ {'path': '/run/docker.sock', 'state': 'link', 'target': swarm_agent_api} if swarm_agent_socket == 'replace'
      else {'path': '/run/docker-engine.sock', 'state': 'absent'} }}
-swarm_agent_context: |
-  {"Name": "%(name)s", "Metadata": {"Description": "%(text)s"}, "Endpoints": {"docker": {"Host": "unix://%(path)s", "SkipTLSVerify": false}}}
+swarm_agent_context: >
+  {"Name": "%(name)s", "Metadata": {"Description": "%(text)s"},
+  "Endpoints": {"docker": {"Host": "unix://%(path)s", "SkipTLSVerify": false}}}
 swarm_agent_contexts:
   swarm:
     name: swarm

@@ -211,6 +211,11 @@ def is_handshake_timeout(err: Exception) -> bool:
     return any(text in str(err) for text in texts)
 
 
+def is_connection_refused(err: Exception) -> bool:
+    """Whether the manager's host is up and its process is not."""
+    return "Connection refused" in str(err)
+
+
 def encode(message: Any) -> bytes:
     return msgspec.msgpack.encode(message)
 

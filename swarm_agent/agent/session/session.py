@@ -23,7 +23,7 @@ from swarm_agent.objects.samples import NodeSample
 from swarm_agent.objects.stored.records import Node, NodeDescription, TaskStatus
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.process import slowness, ticks
-from swarm_agent.rpc.grpc import Call, Redirect, Rpc, is_handshake_timeout
+from swarm_agent.rpc.grpc import Call, Redirect, Rpc, is_connection_refused, is_handshake_timeout
 from swarm_agent.rpc.messages import (
     BEATS_A_PERIOD,
     Assignments,
@@ -252,6 +252,8 @@ class SessionAgent:
                     level = logging.DEBUG if not opened and str(err) in said else logging.INFO
                     log.log(level, "session with %s ended: %s", addr, err)
                     said = "" if opened else f"{said}\n{err}"[-SAID:]
+                    if retry_until is not None and is_connection_refused(err):
+                        retry_until = min(retry_until, clock())  # a restarted process does not lead
                 except Exception:  # a bug in the handling of one message must not end this loop
                     opened = self.connected.is_set()
                     log.exception("session with %s failed", addr)

@@ -129,17 +129,22 @@ def test_growth_reopens_sessions_gradually():
 
 
 @pytest.mark.parametrize(
-    ("rpc_addr", "resumes", "earliest", "latest"),
-    [("", False, 20, 32), ("", True, 7, 8.6), ("own", True, 0, 0.1)],
+    ("rpc_addr", "resumes", "error", "earliest", "latest"),
+    [
+        ("", False, "No route to host", 20, 32),
+        ("", True, "No route to host", 7.6, 8.6),
+        ("", True, "Connection refused", 4, 7.6),
+        ("own", True, "Connection refused", 0, 0.1),
+    ],
 )
-def test_only_workers_stagger_their_reconnects(rpc_addr, resumes, earliest, latest):
+def test_only_workers_stagger_their_reconnects(rpc_addr, resumes, error, earliest, latest):
     async def measure(seed):
         clock, attempts = asyncio.get_running_loop().time, {}
         messages = [Welcome("s", 20 * 10**9, reconnect_s=25, resumes=resumes)]
 
         async def read():
             if not messages:
-                raise Unavailable("connection refused")
+                raise Unavailable(error)
             return messages.pop()
 
         def connect(addr, identity, factor):

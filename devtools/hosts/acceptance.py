@@ -116,7 +116,7 @@ class Acceptance:
         options = (
             f"--detach --name {SERVICE} --mode global --network {SERVICE} --secret {SERVICE} "
             f"--mount source={SERVICE},target=/data --publish {_PORT}:8080 --stop-signal KILL "
-            "--hostname {{.Node.Hostname}} --entrypoint /bin/busybox"
+            "--hostname {{.Node.Hostname}} --no-healthcheck --entrypoint /bin/busybox"
         )
         self.ssh(
             self.numbers[0],

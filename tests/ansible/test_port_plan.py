@@ -6,6 +6,7 @@ from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar
 from ansible_collections.swarm.cluster.plugins.action import swarm_port_probe
 from ansible_collections.swarm.cluster.plugins.modules import swarm_firewall
+from ansible_collections.swarm.cluster.plugins.modules.swarm_port_probe import list_other_tables
 from ansible_collections.swarm.cluster.plugins.plugin_utils import port_plan, port_verdict
 
 from swarm_agent.config import AgentConfig
@@ -32,6 +33,7 @@ def plan(new, workers=("w1",), playing=None, opening=(), skipping=(), **options)
 def observe(address, **more):
     host = {"node_id": "", "address": address, "data_address": address, "sources": [address]}
     host |= {"address_lost": False, "interfaces": {}, "routes": [], "guarded": False, "firewall": "ufw"}
+    host |= {"other_tables": []}
     return {"observing": True, "host": host | more}
 
 
@@ -188,3 +190,10 @@ def test_unreachable_member_causes_only_warnings():
             "no ports were opened on m1: run site.yml again when it is reachable",
         ],
     }
+
+
+def test_advice_names_tables_that_its_rule_does_not_affect():
+    tables = list_other_tables(["ip filter", "ip nat", "inet swarm_guard", "ip docker-bridges", "inet mine"])
+    probe = port_verdict.BlockedProbe("m1", "10.0.0.1", "w1", "10.0.0.2", "udp", 4789, True, "", 0)
+    text = port_verdict._describe([probe], {"w1": {"firewall": "iptables", "other_tables": tables}})
+    assert text.endswith("so also check inet mine (nft list ruleset).")

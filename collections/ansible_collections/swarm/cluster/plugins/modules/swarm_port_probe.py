@@ -53,6 +53,7 @@ import contextlib
 import ipaddress
 import json
 import os
+import re
 import socket
 import subprocess
 from pathlib import Path
@@ -112,6 +113,14 @@ def identify_firewall(tables: list[str]) -> str:
     return "nftables" if "inet filter" in tables else "iptables"
 
 
+def list_other_tables(tables: list[str]) -> list[str]:
+    """The tables that neither iptables, Docker, we nor the identified firewall manage."""
+    known = re.compile(
+        r"ip6? (filter|nat|mangle|raw|security|docker-\S+)|inet (filter|firewalld)|\S+ swarm\w*"
+    )
+    return [table for table in tables if not known.fullmatch(table)]
+
+
 def inspect_host(module: AnsibleModule, job: dict[str, Any]) -> dict[str, Any]:
     """``job`` has the inventory's addresses, unless the host is outside the play."""
     interfaces, stored, tables = _routes.list_addresses(), read_membership(), list_tables()
@@ -130,6 +139,7 @@ def inspect_host(module: AnsibleModule, job: dict[str, Any]) -> dict[str, Any]:
         "routes": _routes.read_routes(),
         "guarded": "inet swarm_guard" in tables or "ip swarm" in tables,
         "firewall": identify_firewall(tables),
+        "other_tables": list_other_tables(tables),
         **(query_swarm(module) if member and stored.get("role") == "manager" else {}),
     }
 

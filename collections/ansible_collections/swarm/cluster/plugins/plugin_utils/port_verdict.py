@@ -148,7 +148,10 @@ def _describe_pair(probes: list[BlockedProbe], hosts: Json) -> str:
         "ufw": "or set swarm_agent_open_ports to true",
         "firewalld": "with --zone unless the default zone applies, or set swarm_agent_open_ports to true",
     }.get(firewall, "and save the rules for the next boot")
-    return f"{pair}: the firewall of {first.target} blocks them. Run `{commands}` there, {rest}."
+    text = f"{pair}: the firewall of {first.target} blocks them. Run `{commands}` there, {rest}."
+    if tables := hosts[first.target]["other_tables"]:
+        text += f" Each nftables table must accept them, so also check {_shorten(tables)} (nft list ruleset)."
+    return text
 
 
 def _build_rules(firewall: str, probes: list[BlockedProbe]) -> Iterator[str]:

@@ -187,7 +187,7 @@ def render(ways: list[Way], found: Values, seconds: int) -> str:
 
 def main(arguments: list[str]) -> None:
     parser = argparse.ArgumentParser(prog="./run bench network", allow_abbrev=False)
-    parser.add_argument("--rounds", type=int, default=5, help="how often everything is measured (default 5)")
+    parser.add_argument("--rounds", type=int, default=3, help="how often everything is measured (default 3)")
     parser.add_argument("--seconds", type=int, default=2, help="of each measurement (default 2)")
     options = parser.parse_args(arguments)
     if min(options.rounds, options.seconds) < 1:

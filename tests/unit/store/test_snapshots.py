@@ -165,9 +165,10 @@ def test_a_snapshot_above_our_level_is_refused_and_changes_nothing(
 
 def test_a_later_releases_snapshot_is_refused_before_its_rows_are_read() -> None:
     data = b"".join(a_store(3).snapshot())
-    head = msgspec.msgpack.encode({"index": 3, "now": 3, "rows": 1, "level": 9, "more": True})
+    level = features.latest() + 1
+    head = msgspec.msgpack.encode({"index": 3, "now": 3, "rows": 1, "level": level, "more": True})
     later = data[:2] + len(head).to_bytes(4, "big") + head + b"what only it can read"
-    with pytest.raises(ReleaseTooOld, match="install a release that knows level 9"):
+    with pytest.raises(ReleaseTooOld, match=f"install a release that knows level {level}"):
         restored((later,))
 
 

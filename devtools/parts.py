@@ -47,16 +47,13 @@ def _soak(name: str, minutes: int, needs: str, env: str, alias: str) -> Part:
 
 _bare = functools.partial(_molecule, scenario="bare", images="bookworm-bare trixie-bare")
 _ONLY_CUTS = "PYTEST_ADDOPTS='-k \"test_bare_hosts or every_task\"'"  # the first installs the hosts
-_RESTARTS = "restart and not [1-swarm-agent]"  # of units and of a host; one stays in CI
 _PARTS = (
     Part("unit", "quick", 3, timeout=180),
     Part("sim-quick", "quick", 1, timeout=180),
     Part("browser", "integration", 1, BROWSER, alias="pages in a browser"),
     _cluster("core", "integration", 5),
-    _molecule("readme", "integration", 5, env=f"PYTEST_ADDOPTS='-k \"not ({_RESTARTS})\"'"),
-    _molecule("restarts", minutes=10, scenario="readme", env=f"PYTEST_ADDOPTS='-k \"{_RESTARTS}\"'")._replace(
-        alias=""
-    ),
+    _molecule("readme", "integration", 5, env="PYTEST_ADDOPTS='-k \"not test_tasks.py\"'"),
+    _molecule("tasks", scenario="readme", env="PYTEST_ADDOPTS='-k test_tasks.py'")._replace(alias=""),
     Part("browser-long", "long", 5, BROWSER),
     Part("sim-scripted", "long", 30, env="SWARM_SIM_SEEDS=200"),
     Part("sim-raft", "long", 30, env="SWARM_SIM_SEEDS=200"),

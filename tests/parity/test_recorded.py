@@ -7,7 +7,10 @@ from tests.parity import suite
 pytestmark = pytest.mark.part("cluster-core")
 
 
-@pytest.mark.parametrize("name", suite.RECORDED)
+SLOW = pytest.param("sequences", marks=pytest.mark.part("cluster-parity"))
+
+
+@pytest.mark.parametrize("name", [SLOW if name == "sequences" else name for name in suite.RECORDED])
 def test_results_match_the_recording(ours, name):
     case = suite.RECORDED[name]
     expected = suite.load(case)

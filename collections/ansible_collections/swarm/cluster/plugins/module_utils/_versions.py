@@ -10,7 +10,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _last_good, _
 
 
 def name_version(source: str, python: _python.AgentPython, portable_digest: str) -> str:
-    """Return the directory's name. It differs between interpreters, so that another one is installed anew."""
+    """Return the directory's name. It depends on the Python, so changing that reinstalls the agent."""
     if not python.path:
         source += "." + portable_digest
     elif not _python.is_packaged(python):

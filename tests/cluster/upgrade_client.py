@@ -31,13 +31,15 @@ def receive(connection):
     return connection
 
 
-def connect(target):
+def connect(target, source=None):
     host, _, port = target.rpartition(":")
-    return receive(socket.create_connection((resolve(host) if host.isalpha() else host, port), TIMEOUT_S))
+    address = (resolve(host) if host.isalpha() else host, port)
+    return receive(socket.create_connection(address, TIMEOUT_S, source))
 
 
 def main(targets):
-    held = [(target, connect(target)) for target in targets for _ in range(OPEN_CONNECTIONS)]
+    # A bound port is not reused for another target. Under format 1's rules, that would reset the connection.
+    held = [(target, connect(target, ("", 0))) for target in targets for _ in range(OPEN_CONNECTIONS)]
     print("ready", flush=True)
     requests, errors = 0, set()
     while not select.select([sys.stdin], [], [], 0.05)[0]:

@@ -7,6 +7,9 @@ import re
 
 import pytest
 import yaml
+from ansible.errors import AnsibleActionFail
+from ansible_collections.swarm.cluster.plugins.action.swarm_drift_info import compute_version
+from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source
 from ansible_collections.swarm.cluster.plugins.module_utils import _drift
 from ansible_collections.swarm.cluster.plugins.modules.swarm_engine_settings import SettingsModule
 
@@ -176,3 +179,24 @@ def test_process_is_compared_with_the_desired_files(unit, process, differs):
         "swarm-agent.service": {"reload": False, "process": usual | process} | unit,
     }
     assert _drift.compare_processes(files, units) == ["the process of swarm-agent.service"] * differs
+
+
+def test_version_is_computed_once_for_each_source_and_run(tmp_path):
+    def write_source(name, code):
+        (tmp_path / name / "swarm_agent").mkdir(parents=True, exist_ok=True)
+        files = {"pyproject.toml": 'version = "1.0"', "requirements.lock": "", "swarm_agent/main.py": code}
+        for path, text in files.items():
+            (tmp_path / name / path).write_text(text)
+        return Source(tmp_path / name).name
+
+    def compute(name, run):
+        (tmp_path / run).mkdir(exist_ok=True)
+        return compute_version(str(tmp_path / name), tmp_path / run)
+
+    with pytest.raises(AnsibleActionFail):
+        compute("a", "first")
+    old, other = write_source("a", "1"), write_source("b", "2")
+    assert (compute("a", "first"), compute("b", "first")) == (old, other)
+    new = write_source("a", "3")
+    assert len({old, other, new}) == 3
+    assert (compute("a", "first"), compute("a", "second")) == (old, new)

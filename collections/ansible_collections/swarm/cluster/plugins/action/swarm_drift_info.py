@@ -3,12 +3,27 @@
 
 from __future__ import annotations
 
+import fcntl
+import hashlib
+from pathlib import Path
 from typing import Any
 
+from ansible import constants
 from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source
 from ansible_collections.swarm.cluster.plugins.plugin_utils._portable_python import digest_lock
+
+
+def compute_version(source: str, cache: Path) -> str:
+    """Return the source's version. Hashing all its files is slow, so the forks of a run share the result."""
+    with (cache / f"swarm-version-{hashlib.sha256(source.encode()).hexdigest()}").open("a+") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        file.seek(0)
+        if not (version := file.read()):
+            version = Source(source).name
+            file.write(version)
+        return version
 
 
 class ActionModule(ActionBase):
@@ -19,5 +34,7 @@ class ActionModule(ActionBase):
         arguments = dict(self._task.args)
         if not arguments.get("source"):
             raise AnsibleActionFail("missing required arguments: source")
-        arguments |= {"wanted": Source(arguments["source"]).name, "python_digest": digest_lock()}
+        # Ansible creates this directory for each run, and removes it afterwards.
+        version = compute_version(arguments["source"], Path(constants.DEFAULT_LOCAL_TMP))
+        arguments |= {"wanted": version, "python_digest": digest_lock()}
         return {**result, **self._execute_module(module_args=arguments, task_vars=task_vars)}

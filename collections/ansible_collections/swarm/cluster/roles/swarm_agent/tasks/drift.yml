@@ -20,7 +20,7 @@
     directory: "{{ swarm_agent_directory }}"
     own_files: "{{ swarm_agent_own_files }}"
     node:
-      record: "{{ swarm_manager_nodes[ansible_facts.cluster_host.swarm.node_id] | default({}) }}"
+      record: "{{ (swarm_manager_nodes | from_json)[ansible_facts.cluster_host.swarm.node_id] | default({}) }}"
       role: "{{ 'manager' if 'managers' in group_names else 'worker' }}"
       availability: "{{ swarm_node_availability | default(omit) }}"
       labels: "{{ swarm_node_labels | default(omit) }}"

@@ -1,6 +1,7 @@
 """site.yml rejects invalid variables of any role before it connects to a host."""
 
 import json
+import re
 
 from devtools.hosts.swarm import play, tasks
 
@@ -27,3 +28,19 @@ def test_variables_are_validated_first(tmp_path):
     assert "swarm_agent_front_door_port is deprecated; use swarm_agent_join_port" in output
     for accepted in ("swarm_stack_name", "swarm_advertise_addr", "swarm_node_labels"):
         assert accepted not in output
+
+
+def test_labels_that_lose_their_spelling_cause_a_warning(tmp_path):
+    labels = {"version": 1.10, "ssd": True, "rack": 7, "zone": "1.10"}
+    variables = {
+        "swarm_node_labels": labels,
+        "swarm_subnet_size": "large",
+        "ansible_ssh_executable": "/bin/false",
+    }
+    inventory = tmp_path / "hosts.json"
+    inventory.write_text(json.dumps({"managers": {"hosts": {"one": variables}}, "workers": {"hosts": {}}}))
+    output = " ".join(play(inventory).said.split())
+    assert set(re.findall(r"swarm_node_labels\.(\w+) is read as (\S+): put", output)) == {
+        ("version", "1.1"),
+        ("ssd", "true"),
+    }

@@ -111,7 +111,11 @@
 - name: Test new and changed hosts
   hosts: managers:workers
   gather_facts: false
-  serial: 1
+  # Each batch prints the play's name, so there is only one if all hosts have passed.
+  serial: >-
+    {{ 1 if (groups.managers | default([]) + groups.workers | default([])) | map('extract', hostvars | default({}))
+            | map(attribute='ansible_facts.cluster_host.smoke_test.passed', default=true) | reject | list
+       else 0 }}
   tasks:
     - name: Skip hosts that have passed
       ansible.builtin.meta: end_host

@@ -6,6 +6,7 @@ from __future__ import annotations
 import contextlib
 import difflib
 import ipaddress
+import json
 import os
 from pathlib import Path
 
@@ -35,7 +36,7 @@ def load_role_options(roles=ROLES):
 def check_variables(templar, hostvars, hosts):
     """Validate the names and values of all roles' variables. Returns (problems, warnings)."""
     options = load_role_options()
-    invalid, names = {}, {}
+    invalid, names, unquoted = {}, {}, {}
     for host in hosts:
         variables, values = hostvars[host], {}
         for name in options.keys() & set(variables):
@@ -45,6 +46,10 @@ def check_variables(templar, hostvars, hosts):
         checked = ArgumentSpecValidator(options).validate(values)
         for message in checked.error_messages:
             invalid.setdefault(message, []).append(host)
+        labels = values.get("swarm_node_labels")
+        for key, value in labels.items() if isinstance(labels, dict) else ():
+            if value is None or isinstance(value, (bool, float)):
+                unquoted.setdefault("swarm_node_labels.%s is read as %s: put it in quotes" % (key, json.dumps(value)), []).append(host)
         allowed = checked.validated_parameters.get(ALLOWED) or ()
         names[host] = [name for name in variables if name not in allowed]
     problems = variable_problems(names, set(options))
@@ -52,7 +57,8 @@ def check_variables(templar, hostvars, hosts):
         problems.append("list variables of your own in " + ALLOWED)
     problems += ["%s (on %s)" % (message, ", ".join(where)) for message, where in invalid.items()]
     used = set().union(*names.values())
-    return problems, ["variable %s is deprecated; use %s" % pair for pair in DEPRECATED.items() if pair[0] in used]
+    warnings = ["variable %s is deprecated; use %s" % pair for pair in DEPRECATED.items() if pair[0] in used]
+    return problems, warnings + ["%s (on %s)" % (message, ", ".join(where)) for message, where in unquoted.items()]
 
 
 def group_problems(groups, managers, workers, addresses):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import math
 import random
 from collections.abc import Callable, Coroutine
 from typing import Any, Protocol
@@ -228,7 +229,7 @@ class SessionAgent:
             if addr:
                 opened = False
                 try:
-                    await self._session(addr)
+                    await self._session(addr, searching=retry_until is None)
                 except Redirect as err:
                     hint = err.addr
                     opened = self.connected.is_set()
@@ -303,10 +304,12 @@ class SessionAgent:
         known = [addr for addr in known if addr != tried] or known
         return self._rng.choice(known) if known else ""
 
-    async def _session(self, addr: str) -> None:
+    async def _session(self, addr: str, *, searching: bool) -> None:
         # The first retry is not longer yet: a frozen leader must not keep the node from its successor.
         timeouts = self._handshake_timeouts.pop(addr, 0)
         factor = min(1 << max(0, timeouts - 1), slowness.MAX)
+        if searching:  # all workers of a large swarm queue for a handshake with the next leader
+            factor = max(factor, math.ceil(self._reconnect_window / 10))
         # A lease would expire during a stretched wait for a dead host.
         minimum = 1 if self._orders.lease_wanted() else slowness.get_factor()
         client = self._rpc.client(addr, self._identity(), factor=max(factor, minimum))

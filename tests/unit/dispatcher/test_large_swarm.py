@@ -164,3 +164,30 @@ def test_only_workers_stagger_their_reconnects(rpc_addr, resumes, error, earlies
         assert max(await asyncio.gather(*map(measure, range(20)))) > earliest
 
     run(main())
+
+
+@pytest.mark.parametrize(("reconnect_s", "expected"), [(0, 1), (8, 1), (25, 3)])
+def test_handshake_timeout_is_longer_only_with_the_next_leader(reconnect_s, expected):
+    async def main():
+        messages, factors = [Welcome("s", 20 * 10**9, reconnect_s=reconnect_s, resumes=True)], {}
+
+        async def read():
+            if not messages:
+                raise Unavailable("No route to host")
+            return messages.pop()
+
+        def connect(addr, identity, factor):
+            if len(factors) < 2:
+                factors.setdefault(addr, set()).add(factor)
+            call = SimpleNamespace(read=read, write=lambda _: asyncio.sleep(0))
+            return SimpleNamespace(bidirectional=lambda _: call, close=lambda: asyncio.sleep(0))
+
+        managers = tuple(ManagerAddress(name, "", name) for name in "ab")
+        rpc = SimpleNamespace(client=connect)
+        agent = SessionAgent(Orders(), object, lambda: managers, lambda: HELLO, random.Random(0), rpc)
+        task = asyncio.create_task(agent.run())
+        await asyncio.sleep(10)
+        await cancel([task])
+        assert list(factors.values()) == [{1}, {expected}]
+
+    run(main())

@@ -20,7 +20,8 @@ LAST_0_3_0 = "c988b7b"
 LAST_0_3 = "97a7eb90"
 LAST_0_4 = "2a5b828b"
 LAST_0_5 = "3443a9e7"
-LATEST = "b5096a3e"
+LAST_0_6 = "b5096a3e"
+LATEST = "d744720b"
 FIXTURES = ROOT / "tests" / "fixtures" / "releases"
 
 

@@ -139,7 +139,13 @@ def assert_new_task_finds_its_data(lab):
         released.LATEST,
         *(
             pytest.param(older, marks=pytest.mark.part("upgrade-format-2"))
-            for older in (released.LAST_0_5, released.LAST_0_4, released.LAST_0_3, released.LAST_0_2)
+            for older in (
+                released.LAST_0_6,
+                released.LAST_0_5,
+                released.LAST_0_4,
+                released.LAST_0_3,
+                released.LAST_0_2,
+            )
         ),
     ],
 )

@@ -4,7 +4,17 @@ from pathlib import Path
 
 import pytest
 
-from devtools.released import FORMAT_1, FORMAT_2, LAST_0_1, LAST_0_3, LAST_0_3_0, LAST_0_4, LAST_0_5, LATEST
+from devtools.released import (
+    FORMAT_1,
+    FORMAT_2,
+    LAST_0_1,
+    LAST_0_3,
+    LAST_0_3_0,
+    LAST_0_4,
+    LAST_0_5,
+    LAST_0_6,
+    LATEST,
+)
 from swarm_agent.config import AgentConfig, parse_config
 from swarm_agent.node.state_check import StateReport, check_state
 from swarm_agent.objects.errors import InvalidSpec
@@ -31,7 +41,16 @@ def test_check_reads_every_record_and_changes_nothing(tmp_path, release, name):
     before = read_files(tmp_path)
     report = check_state(config, str)
     assert report.records == sum(map(len, fixture["rows"].values()))
-    levels = {FORMAT_2: 1, LAST_0_1: 1, LAST_0_3_0: 5, LAST_0_3: 5, LAST_0_4: 6, LAST_0_5: 7, LATEST: 8}
+    levels = {
+        FORMAT_2: 1,
+        LAST_0_1: 1,
+        LAST_0_3_0: 5,
+        LAST_0_3: 5,
+        LAST_0_4: 6,
+        LAST_0_5: 7,
+        LAST_0_6: 8,
+        LATEST: 9,
+    }
     assert report.required_level == levels.get(release, 4)
     assert read_files(tmp_path) == before
 

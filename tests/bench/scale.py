@@ -66,7 +66,8 @@ def open_swarm(kind, hosts):
             side_by_side(swarm.kill_control, lab.hosts)
         else:
             for service in swarm.ok(1, "GET", "/services"):
-                swarm.ok(1, "DELETE", f"/services/{service['ID']}")
+                with contextlib.suppress(OSError):  # an overloaded manager must not cost the results
+                    swarm.api(1, "DELETE", f"/services/{service['ID']}")
 
 
 def start_services(swarm, numbers):
@@ -100,7 +101,11 @@ def measure(kind, hosts, services):
         time.sleep(2)  # the other hosts are still applying the last change
         result["extra"] = statistics.median(times)
         result["extra_cpu"] = (cpu_seconds(pids) - before) / EXTRA_SERVICES
-        result["surplus"] = len(swarm.ok(1, "GET", "/tasks")) - services - EXTRA_SERVICES
+        tasks = swarm.ok(1, "GET", "/tasks")
+        result["surplus"] = len(tasks) - services - EXTRA_SERVICES
+        for task in tasks:
+            if task["DesiredState"] != "running":
+                print(f"surplus task on node {task.get('NodeID')}: {task['Status']}", flush=True)
     return result
 
 

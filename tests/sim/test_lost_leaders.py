@@ -117,9 +117,9 @@ def test_sessions_of_an_idle_cluster_last(monkeypatch: pytest.MonkeyPatch) -> No
     ended: list[float] = []
     real = SessionAgent._session
 
-    async def session(self: SessionAgent, addr: str) -> None:
+    async def session(self: SessionAgent, addr: str, *, searching: bool) -> None:
         try:
-            await real(self, addr)
+            await real(self, addr, searching=searching)
         finally:
             ended.append(asyncio.get_running_loop().time())
 

@@ -81,7 +81,7 @@ def test_a_session_that_fails_is_followed_by_another(monkeypatch: pytest.MonkeyP
         agent = SessionAgent(nothing, nothing, lambda: (), nothing, random.Random(1), nothing)
         tries = 0
 
-        async def session(addr: str) -> None:
+        async def session(addr: str, *, searching: bool) -> None:
             nonlocal tries
             tries += 1
             if tries == 2:

@@ -21,7 +21,8 @@ LAST_0_3 = "97a7eb90"
 LAST_0_4 = "2a5b828b"
 LAST_0_5 = "3443a9e7"
 LAST_0_6 = "b5096a3e"
-LATEST = "d744720b"
+LAST_0_7_0 = "d744720b"
+LATEST = "8581f4b4"
 FIXTURES = ROOT / "tests" / "fixtures" / "releases"
 
 

@@ -13,6 +13,7 @@ from devtools.released import (
     LAST_0_4,
     LAST_0_5,
     LAST_0_6,
+    LAST_0_7_0,
     LATEST,
 )
 from swarm_agent.config import AgentConfig, parse_config
@@ -49,6 +50,7 @@ def test_check_reads_every_record_and_changes_nothing(tmp_path, release, name):
         LAST_0_4: 6,
         LAST_0_5: 7,
         LAST_0_6: 8,
+        LAST_0_7_0: 9,
         LATEST: 9,
     }
     assert report.required_level == levels.get(release, 4)

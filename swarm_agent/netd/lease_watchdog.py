@@ -76,7 +76,7 @@ class Guard:
         """Kill containers with expired leases, and record the time of this check. Returns whether there are any leases."""
         now = boottime()
         try:
-            idle = all(entry.name == BEAT for entry in list(os.scandir(self.folder)))
+            idle = os.listdir(self.folder) in ([], [BEAT])  # noqa: PTH208 - see `put`
         except FileNotFoundError:
             self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             idle = True
@@ -106,10 +106,15 @@ def leases(folder: Path) -> list[LeaseRecord]:
 
 
 def put(path: Path, text: str) -> None:
-    """Write the file atomically."""
-    temporary = path.with_name(f".{path.name}.{os.getpid()}")
-    temporary.write_text(text)
-    temporary.replace(path)
+    """Write the file atomically. It avoids pathlib and text files, which double an idle watchdog's CPU time."""
+    folder, _, name = str(path).rpartition("/")
+    temporary = f"{folder}/.{name}.{os.getpid()}"
+    file = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o666)
+    try:
+        os.write(file, text.encode())
+    finally:
+        os.close(file)
+    os.replace(temporary, path)  # noqa: PTH105
 
 
 def kill(lease: LeaseRecord) -> None:

@@ -43,7 +43,7 @@ from swarm_agent.process.service_manager import notify
 log = logging.getLogger(__name__)
 
 DEFAULT_SOCKET = Path("/run/docker/plugins/swarm.sock")
-TICK = 2.0  # seconds between checks for what causes no event: a recreated namespace, a port that became free
+TICK = 4.0  # seconds between checks for what causes no event: a recreated namespace, a port that became free
 SWEEP = 60.0  # seconds between checks for leftover links
 GRACE = 60.0  # minimum age of an endpoint, in seconds, before its link can count as a leftover
 LARGEST_BODY = 1 << 20

@@ -78,7 +78,6 @@ DESCRIBE_EVERY_S = 20.0
 LOOK_EVERY_S = 1.0
 ENGINE_AT_START_S = 3.0
 HAND_OVER_S = 2.0
-LOOK_AT_PORTS_EVERY_S = 2.0
 LEAVE_TIMEOUT_S = 12.0
 EXAMINED_TIMEOUT_S = 10.0
 FORCED_S = 2.0  # time for tasks to stop when the node leaves by force
@@ -394,12 +393,12 @@ class LocalMember:
                 await self.views.look_at_ports()
             except (SwarmError, OSError) as err:
                 log.warning("cannot check which ports of this host are in use: %s", err)
-            await asyncio.sleep(ticks.compute_delay(LOOK_AT_PORTS_EVERY_S))
+            await asyncio.sleep(ticks.compute_delay(self._held_ports.poll_s))
 
     async def _keep_described(self) -> None:
         while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(DESCRIBE_EVERY_S):
+                async with asyncio.timeout(ticks.compute_delay(DESCRIBE_EVERY_S)):
                     await self._describe_now.wait()
             self._describe_now.clear()
             await self._send_description()

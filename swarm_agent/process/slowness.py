@@ -33,6 +33,7 @@ class SlownessMeter:
     def __init__(self, clock: Callable[[], float], startup_s: float = 0.0) -> None:
         self._clock = clock
         self.startup_s = startup_s
+        self.cores = os.cpu_count() or 1
         self._stalled_at: dict[int, float] = {}  # by factor: the end of the last stall
         self._until: dict[tuple[Source, int], float] = {}
         for factor, stall_s in STALL_S.items():
@@ -97,7 +98,7 @@ def get_load_factor() -> float:
     """The factor for timeouts of the host's other programs, which lack this daemon's CPU priority."""
     if _meter is None:
         return 1
-    return max(get_own(), min(os.getloadavg()[0] / (os.cpu_count() or 1), MAX))
+    return max(get_own(), min(os.getloadavg()[0] / _meter.cores, MAX))
 
 
 def estimate_restart(usual_s: float) -> float:
@@ -107,7 +108,7 @@ def estimate_restart(usual_s: float) -> float:
     """
     if _meter is None:
         return usual_s
-    load = os.getloadavg()[0] / (os.cpu_count() or 1)
+    load = os.getloadavg()[0] / _meter.cores
     return max(usual_s * max(get_factor(), load), 3 * _meter.startup_s)
 
 

@@ -24,3 +24,8 @@ def compute_delay(period: float) -> float:
         return period
     delay = (_origin - time.monotonic()) % period
     return delay if delay > EARLY * period else delay + period
+
+
+def round_delay(seconds: float) -> float:
+    """Return the delay shortened by up to a second, so that it ends on a tick of one second."""
+    return seconds - 1 + compute_delay(1.0)

@@ -53,7 +53,7 @@ def test_factor_of_a_peer_is_not_reported_back(meter):
 @pytest.mark.parametrize(("load", "startup_s", "expected"), [(1, 1, 10), (12, 1, 60), (0, 4, 12)])
 def test_restart_estimate_follows_load_and_last_startup(meter, monkeypatch, load, startup_s, expected):
     monkeypatch.setattr("os.getloadavg", lambda: (load, 0, 0))
-    monkeypatch.setattr("os.cpu_count", lambda: 2)
+    meter.cores = 2
     meter.startup_s = startup_s
     assert slowness.estimate_restart(10) == expected
 

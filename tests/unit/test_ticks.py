@@ -11,3 +11,10 @@ def test_delay_ends_at_the_next_tick(monkeypatch, origin, now, period, delay):
     monkeypatch.setattr(ticks, "_origin", origin)
     monkeypatch.setattr(ticks.time, "monotonic", lambda: now)
     assert ticks.compute_delay(period) == pytest.approx(delay)
+
+
+@pytest.mark.parametrize(("origin", "delay"), [(None, 10), (0.3, 9.8), (0.5, 10)])
+def test_rounded_delay_ends_on_a_whole_tick(monkeypatch, origin, delay):
+    monkeypatch.setattr(ticks, "_origin", origin)
+    monkeypatch.setattr(ticks.time, "monotonic", lambda: 7.5)
+    assert ticks.round_delay(10) == pytest.approx(delay)

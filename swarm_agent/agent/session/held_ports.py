@@ -9,9 +9,12 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from swarm_agent.objects.labels.handover import is_engine
 from swarm_agent.objects.limits import ADDRESSES
 from swarm_agent.objects.stored.records import HeldPort
 
+POLL_S = 2.0
+QUIET_POLL_S = 4.0
 _PID = re.compile(r" \(pid \d+\)$")
 
 
@@ -21,11 +24,15 @@ class HeldPorts:
     def __init__(self) -> None:
         self._last: Mapping[tuple[str, int], str] | None = None
         self.ports: tuple[HeldPort, ...] = ()
+        self.poll_s = POLL_S  # until the next check
 
     def look(self, holders: Mapping[tuple[str, int], str]) -> bool:
         """Update ``ports`` from the current holders, by (protocol, number); returns whether it changed. On the first call, one check suffices."""
         last = holders if self._last is None else self._last
         self._last = holders
+        # A task may wait for a port that a container is about to release.
+        volatile = holders.keys() != last.keys() or any(map(is_engine, holders.values()))
+        self.poll_s = POLL_S if volatile else QUIET_POLL_S
         steady = sorted(key for key in holders if key in last)[:ADDRESSES]
         ports = tuple(
             HeldPort(protocol=key[0], number=key[1], holder=_PID.sub("", holders[key])) for key in steady

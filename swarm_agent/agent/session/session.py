@@ -61,6 +61,7 @@ from swarm_agent.rpc.messages import (
 log = logging.getLogger(__name__)
 
 REPORT_COALESCE_S = 0.01
+USAGE_DELAY_S = 2.0
 STATUSES_AT_ONCE = 250  # per message, so that it stays within the size limit however long the errors are
 CONNECT_TIMEOUT_S = 3.0
 WELCOME_TIMEOUT_S = 1.5
@@ -144,6 +145,7 @@ class SessionAgent:
         self._handshake_timeouts: dict[str, int] = {}  # in a row, by address
         self._welcome_factors: dict[str, int] = {}  # by address, doubled with each timeout
         self._usage: NodeSample | None = None
+        self._beat_s = 0.0
         self._takes_checks = self._check_due = False
         self.build_check_report: Callable[[], Examination | None] = lambda: None
         self._takes_volume_reports = False  # this session has delivered volume steps
@@ -164,8 +166,10 @@ class SessionAgent:
         self._news.set()
 
     def report_usage(self, sample: NodeSample) -> None:
+        """Send the sample with the next heartbeat if that is near, which saves both sides a wake-up."""
         self._usage = sample
-        self._news.set()
+        if self._beat_s > USAGE_DELAY_S:
+            self._news.set()
 
     def report_check(self) -> None:
         """Send the report with the next heartbeat. It is built then, because it contains the time."""
@@ -331,7 +335,7 @@ class SessionAgent:
             self._networks_wanted = self._ask_networks = False
             self._pending = dict(self._orders.statuses())
             self._news.set()
-            beat_s = welcome.heartbeat_period / 1e9 / BEATS_A_PERIOD
+            self._beat_s = beat_s = welcome.heartbeat_period / 1e9 / BEATS_A_PERIOD
             orders: asyncio.Queue[Down] = asyncio.Queue()
             await first_to_end(self._read(call, orders), self._obey(orders), self._write(call, beat_s))
         except SwarmError as err:

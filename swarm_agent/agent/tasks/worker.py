@@ -35,7 +35,7 @@ from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.examination import Repairs, Trouble
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import Node, Task, TaskStatus
-from swarm_agent.process import slowness
+from swarm_agent.process import slowness, ticks
 from swarm_agent.rpc.messages import Piece
 
 log = logging.getLogger(__name__)
@@ -229,7 +229,7 @@ class Worker:
         """Remove strays when an event reports an unassigned container, and every ``LOOK_EVERY_S`` in any case. Never returns."""
         while True:
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(LOOK_EVERY_S):
+                async with asyncio.timeout(ticks.compute_delay(LOOK_EVERY_S)):
                     await self._look.wait()
             self._look.clear()
             if self._told and not await self._remove_strays():

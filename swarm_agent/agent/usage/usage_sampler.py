@@ -17,6 +17,7 @@ from swarm_agent.objects.limits import USAGE_TASKS
 from swarm_agent.objects.samples import OOM_WINDOW_S, SAMPLE_INTERVAL_S, NodeSample, UsageSample
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import ContainerStatus
+from swarm_agent.process import ticks
 
 log = logging.getLogger(__name__)
 
@@ -122,7 +123,7 @@ class UsageSampler:
             if await self._sample():
                 await asyncio.sleep(FOLLOW_UP_S)
                 await self._sample()
-            await asyncio.sleep(SAMPLE_INTERVAL_S)
+            await asyncio.sleep(ticks.round_delay(SAMPLE_INTERVAL_S))
 
     async def _sample(self) -> bool:
         """Returns whether anything was read for the first time."""

@@ -1,4 +1,4 @@
-"""Decides when to check whether the host's network is still as configured: as soon as the kernel reports a change, and every two seconds for
+"""Decides when to check whether the host's network is still as configured: as soon as the kernel reports a change, and every few seconds for
 changes that cause no notification (settings, the names of namespaces).
 
 Owns the loop, its pace, and the list of known faults. The checks and repairs themselves are in ``repair``.
@@ -17,6 +17,8 @@ from swarm_agent.process import ticks
 log = logging.getLogger(__name__)
 
 TICK_S = 2.0
+QUIET_TICK_S = 4.0  # once there was no notification and no fault for QUIET_S
+QUIET_S = 10.0
 POLL_S = 0.75 * TICK_S  # minimum time between polls; below a tick, so that jitter skips none
 SETTLE_S = 0.1  # wait for related changes: a firewall's reload or an engine's restart causes many
 PAUSE_S = 0.3  # minimum time between checks
@@ -82,14 +84,17 @@ class RepairLoop:
 
     async def _run(self) -> None:
         loop = asyncio.get_running_loop()
-        paused_until = 0.0
+        paused_until, active_at = 0.0, loop.time()
         while True:
             if not self._listening:
                 loop.add_reader(self._fd, self._hear)
                 self._listening = True
+            tick_s = QUIET_TICK_S if loop.time() - active_at >= QUIET_S else TICK_S
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(ticks.compute_delay(TICK_S)):
+                async with asyncio.timeout(ticks.compute_delay(tick_s)):
                     await self._stirred.wait()
+            if self._stirred.is_set() or self.troubles:  # checks may have been postponed
+                active_at = loop.time()
             if (pause := paused_until - loop.time()) > 0:
                 await asyncio.sleep(pause)
             if self._stirred.is_set() and not self._asked:

@@ -28,6 +28,9 @@ SOL_NETLINK, NETLINK_ADD_MEMBERSHIP = 270, 1
 RTNLGRP_LINK, RTNLGRP_NEIGH = 1, 3
 _OF_ADDRESSES_AND_ROUTES: Final = (5, 7, 8, 9, 11, 19)
 """RTNLGRP_IPV4_IFADDR, _ROUTE and _RULE, and the same of IPv6."""
+_OF_SETTINGS: Final = (24, 25)  # RTNLGRP_IPV4_NETCONF, and the same of IPv6
+_RTM_NEWNETCONF, _RTM_DELNETCONF, _NETCONFA_IFINDEX = 80, 81, 1
+_ALL_LINKS: Final = struct.pack("=i", -1)
 NFNLGRP_NFTABLES: Final = 7
 NFT_SUBSYSTEM: Final = 10
 NFT_MSG_NEWGEN, NFT_MSG_GETGEN = 15, 16
@@ -42,7 +45,7 @@ _OF_ELEMENTS: Final = range(9, 15)
 class Watch:
     """Watches one namespace; create it while inside.
 
-    ``stirred`` (links, addresses, routes), ``entries`` (neighbours and forwarding), ``rules`` (ours) and ``firewall`` (others' rules) are set when
+    ``stirred`` (links, addresses, routes, forwarding settings), ``entries`` (neighbours and forwarding), ``rules`` (ours) and ``firewall`` (others' rules) are set when
     something of the kind has changed; the user resets them. Changes of entries are frequent and mostly our own, so they do not cause an immediate check.
     """
 
@@ -59,7 +62,7 @@ class Watch:
         self._bridge: netlink_format.Link | None = None  # as last reported
         self.batches = _open(NETLINK_NETFILTER)
         self._route = _open(netlink_format.NETLINK_ROUTE)
-        for group in (RTNLGRP_LINK, *_OF_ADDRESSES_AND_ROUTES):
+        for group in (RTNLGRP_LINK, *_OF_ADDRESSES_AND_ROUTES, *_OF_SETTINGS):
             self._route.setsockopt(SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, group)
         self._entries = _open(netlink_format.NETLINK_ROUTE)
         if mine is None:
@@ -95,6 +98,9 @@ class Watch:
         if not self._pending.poll(0):
             return
         for kind, body in _messages(self._route):
+            if kind in {_RTM_NEWNETCONF, _RTM_DELNETCONF}:  # each new or deleted link causes some, too
+                self.stirred |= attributes(body[4:]).get(_NETCONFA_IFINDEX) == _ALL_LINKS
+                continue
             # New IPv6 addresses are reported after a delay.
             expected = self._addresses if kind == netlink_format.RTM_NEWADDR else own
             if kind in _OF_ADDRESSES and _identify(kind, body) in expected:

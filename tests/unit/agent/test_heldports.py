@@ -32,3 +32,12 @@ def test_a_program_that_is_started_anew_writes_nothing() -> None:
     assert not held.look({SSH: "sshd (pid 700)", DNS: "a name (pid 3) (pid 20)"})
     assert [p.holder for p in held.ports] == ["sshd", "a name (pid 3)"]
     assert held.look({SSH: "dropbear (pid 701)", DNS: "a name (pid 3) (pid 20)"})
+
+
+def test_polling_slows_only_while_ports_are_steady_and_none_is_a_containers():
+    held, intervals = HeldPorts(), []
+    ssh, both = {SSH: "sshd (pid 1)"}, {SSH: "sshd (pid 1)", DNS: "named (pid 2)"}
+    for holders in (ssh, both, both, {**ssh, DNS: "docker-proxy (pid 3)"}, ssh, ssh):
+        held.look(holders)
+        intervals.append(held.poll_s)
+    assert intervals == [4, 2, 4, 2, 2, 4]

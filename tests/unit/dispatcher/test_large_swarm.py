@@ -15,9 +15,10 @@ from swarm_agent.dispatcher.send_pacer import BURST, SendPacer
 from swarm_agent.dispatcher.session_timing import compute_timing
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.errors import Unavailable
+from swarm_agent.objects.samples import NodeSample, UsageSample
 from swarm_agent.objects.spec.specs import ClusterSpec, DispatcherConfig
 from swarm_agent.objects.stored.records import NodeDescription
-from swarm_agent.rpc.messages import Heard, Hello, Welcome
+from swarm_agent.rpc.messages import Beat, Heard, Hello, UsageReport, Welcome
 from swarm_agent.store import Store
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.virtual_loop import run
@@ -189,5 +190,30 @@ def test_handshake_timeout_is_longer_only_with_the_next_leader(reconnect_s, expe
         await asyncio.sleep(10)
         await cancel([task])
         assert list(factors.values()) == [{1}, {expected}]
+
+    run(main())
+
+
+@pytest.mark.parametrize(("period_s", "sent_at"), [(5, 1.0), (60, 0.5)])
+def test_usage_waits_only_for_a_near_heartbeat(period_s, sent_at):
+    async def main():
+        clock, written = asyncio.get_running_loop().time, []
+        messages = asyncio.Queue()
+        messages.put_nowait(Welcome("s", period_s * 10**9, usage=True))
+
+        async def write(message):
+            written.append((type(message), round(clock(), 1)))
+
+        call = SimpleNamespace(read=messages.get, write=write)
+        client = SimpleNamespace(bidirectional=lambda _: call, close=lambda: asyncio.sleep(0))
+        rpc, managers = SimpleNamespace(client=lambda *_, **__: client), (ManagerAddress("a", "", "a"),)
+        agent = SessionAgent(Orders(), object, lambda: managers, lambda: HELLO, random.Random(0), rpc)
+        task = asyncio.create_task(agent.run())
+        await asyncio.sleep(0.5)
+        agent.report_usage(NodeSample(UsageSample()))
+        await asyncio.sleep(1)
+        await cancel([task])
+        assert [at for kind, at in written if kind is UsageReport] == [sent_at]
+        assert ((Beat, sent_at) in written) == (period_s == 5)
 
     run(main())

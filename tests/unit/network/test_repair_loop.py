@@ -8,6 +8,7 @@ import os
 
 from swarm_agent.network.host import repair_loop
 from swarm_agent.network.host.repair_loop import NetworkTrouble, RepairLoop
+from tests.lib import virtual_loop
 
 
 class Host:
@@ -107,3 +108,28 @@ def test_trouble_is_told_when_it_comes_and_when_it_ends() -> None:
         assert host.told == [(frozenset({"vp1"}), frozenset({"app"})), (frozenset(), frozenset({"app"}))]
 
     asyncio.run(story())
+
+
+def test_polling_slows_only_without_notifications_and_faults():
+    async def main():
+        host, loop = Host(), asyncio.get_running_loop()
+        readers = []
+        loop.add_reader = lambda _, callback: readers.append(callback)
+        loop.remove_reader = lambda _: None
+
+        async def count_polls(after_s):
+            await asyncio.sleep(after_s)
+            before = host.looks
+            await asyncio.sleep(8)
+            return host.looks - before
+
+        await host.loop.start(host.news)
+        assert await count_polls(20.5) == 2
+        readers[-1]()
+        assert await count_polls(0.5) == 4
+        assert await count_polls(20) == 2
+        host.found = NetworkTrouble({"net": "cannot be repaired"}, frozenset())
+        assert await count_polls(20) == 4
+        await host.loop.stop()
+
+    virtual_loop.run(main())

@@ -10,7 +10,7 @@ import contextlib
 import logging
 import math
 import time
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator
 from functools import partial
 
 from swarm_agent.network.host import entries, source_guard
@@ -28,7 +28,6 @@ from swarm_agent.network.kernel import guards as guarding
 from swarm_agent.network.kernel.differences import RULES, Difference, abridged, of_settings
 from swarm_agent.network.kernel.encryption import Encryption
 from swarm_agent.network.kernel.namespace_handles import NamespaceHandles, Spaces, noting, write_rules
-from swarm_agent.network.kernel.netlink_format import Link
 from swarm_agent.network.kernel.nft import NftError
 from swarm_agent.network.kernel.sysctl_conntrack import MissingPart
 from swarm_agent.network.model.contract import HOST_LINK, NODE_NETNS, NODE_NETWORK_ID, WIREGUARD_NETNS
@@ -255,7 +254,7 @@ class NetworkRepair:
         with noting(
             spaces.get(netns), is_young=lambda link: veth.is_port(link) and link not in known
         ) as found:
-            ports, self._loose[netns] = container_links.make_ports(
+            there, self._loose[netns] = container_links.make_ports(
                 spaces,
                 netns,
                 self._loose.get(netns, frozenset()),
@@ -265,9 +264,8 @@ class NetworkRepair:
             )
             if entry.locked or not known:  # without the guard, only an earlier process has locked any
                 source_guard.keep_locks(spaces.get(netns), self._mac_behind, locked=entry.locked)
-            self.keep_mtu(spaces, netns, entry.mtu, ports)
+            self.keep_mtu(spaces, netns, entry.mtu)
         self._tell(found)
-        there = frozenset(ports)
         self._fit[netns] = (entry.mtu, there - self._unfit)
         return there
 
@@ -290,25 +288,23 @@ class NetworkRepair:
         if current.node is None or current.node.ipv6 is None:
             return
         ports = container_links.ports_in(spaces, NODE_NETNS)
-        new = {name: link for name, link in ports.items() if name not in self._with_ipv6}
-        tried = container_links.give_ipv6(new, current.node.gateway6, self._endpoints())
+        new, gateway = ports - self._with_ipv6, current.node.gateway6
+        tried = container_links.give_ipv6(spaces, new, gateway, self._endpoints()) if new else {}
         for port, why in tried.items():
             if why and port not in self._without_ipv6:
                 log.warning(f"container of {port} has no IPv6 address for published ports yet: {why}")
         self._without_ipv6 = frozenset(port for port, why in tried.items() if why)
-        self._with_ipv6 = self._with_ipv6.intersection(ports) | tried.keys() - self._without_ipv6
+        self._with_ipv6 = self._with_ipv6 & ports | tried.keys() - self._without_ipv6
 
-    def keep_mtu(self, spaces: Spaces, netns: str, mtu: int, ports: Mapping[str, Link] | None = None) -> None:
+    def keep_mtu(self, spaces: Spaces, netns: str, mtu: int) -> None:
         """Give running containers the network's MTU. Those that cannot have it yet are tried again at each check."""
-        if ports is None:
-            ports = container_links.ports_in(spaces, netns)
-        failed = container_links.keep_mtu(spaces.get(netns).route, ports.values(), mtu, self._endpoints())
+        failed = container_links.keep_mtu(spaces, netns, mtu, self._endpoints())
         for port, why in failed.items():
             if port not in self._unfit:
                 log.warning(
                     f"container of {port} keeps its old MTU for now, and may lose large packets: {why}"
                 )
-        self._unfit = self._unfit.difference(ports) | failed.keys()
+        self._unfit = self._unfit - container_links.ports_in(spaces, netns) | failed.keys()
 
     def _mac_behind(self, port: str) -> str:
         endpoint = self._endpoints()(port)

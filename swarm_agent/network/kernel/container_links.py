@@ -31,8 +31,8 @@ def make_ports(
     *,
     hairpin: bool,
     isolated: bool,
-) -> tuple[dict[str, Link], frozenset[str]]:
-    """Ensure that containers' links are up and on their bridge. Returns all of them, and the names of those newly found detached. ``mac_behind``: the
+) -> tuple[frozenset[str], frozenset[str]]:
+    """Ensure that containers' links are up and on their bridge. Returns the names of all links, and of those newly found detached. ``mac_behind``: the
     MAC of the container behind a link; "" if it is not known.
 
     netd attaches a new link in two steps, so only ``suspects`` are repaired: links that the previous check already found detached.
@@ -48,17 +48,18 @@ def make_ports(
         route.set_bridge_port(name, hairpin=hairpin, isolated=isolated)
         if mac := mac_behind(name):
             route.bind_port(name, mac)
-    return ports, frozenset(loose - suspects)
+    return frozenset(ports), frozenset(loose - suspects)
 
 
 def keep_mtu(
-    route: Netlink, ports: Iterable[Link], mtu: int, endpoint_of: Callable[[str], EndpointEntry | None]
+    spaces: Spaces, netns: str, mtu: int, endpoint_of: Callable[[str], EndpointEntry | None]
 ) -> dict[str, str]:
     """Give the links of running containers the network's MTU, at both ends. ``endpoint_of``: by the name of the link on our side. Returns the links for
     which this failed, with the reasons."""
+    route = spaces.get(netns).route
     failed = {}
-    for link in ports:
-        if link.mtu == mtu:
+    for link in list(route.links().values()):
+        if not link.name.startswith(PORT) or link.mtu == mtu:
             continue
         try:  # the container's end first: once ours is right, neither is looked at again
             with _in_container(link, endpoint_of(link.name)) as (inside, name):
@@ -72,7 +73,7 @@ def keep_mtu(
 
 
 def give_ipv6(
-    links: Mapping[str, Link], gateway: str, endpoint_of: Callable[[str], EndpointEntry | None]
+    spaces: Spaces, ports: Iterable[str], gateway: str, endpoint_of: Callable[[str], EndpointEntry | None]
 ) -> dict[str, str]:
     """Give containers their IPv6 addresses on the node network, and a default route to ``gateway``. Returns for each link why this failed, "" if it did
     not; links that are not in their container yet are left out.
@@ -80,8 +81,9 @@ def give_ipv6(
     The engine must not know these addresses: its own resolver would answer with them when a container asks for another's name, and tasks cannot reach
     each other on the node network.
     """
+    links = spaces.get(NODE_NETNS).route.links()
     tried = {}
-    for port in sorted(links):
+    for port in sorted(set(ports) & links.keys()):
         endpoint = endpoint_of(port)
         if endpoint is None:
             continue
@@ -130,6 +132,6 @@ def list_lost(spaces: Spaces, current: Plan, endpoints: Mapping[str, str]) -> tu
     return tuple(found)
 
 
-def ports_in(spaces: Spaces, netns: str) -> dict[str, Link]:
-    """The containers' links, by name. Parsing them is slow, so callers share one listing."""
-    return {name: link for name, link in spaces.get(netns).route.links().items() if name.startswith(PORT)}
+def ports_in(spaces: Spaces, netns: str) -> frozenset[str]:
+    """The names of the containers' links."""
+    return frozenset(name for name in spaces.get(netns).route.links() if name.startswith(PORT))

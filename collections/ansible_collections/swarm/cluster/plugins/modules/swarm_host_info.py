@@ -139,6 +139,7 @@ KERNEL_PARTS = {
 }
 
 
+COMMAND_TIMEOUT_S = 60
 USUAL_SOCKET = "/var/run/docker.sock"
 MOVED_SOCKET = "/run/docker-engine.sock"
 # The record of the settings that the engine's process has applied.
@@ -150,14 +151,26 @@ ENGINE_UNIT = "docker.service"
 CONTAINERD_STORE = ["driver-type", "io.containerd.snapshotter.v1"]
 
 
-def kernel():
+def run_with_timeout(module: AnsibleModule, words: list[str]) -> subprocess.CompletedProcess:
+    """Run a command. One that hangs fails the module, because a guessed fact would mislead the roles."""
+    try:
+        return subprocess.run(
+            words, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace",
+            env=dict(os.environ, LC_ALL="C"), timeout=COMMAND_TIMEOUT_S, check=False,
+        )
+    except subprocess.TimeoutExpired:
+        module.fail_json(msg="cannot inspect this host: `%s` did not end within %g s" % (" ".join(words), COMMAND_TIMEOUT_S))
+        raise
+
+
+def kernel(module):
     """Which kernel features are available: true, false, or null if the tool to check this is missing."""
     found = {}
     for part, (tool, line) in KERNEL_PARTS.items():
         if shutil.which(tool) is None or shutil.which("unshare") is None:
             found[part] = None
             continue
-        tried = subprocess.run(["unshare", "--net", "sh", "-c", line], stdin=subprocess.DEVNULL, capture_output=True, check=False)
+        tried = run_with_timeout(module, ["unshare", "--net", "sh", "-c", line])
         found[part] = tried.returncode == 0
     return found
 
@@ -219,7 +232,7 @@ def inspect_ufw(module):
     """The agent's ports that ufw keeps closed."""
     if "agent" not in module.params["checks"] or shutil.which("ufw") is None:
         return []
-    status = module.run_command(["ufw", "status", "verbose"], environ_update={"LC_ALL": "C"})[1]
+    status = run_with_timeout(module, ["ufw", "status", "verbose"]).stdout
     ports = ["%d/%s" % (port, kind) for kind in ("tcp", "udp") for port in module.params[kind + "_ports"]]
     if "proxy" in module.params["checks"]:
         ports += ["%d/tcp" % port for port in _haproxy.PORTS]
@@ -326,9 +339,9 @@ def moved_to():
     return found.group(1) if found else ""
 
 
-def addresses():
+def addresses(module):
     """This host's IPv4 addresses, by interface."""
-    shown = subprocess.run(["ip", "-4", "-oneline", "address", "show"], stdout=subprocess.PIPE, text=True, check=False).stdout
+    shown = run_with_timeout(module, ["ip", "-4", "-oneline", "address", "show"]).stdout
     found = {}
     for line in shown.splitlines():
         _number, interface, _family, address = line.split()[:4]
@@ -422,7 +435,7 @@ def main():
     facts = {
         "hostname": socket.gethostname(),
         "address": default_address(),
-        "addresses": addresses() if shutil.which("ip") else {},
+        "addresses": addresses(module) if shutil.which("ip") else {},
         "moved_to": moved_to(),
         "python": python(),
         "agent_python": inspect_agent_python(params["agent_python"], distribution) if "agent" in params["checks"] else {},
@@ -437,7 +450,7 @@ def main():
         "free_mb": {path: free_mb(path) for path in ["/var/lib/swarm-agent", "/opt/swarm-agent"] + list_engine_directories(answering, planned)},
         "apt": shutil.which("apt-get") is not None,
         "missing": find_missing(module),
-        "kernel": kernel() if "agent" in params["checks"] else {},
+        "kernel": kernel(module) if "agent" in params["checks"] else {},
         "confinement": _confinement.inspect() if "agent" in params["checks"] else {},
         "units": {name: units[name] for name in UNITS},
         "ports": [one for one in listeners(params["tcp_ports"], params["udp_ports"]) if not one["own"]],

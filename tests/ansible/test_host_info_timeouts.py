@@ -20,8 +20,9 @@ def fail(msg):
     ],
 )
 def test_hanging_program_fails_the_module_with_its_name(tmp_path, monkeypatch, program, inspect):
+    """A surviving child would keep the output open, and block the call."""
     for name in ("ip", "nft", "unshare", "ufw"):
-        (tmp_path / name).write_text("#!/bin/sh\nexec sleep 600\n")
+        (tmp_path / name).write_text("#!/bin/sh\nsleep 600\nexit\n")
         (tmp_path / name).chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     monkeypatch.setattr(swarm_host_info, "COMMAND_TIMEOUT_S", 0.05)

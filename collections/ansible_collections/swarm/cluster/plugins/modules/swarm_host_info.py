@@ -116,7 +116,9 @@ import json
 import os
 import platform
 import re
+import shlex
 import shutil
+import signal
 import socket
 import struct
 import subprocess
@@ -152,15 +154,16 @@ CONTAINERD_STORE = ["driver-type", "io.containerd.snapshotter.v1"]
 
 
 def run_with_timeout(module: AnsibleModule, words: list[str]) -> subprocess.CompletedProcess:
-    """Run a command. One that hangs fails the module, because a guessed fact would mislead the roles."""
-    try:
-        return subprocess.run(
-            words, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace",
-            env=dict(os.environ, LC_ALL="C"), timeout=COMMAND_TIMEOUT_S, check=False,
+    """Run a command. One that hangs is killed with its children, and fails the module: a guessed fact would mislead the roles."""
+    done = subprocess.run(
+        ["timeout", "--signal=KILL", str(COMMAND_TIMEOUT_S), *words],
+        stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", env=dict(os.environ, LC_ALL="C"), check=False,
+    )
+    if done.returncode in (-signal.SIGKILL, 124, 137):
+        module.fail_json(
+            msg="cannot inspect this host: `%s` did not end within %g s. Run it there as root to find out why" % (shlex.join(words), COMMAND_TIMEOUT_S)
         )
-    except subprocess.TimeoutExpired:
-        module.fail_json(msg="cannot inspect this host: `%s` did not end within %g s" % (" ".join(words), COMMAND_TIMEOUT_S))
-        raise
+    return done
 
 
 def kernel(module):

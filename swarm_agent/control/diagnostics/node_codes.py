@@ -267,7 +267,8 @@ NODE_CODES: Final[dict[str, Code]] = {
         INFO,
         "A firewall rule was changed and repaired",
         "load balancing, published ports or network isolation were wrong until the repair",
-        _MENDED,
+        f"{_MENDED}. If all rules were flushed, plain containers need the engine's own again:"
+        " systemctl restart docker",
         examined=True,
     ),
     "SETTING_CHANGED": Code(

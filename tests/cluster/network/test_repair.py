@@ -72,7 +72,7 @@ def repaired(host: Host) -> Counter[str]:
     for trouble in host.call("examine"):
         if not trouble["code"].endswith("_CHANGED"):
             continue
-        times = re.search(r"\((\d+) times, last ", trouble["what"])
+        times = re.search(r"\((\d+) times\)", trouble["what"])
         found[f"{trouble['code']} {trouble['entry']}"] += int(times[1]) if times else 1
     return found
 

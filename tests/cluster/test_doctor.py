@@ -87,4 +87,4 @@ def test_what_was_repaired_is_told(lab: Lab) -> None:
     name = lab[2].get("/info")["Name"]
     lab[2].space.run("nft", "delete table ip swarm")
     told = until(lambda: codes(lab).get(f"RULES_CHANGED {name}"), "the repair to be told")
-    assert told.startswith("table ip swarm was missing, and was repaired ("), told
+    assert told == "table ip swarm was missing, and was repaired"

@@ -77,6 +77,8 @@ PLACES = {
     "tests/cluster/test_random_operations.py": "cluster-random",
     "tests/cluster/network/": "cluster-network",
     "tests/cluster/network/test_data_path.py": "cluster-core",
+    "tests/cluster/network/test_many_descriptors.py": "cluster-core",
+    "tests/cluster/network/test_watch.py": "cluster-core",
 }
 
 

@@ -6,9 +6,14 @@ contexts are not shared between threads.
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import ctypes.util
+import fcntl
 import logging
+import os
+import resource
+import socket
 import subprocess
 from typing import Protocol
 
@@ -18,6 +23,7 @@ log = logging.getLogger(__name__)
 
 _NAMES = ("libnftables.so.1",)
 _OUTPUT_JSON = 1 << 4
+_FD_SETSIZE, _SPARE_RANGE = 1024, 32
 
 
 class NftError(Exception):
@@ -114,9 +120,9 @@ class _Command:
                 check=False,
             )
         except FileNotFoundError as error:
-            raise NftError(
-                "this host has neither libnftables.so.1 nor the nft program: install nftables"
-            ) from error
+            raise NftError("this host lacks the nft program: install nftables") from error
+        except subprocess.TimeoutExpired as error:
+            raise TimeoutError(f"the nft program did not end within {error.timeout:g} s") from error
         if done.returncode != 0:
             raise NftError(done.stderr.strip())
         return done.stdout
@@ -155,9 +161,26 @@ class Loaders:
 
     def open(self, netns: str | None) -> Loader:
         """A loader for the named namespace, or for this thread's if None."""
-        if self._library is None:
+        spare = _find_spare_descriptor() if self._library is not None else None
+        if self._library is None or spare is None:
             return _Command(netns)
-        if netns is None:
-            return _Library(self._library)
-        with namespaces.entered(netns):
-            return _Library(self._library)
+        with contextlib.nullcontext() if netns is None else namespaces.entered(netns):
+            loader = _Library(self._library)
+        if _find_spare_descriptor() == spare:
+            return loader
+        loader.close()  # other threads have opened files meanwhile
+        return _Command(netns)
+
+
+def _find_spare_descriptor() -> int | None:
+    """Return a free descriptor just below ``FD_SETSIZE``, or None. While it is free, no new one is higher.
+
+    libnftables calls select(2) on its socket, which aborts the process for a higher number. About 50 overlays,
+    or a thousand published ports or connections, use up the low ones.
+    """
+    if resource.getrlimit(resource.RLIMIT_NOFILE)[0] <= _FD_SETSIZE:
+        return _FD_SETSIZE - 1
+    with socket.socket(socket.AF_UNIX) as probe:
+        spare = fcntl.fcntl(probe, fcntl.F_DUPFD_CLOEXEC, _FD_SETSIZE - _SPARE_RANGE)
+        os.close(spare)
+    return spare if spare < _FD_SETSIZE else None

@@ -20,7 +20,8 @@ Three managers in namespaces, each with its own engine, and no registry. Median 
 - **50 replicas**: from the create request until all run. The *floor* starts plain containers, 8 at a time per engine.
 - **leader process killed**: from kill -9 to the next acknowledged write. This resets connections, so it is detected
   sooner than a [silent host](#a-silent-host).
-- **worker loss**: from cutting a host's link until all six tasks run on the others.
+- **worker loss**: from cutting a host's link until all six tasks run on the others. It takes 3.5 s longer if
+  the preceding starts have [doubled the timeouts](troubleshooting.md#slow-hosts), which lasts for two minutes.
 - **rolling update**: ten replicas, one at a time, no delay, monitor 1 s, until all ten run the new image.
 - **creates**: services without replicas created per second through the leader's API, by one client and by sixteen.
   A run lasts under a second, and these rows vary by a third between invocations.

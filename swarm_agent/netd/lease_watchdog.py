@@ -106,7 +106,7 @@ def leases(folder: Path) -> list[LeaseRecord]:
 
 
 def put(path: Path, text: str) -> None:
-    """Write the file atomically. It avoids pathlib and text files, which double an idle watchdog's CPU time."""
+    """Write the file atomically. It runs every second, so it avoids the overhead of pathlib and text files."""
     folder, _, name = str(path).rpartition("/")
     temporary = f"{folder}/.{name}.{os.getpid()}"
     file = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o666)

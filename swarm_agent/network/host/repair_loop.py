@@ -93,7 +93,8 @@ class RepairLoop:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(ticks.compute_delay(tick_s)):
                     await self._stirred.wait()
-            if self._stirred.is_set() or self.troubles:  # checks may have been postponed
+            # Poll at the short interval to retry failed repairs, and to run checks that were rate-limited.
+            if self._stirred.is_set() or self.troubles:
                 active_at = loop.time()
             if (pause := paused_until - loop.time()) > 0:
                 await asyncio.sleep(pause)

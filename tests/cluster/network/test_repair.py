@@ -72,6 +72,7 @@ def repaired(host: Host) -> Counter[str]:
     for trouble in host.call("examine"):
         if not trouble["code"].endswith("_CHANGED"):
             continue
+        # A repeated repair's text ends with its count, as in "(3 times)".
         times = re.search(r"\((\d+) times\)", trouble["what"])
         found[f"{trouble['code']} {trouble['entry']}"] += int(times[1]) if times else 1
     return found

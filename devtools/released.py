@@ -22,7 +22,8 @@ LAST_0_4 = "2a5b828b"
 LAST_0_5 = "3443a9e7"
 LAST_0_6 = "b5096a3e"
 LAST_0_7_0 = "d744720b"
-LATEST = "8581f4b4"
+LAST_0_7_1 = "8581f4b4"
+LATEST = "af9013d9"
 FIXTURES = ROOT / "tests" / "fixtures" / "releases"
 
 

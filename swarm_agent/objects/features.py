@@ -31,6 +31,7 @@ LEVEL_6 = 6
 LEVEL_7 = 7
 LEVEL_8 = 8
 LEVEL_9 = 9
+LEVEL_10 = 10
 
 
 class Level(NamedTuple):
@@ -124,6 +125,7 @@ LEVELS: dict[int, Level] = {
         in_task=lambda revision: revision.discovery or _uses_uploaded_image(revision),
     ),
     LEVEL_9: Level(("sessions that resume a node's network view, and faster reconnects in large swarms",)),
+    LEVEL_10: Level(()),
 }
 
 

@@ -14,6 +14,7 @@ from devtools.released import (
     LAST_0_5,
     LAST_0_6,
     LAST_0_7_0,
+    LAST_0_7_1,
     LATEST,
 )
 from swarm_agent.config import AgentConfig, parse_config
@@ -51,6 +52,7 @@ def test_check_reads_every_record_and_changes_nothing(tmp_path, release, name):
         LAST_0_5: 7,
         LAST_0_6: 8,
         LAST_0_7_0: 9,
+        LAST_0_7_1: 9,
         LATEST: 9,
     }
     assert report.required_level == levels.get(release, 4)

@@ -36,6 +36,7 @@ from swarm_agent.objects.stored.certificate_records import (
     SiteCertificate,
 )
 from swarm_agent.objects.stored.records import Cluster, Node, Secret, Service
+from swarm_agent.process import supervision
 from swarm_agent.store import ApplyResult, Change, Delete, Group, Put, Store
 
 log = logging.getLogger(__name__)
@@ -79,10 +80,10 @@ class CertificateKeeper:
     async def run(self) -> None:
         """Until cancelled."""
         kinds = (Service, Secret, Node, Cluster, SiteCertificate, CertificateIssuers)
-        unwatch = self._store.watch(self._on_commit, *kinds)
-        self._proxies = self._list_proxies()
-        self._mark_all()
+        unwatch = self._store.watch(supervision.guard(self._on_commit), *kinds)
         try:
+            self._proxies = self._list_proxies()
+            self._mark_all()
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._work(_CHECKS, self._has_checks))
                 group.create_task(self._work(_REQUESTS, self._has_requests))
@@ -163,16 +164,16 @@ class CertificateKeeper:
         return self._store.issuers or CertificateIssuers(id=ISSUERS_ID)
 
     async def _guard(self, work: Callable[[list[str]], Awaitable[None]], hosts: list[str]) -> None:
-        """No error here may end the leader's other work. The names are decided again after a pause."""
-        try:
-            await work(hosts)
-        except Exception as error:
-            if isinstance(error, SwarmError):
+        """After an error, the names are decided again after a pause. Other names are not affected."""
+        with supervision.contain():
+            try:
+                await work(hosts)
+            except SwarmError as error:
                 log.info("cannot store certificates: %s", error)
             else:
-                log.exception("cannot handle the certificates of %s", ", ".join(hosts))
-            await asyncio.sleep(ERROR_PAUSE_S)
-            self._mark(hosts)
+                return
+        await asyncio.sleep(ERROR_PAUSE_S)
+        self._mark(hosts)
 
     # --- steps without the network --------------------------------------------------------------------------
     async def _reconcile(self, hosts: list[str]) -> None:

@@ -79,7 +79,7 @@ _PARTS = (
     Part("identities", "long", 15, HOSTS, PREPARE, timeout=1200),
     Part("image-copies", "long", 15, f"{HOSTS} skopeo", PREPARE, timeout=1200),
     Part("install", "long", 30, HOSTS, PACKAGES),
-    Part("platform-ubuntu", "long", 20, HOSTS, f"{PREPARE} ubuntu22", timeout=1800),
+    Part("platform-ubuntu", "long", 25, HOSTS, "tests.platforms.portable_python", timeout=1800),
     Part("platform-dnf", "long", 20, HOSTS, f"{PREPARE} rocky9", timeout=1800),
     Part("upgrade-format-1", "long", 30, HOSTS, PREPARE, timeout=3600),
     Part("upgrade-format-2", "long", 30, HOSTS, PREPARE, timeout=3600),

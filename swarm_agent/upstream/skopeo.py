@@ -22,6 +22,7 @@ from swarm_agent.agent.engine.engine_client import EngineClient
 from swarm_agent.objects import limits
 from swarm_agent.objects.errors import UNDECODABLE, Unavailable
 from swarm_agent.objects.registries import HUB, registry_of
+from swarm_agent.process import syscalls
 from swarm_agent.volumes import processes
 
 MAX_CAUSE = 400
@@ -141,7 +142,7 @@ def _extract_cause(line: str) -> str:
 
 @contextlib.contextmanager
 def _memory_file(data: bytes) -> Iterator[int]:
-    descriptor = os.memfd_create("skopeo")
+    descriptor = syscalls.memfd_create("skopeo")
     try:
         os.write(descriptor, data)
         yield descriptor

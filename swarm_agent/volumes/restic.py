@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 
 from swarm_agent.files.state_writer import defer_cancellation
 from swarm_agent.objects.backup_credentials import build_environment, locate_repository, redact
+from swarm_agent.process import syscalls
 from swarm_agent.volumes import processes
 from swarm_agent.volumes.processes import ProgramFailed, VolumeError
 
@@ -128,7 +129,7 @@ class ResticRepository:
             return
         if len(keys) >= limit:
             raise VolumeError(f"repository {self.location} has {len(keys)} keys: remove the old ones")
-        with open(os.memfd_create("password"), "wb", buffering=0) as file:  # noqa: ASYNC230
+        with open(syscalls.memfd_create("password"), "wb", buffering=0) as file:  # noqa: ASYNC230
             file.write(self._password.encode())
             path = f"/proc/self/fd/{file.fileno()}"
             await self._run("key", "add", f"--new-password-file={path}", pass_fds=(file.fileno(),))

@@ -18,6 +18,7 @@ import msgspec
 from swarm_agent.agent.engine.engine_client import EngineClient
 from swarm_agent.files.state_writer import defer_cancellation
 from swarm_agent.objects.backup_key import new_backup_key, shown
+from swarm_agent.process import syscalls
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import ResticRepository, ResticSnapshot
 
@@ -25,7 +26,7 @@ FILES = ("swarm.backup", "swarm.key")
 
 
 def open_buffer() -> IO[bytes]:
-    return open(os.memfd_create("swarm-state"), "w+b")
+    return open(syscalls.memfd_create("swarm-state"), "w+b")
 
 
 async def write(socket_path: str, output: IO[bytes]) -> None:

@@ -8,6 +8,7 @@ import pytest
 
 from swarm_agent.netd import lease_watchdog
 from swarm_agent.process import syscalls
+from swarm_agent.volumes import state_archive
 
 
 @pytest.fixture(autouse=True)
@@ -21,6 +22,11 @@ def test_memory_file_is_readable_and_not_inherited():
         file.write(b"key")
         assert os.pread(file.fileno(), 9, 0) == b"key"
         assert not os.get_inheritable(file.fileno())
+
+
+def test_state_backup_has_a_buffer():
+    with state_archive.open_buffer() as buffer:
+        assert buffer.write(b"state") == 5
 
 
 def test_expired_lease_kills_the_process(monkeypatch, tmp_path):

@@ -77,7 +77,7 @@ _PARTS = (
         "volume-backups", "long", 20, f"{HOSTS} restic rsync", "tests.cluster.backup_programs", timeout=1200
     ),
     Part("identities", "long", 15, HOSTS, PREPARE, timeout=1200),
-    Part("image-copies", "long", 15, f"{HOSTS} skopeo", PREPARE, timeout=1200),
+    Part("image-copies", "long", 15, f"{HOSTS} skopeo", UNPACK, timeout=1200),
     Part("install", "long", 30, HOSTS, PACKAGES),
     Part("platform-ubuntu", "long", 25, HOSTS, "tests.platforms.portable_python", timeout=1800),
     Part("platform-dnf", "long", 20, HOSTS, f"{PREPARE} rocky9", timeout=1800),

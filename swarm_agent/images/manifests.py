@@ -20,6 +20,12 @@ OCI_MANIFEST = "application/vnd.oci.image.manifest.v1+json"
 OCI_INDEX = "application/vnd.oci.image.index.v1+json"
 _MANIFESTS = (OCI_MANIFEST, "application/vnd.docker.distribution.manifest.v2+json")
 _INDEXES = (OCI_INDEX, "application/vnd.docker.distribution.manifest.list.v2+json")
+_CONFIGS = (
+    "application/vnd.oci.image.config.v1+json",
+    "application/vnd.docker.container.image.v1+json",
+    "application/octet-stream",  # from early Docker releases
+    "",
+)
 _DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 _Word = Annotated[str, msgspec.Meta(pattern=r"^[\w.-]{0,32}\Z")]
 
@@ -30,10 +36,11 @@ class _Platform(msgspec.Struct, frozen=True):
     variant: _Word | None = None
 
 
-class OciDescriptor(msgspec.Struct, frozen=True):
+class OciDescriptor(msgspec.Struct, frozen=True, rename="camel"):
     digest: str
     size: Annotated[int, msgspec.Meta(ge=0)]
     urls: tuple[str, ...] | None = None
+    media_type: str | None = None
 
 
 class OciManifest(msgspec.Struct, frozen=True, rename="camel"):
@@ -48,6 +55,11 @@ class OciManifest(msgspec.Struct, frozen=True, rename="camel"):
     @property
     def descriptors(self) -> tuple[OciDescriptor, ...]:
         return (self.config, *(self.layers or ())) if self.config else self.manifests
+
+    @property
+    def is_artifact(self) -> bool:
+        """Whether it describes something that cannot run, such as an attestation or a signature."""
+        return self.config is not None and (self.config.media_type or "") not in _CONFIGS
 
 
 def is_digest(text: str) -> bool:

@@ -17,7 +17,7 @@ from swarm_agent.images.blobs import PIECE, BlobInventory, BlobStore
 from swarm_agent.images.copies import TRUST_S, BlobCopies, ImageContext, request_copy
 from swarm_agent.images.disk import BlobDisk
 from swarm_agent.images.keeper import ImageKeeper
-from swarm_agent.images.manifests import OciManifest
+from swarm_agent.images.manifests import OciDescriptor, OciManifest
 from swarm_agent.images.sources import ImageSources, RemoteSource
 from swarm_agent.objects.errors import NotFound, PermissionDenied, SwarmError
 from swarm_agent.objects.stored.image_records import ImagePlatform, StoredImage
@@ -179,12 +179,13 @@ class ImageService:
         data = await self._read_required(digest, 0, may_use)
         root, content = manifests.parse_manifest(digest, data), _Content({digest: len(data)}, [], may_use)
         if root.config is not None:
-            await self._add_manifest(content, root)
+            _add_descriptors(content, root)
+            await self._add_platform(content, root.config)
         for child in root.manifests:
             with contextlib.suppress(NotFound):  # an index may lack platforms
                 data = await self.read_document(child.digest, may_use)
                 _add_blob(content, child.digest, child.size)
-                await self._add_manifest(content, manifests.parse_manifest(child.digest, data))
+                await self._add_child(content, manifests.parse_manifest(child.digest, data))
         if len(content.blobs) == 1:
             raise BlobsMissing({child.digest: child.size for child in root.manifests})
         platforms = tuple(dict.fromkeys(one for one in content.platforms if one.os != "unknown"))
@@ -201,18 +202,20 @@ class ImageService:
         except NotFound as err:
             raise BlobsMissing({digest: size}) from err
 
-    async def _add_manifest(self, content: _Content, manifest: OciManifest) -> None:
+    async def _add_child(self, content: _Content, manifest: OciManifest) -> None:
         if manifest.config is None:
             raise HttpError(400, "an index within an index is not supported: push the inner one")
-        for descriptor in manifest.descriptors:
-            _add_blob(content, descriptor.digest, descriptor.size)
-        manifests.check_blobs(content.blobs)
+        _add_descriptors(content, manifest)
+        if not manifest.is_artifact:
+            await self._add_platform(content, manifest.config)
+
+    async def _add_platform(self, content: _Content, config: OciDescriptor) -> None:
         try:
-            config = await self.read_document(manifest.config.digest, content.may_use)
+            data = await self.read_document(config.digest, content.may_use)
         except NotFound:
             await self._complete(content.blobs, content.may_use)  # names all that is missing
-            config = await self._read_required(manifest.config.digest, manifest.config.size, content.may_use)
-        content.platforms.append(manifests.parse_platform(manifest.config.digest, config))
+            data = await self._read_required(config.digest, config.size, content.may_use)
+        content.platforms.append(manifests.parse_platform(config.digest, data))
 
     async def _complete(self, blobs: dict[str, int], may_use: MayUse) -> None:
         """Fetch the blobs that the client skipped because other managers hold them."""
@@ -244,6 +247,12 @@ class ImageService:
         if errors:
             raise HttpError(503, f"no second manager could store the image ({'; '.join(errors)})")
         return ()
+
+
+def _add_descriptors(content: _Content, manifest: OciManifest) -> None:
+    for descriptor in manifest.descriptors:
+        _add_blob(content, descriptor.digest, descriptor.size)
+    manifests.check_blobs(content.blobs)
 
 
 def _add_blob(content: _Content, digest: str, size: int) -> None:

@@ -157,7 +157,7 @@ class UpstreamCopier:
         parts = selection.choose_parts(
             image.digest, await self._images.read_document(image.digest), platforms
         )
-        return image.blobs.keys() >= set(parts.required)
+        return image.blobs.keys() >= set(parts)
 
     async def _commit(self, image: StoredImage) -> None:
         async with slowness.timeout(COMMIT_S):

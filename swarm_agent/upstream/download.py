@@ -97,17 +97,13 @@ class ImageDownload:
 
     async def _copy(self, program: skopeo.Skopeo, platforms: selection.Platforms) -> None:
         root = await self._read_manifest(program, self._digest)
-        parts = selection.choose_parts(self._digest, root, platforms)
-        for digest in parts.required:
+        for digest in selection.choose_parts(self._digest, root, platforms):
             await self._copy_part(program, digest)
-        for digest in parts.attestations:
-            with contextlib.suppress(SwarmError):
-                await self._copy_part(program, digest)
 
     async def _read_manifest(self, program: skopeo.Skopeo, digest: str) -> bytes:
         data = await program.read_manifest(digest)
         manifests.check_document_size(digest, len(data))
-        if f"sha256:{hashlib.sha256(data).hexdigest()}" != digest:
+        if _compute_digest(data) != digest:
             raise Unavailable(f"the registry sent another manifest than {digest}")
         await self._images.receive(digest, len(data), 0, _yield(data))
         self._proven.add(digest)
@@ -121,6 +117,8 @@ class ImageDownload:
         await self._disk.run(_make_empty, self._folder)
         await program.download(digest, self._folder)
         data = await self._disk.run((self._folder / "manifest.json").read_bytes)
+        if _compute_digest(data) != digest:
+            raise Unavailable(f"skopeo changed the manifest {digest} while it copied the image")
         blobs = {one.digest: one.size for one in manifests.parse_manifest(digest, data).descriptors}
         self._images.copies.lease([digest, *blobs])
         for blob, size in blobs.items():
@@ -146,6 +144,10 @@ class ImageDownload:
             offset += len(data)
             self._advance()
             yield data
+
+
+def _compute_digest(data: bytes) -> str:
+    return f"sha256:{hashlib.sha256(data).hexdigest()}"
 
 
 async def _yield(data: bytes) -> AsyncIterator[bytes]:

@@ -2,14 +2,14 @@
 
 1. The images of each service's current spec are copied, if they are pinned to a digest. A tag can move, so
    only its registry knows what it means.
-2. Of an index, the manifests for the nodes' platforms are copied, with their attestations.
+2. Of an index, the manifests for the nodes' platforms are copied, with their attestations. Engine 29
+   pulls those too, and fails without them.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from collections.abc import Set as AbstractSet
-from typing import NamedTuple
 
 import msgspec
 
@@ -41,13 +41,6 @@ class _Child(msgspec.Struct, frozen=True):
 
 class _Index(msgspec.Struct, frozen=True):
     manifests: tuple[_Child, ...]
-
-
-class ImageParts(NamedTuple):
-    """Digests of manifests. Some engines pull ``attestations`` too, but none needs them to run the image."""
-
-    required: list[str]
-    attestations: list[str]
 
 
 def list_wanted(view: View) -> dict[str, tuple[str, ...]]:
@@ -94,10 +87,13 @@ def has_holder(view: View, name: str) -> bool:
     return any(node.status.state != NodeState.DOWN for node in holders)
 
 
-def choose_parts(digest: str, document: bytes, platforms: AbstractSet[tuple[str, str]]) -> ImageParts:
-    """Raises HttpError if the document is invalid, or has nothing for these platforms."""
+def choose_parts(digest: str, document: bytes, platforms: AbstractSet[tuple[str, str]]) -> list[str]:
+    """Return the digests of the manifests to copy.
+
+    Raises HttpError if the document is invalid, or has nothing for these platforms.
+    """
     if manifests.parse_manifest(digest, document).config is not None:
-        return ImageParts([digest], [])
+        return [digest]
     try:
         children = msgspec.json.decode(document, type=_Index).manifests
     except UNDECODABLE as err:
@@ -110,4 +106,4 @@ def choose_parts(digest: str, document: bytes, platforms: AbstractSet[tuple[str,
     if not required:
         raise HttpError(400, f"it has no image for {', '.join(sorted(map('/'.join, platforms)))}")
     attestations = [child.digest for child in children if (child.annotations or {}).get(_ATTESTS) in required]
-    return ImageParts(list(dict.fromkeys(required)), attestations)
+    return list(dict.fromkeys(required + attestations))

@@ -109,8 +109,12 @@ class Skopeo:
             return os.pread(output, limits.IMAGE_DOCUMENT + 1, 0)
 
     async def download(self, digest: str, folder: Path) -> None:
-        """Write one manifest as ``manifest.json``, and each of its blobs under its hexadecimal digest."""
-        command = ["copy", "--quiet", "--preserve-digests", "--remove-signatures", "--retry-times=2"]
+        """Write one manifest as ``manifest.json``, and each of its blobs under its hexadecimal digest.
+
+        A directory takes every format unchanged. The caller checks that, because releases before 1.6, such as
+        Ubuntu 22.04's, lack ``--preserve-digests``.
+        """
+        command = ["copy", "--quiet", "--remove-signatures", "--retry-times=2"]
         await self._run(command, "src-", digest, f"dir:{folder}")
 
     async def _run(

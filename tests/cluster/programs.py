@@ -21,10 +21,12 @@ PACKAGES = {
     "wrk": "wrk libluajit-5.1-2",
     "iperf3": "iperf3 libiperf0 libsctp1",
     "ufw": "ufw",
+    "old-skopeo": "skopeo",
     "firewalld": "firewalld python3-firewall python3-nftables python3-cap-ng python3-dbus python3-gi "
     "gir1.2-glib-2.0 libgirepository-1.0-1 libglib2.0-0 libffi8 "
     "dbus-daemon libdbus-1-3 libapparmor1 libexpat1 libcap-ng0",
 }
+SUITES = {"old-skopeo": "bullseye"}  # its 1.2 is older than Ubuntu 22.04's 1.4
 
 
 def require(name):
@@ -43,7 +45,7 @@ def build_command(name, path):
 
 
 def _unpack(name, root):
-    unpack_debian("bookworm", PACKAGES[name].split(), root)
+    unpack_debian(SUITES.get(name, "bookworm"), PACKAGES[name].split(), root)
     if (root / "lib").exists():  # on the host, /lib is a link to usr/lib
         run(["cp", "-a", f"{root}/lib/.", f"{root}/usr/lib"])
 

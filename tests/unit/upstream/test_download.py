@@ -1,7 +1,8 @@
-"""Real skopeo copies from a registry on the loopback interface into a real blob store."""
+"""Real skopeo, old and new, copies from a registry on the loopback interface into a real blob store."""
 
 import asyncio
 import json
+import os
 import threading
 
 import pytest
@@ -13,8 +14,9 @@ from swarm_agent.images.service import ImageService
 from swarm_agent.objects import limits, registries
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.store import Store
-from swarm_agent.upstream import download
+from swarm_agent.upstream import download, skopeo
 from swarm_agent.volumes import processes
+from tests.cluster import programs
 from tests.lib import upstream_registry
 from tests.lib.sim_images import MadeImage, describe, digest_of, make_layer
 
@@ -22,6 +24,12 @@ pytestmark = pytest.mark.part("image-copies")
 
 INFO = {"RegistryConfig": {"InsecureRegistryCIDRs": ["127.0.0.0/8"]}}
 LAYER = make_layer(1, 2_000_000)
+
+
+@pytest.fixture(autouse=True, params=["installed", "old"])
+def skopeo_release(request, monkeypatch):
+    if request.param == "old":
+        monkeypatch.setenv("PATH", f"{programs.require('old-skopeo')}/usr/bin:{os.environ['PATH']}")
 
 
 @pytest.fixture
@@ -101,6 +109,63 @@ def test_only_the_nodes_platforms_are_copied_and_each_once(registry):
     assert upstream_registry.count_requests(registry.folder, digest_of(LAYER)) == 1
     with pytest.raises(SwarmError, match="it has no image for linux/s390x"):
         copy(registry, index, platforms=[("linux", "s390x")])
+
+
+def make_attested_index(image):
+    """Return an index and its attestation, which is an OCI artifact as from BuildKit 0.32 on."""
+    attestation, index, statement = MadeImage(), MadeImage(), b'{"predicate": {}}'
+    attestation.blobs = {digest_of(data): data for data in (b"{}", statement)}
+    attestation.set_root(
+        OCI_MANIFEST,
+        artifactType="application/vnd.docker.attestation.manifest.v1+json",
+        config={**describe(b"{}", "application/vnd.oci.empty.v1+json"), "data": "e30="},
+        layers=[describe(statement, "application/vnd.in-toto+json")],
+        subject=describe(image.root, OCI_MANIFEST),
+    )
+    attests = {
+        **describe(attestation.root, OCI_MANIFEST),
+        "platform": {"os": "unknown", "architecture": "unknown"},
+        "annotations": {
+            "vnd.docker.reference.digest": image.digest,
+            "vnd.docker.reference.type": "attestation-manifest",
+        },
+    }
+    index.blobs.clear()
+    index.set_root(
+        OCI_INDEX, manifests=[{**describe(image.root, OCI_MANIFEST), "platform": image.platform}, attests]
+    )
+    return index, attestation
+
+
+def test_attestation_that_is_an_artifact_is_stored(registry):
+    image = MadeImage(LAYER)
+    index, attestation = make_attested_index(image)
+    upstream_registry.fill(registry.folder, image, attestation, index)
+    stored = copy(registry, index)
+    assert [str(one) for one in stored.platforms] == ["linux/amd64"]
+    assert read_stored(registry) == image.blobs | attestation.blobs | index.blobs
+    assert stored.blobs.keys() == read_stored(registry).keys()
+
+
+def test_copy_fails_without_its_attestation(registry):
+    image = MadeImage(LAYER)
+    index, _ = make_attested_index(image)
+    upstream_registry.fill(registry.folder, image, index)
+    with pytest.raises(SwarmError, match=r"manifest.unknown"):
+        copy(registry, index)
+
+
+def test_manifest_that_skopeo_has_changed_is_rejected(registry, monkeypatch):
+    image, original = MadeImage(LAYER), skopeo.Skopeo.download
+
+    async def convert(program, digest, folder):
+        await original(program, digest, folder)
+        (folder / "manifest.json").write_bytes(image.root.replace(b": 2", b":2 ", 1))
+
+    monkeypatch.setattr(skopeo.Skopeo, "download", convert)
+    upstream_registry.fill(registry.folder, image)
+    with pytest.raises(SwarmError, match="skopeo changed the manifest"):
+        copy(registry, image)
 
 
 def test_stored_layer_of_another_repository_is_not_used(registry):

@@ -30,9 +30,14 @@ from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.certificate_records import AcmeAccount
 from swarm_agent.process.one_shot import find_trusted_roots
 
-SOCKET_TIMEOUT_S = 20
+SOCKET_TIMEOUT_S = 45  # ZeroSSL can take 25 s to create an account
 NONCE_ATTEMPTS = 10  # the library makes two for each
 POLL_S = (0.25, 3.0)  # the first and the longest pause, unless the CA names one
+MAX_SUGGESTED_POLL_S = 10  # ZeroSSL suggests a day for what takes minutes
+REFUSALS = 3  # that end an order; one can result from a former leader's request, or from a lagging replica
+MAX_PROBLEM_LENGTH = 1000  # Let's Encrypt's error for a paused name ends with a long link
+_REFUSED = (400, 401, 403, 404, 409)
+messages.Status("expired")  # registers a status of authorizations that the library lacks
 _CAUSES = {
     r"CERTIFICATE_VERIFY_FAILED": "its TLS certificate is not trusted: see swarm_acme_ca_cert",
     r"SSLError": "the TLS handshake failed",
@@ -57,6 +62,15 @@ class _RenewalOrder(messages.NewOrder):
 
 
 class _Network(client.ClientNetwork):
+    @classmethod
+    def _check_response(
+        cls, response: requests.Response, content_type: str | None = None
+    ) -> requests.Response:
+        try:
+            return super()._check_response(response, content_type)
+        except errors.ConflictError:  # the library discards the reason
+            raise messages.Error.from_json(response.json()) from None
+
     def post(self, *args: Any, **kwargs: Any) -> requests.Response:
         for _ in range(NONCE_ATTEMPTS - 1):
             try:
@@ -111,6 +125,8 @@ class _Session:
         self.network.session.hooks["response"].append(self._note_response)
         self._status = self._retry_after_s = 0  # of the last response
         self._logged_in = False
+        self._sent: set[str] = set()  # the URLs of challenges and finalizations
+        self._validation_error = ""  # of a validation that the CA will repeat
 
     def _note_response(self, response: requests.Response, **_: Any) -> None:
         self._status = response.status_code
@@ -146,21 +162,33 @@ class _Session:
             email=settings.email or None, external_account_binding=binding, terms_of_service_agreed=True
         )
         try:
-            self.account_url = self._client.new_account(request).uri
+            self.account_url = self._create_account(request)
         except errors.ConflictError as existing:
             self._use_account(existing.location)
             self._post(existing.location, messages.UpdateRegistration(contact=request.contact))
             self.account_url = existing.location
 
+    def _create_account(self, request: messages.NewRegistration) -> str:
+        """Return its URL. Raises ConflictError if the key has an account."""
+        try:
+            return self._client.new_account(request).uri
+        except messages.Error:
+            status = self._status
+            if request.external_account_binding and status in _REFUSED:  # some CAs accept a binding once
+                with contextlib.suppress(messages.Error):
+                    return self._client.new_account(messages.NewRegistration(only_return_existing=True)).uri
+                self._status = status
+            raise
+
     def place(self, job: PlaceOrder) -> JobResult:
         replaces = identify_certificate(job.replaces) if job.replaces and self._renewal_info else None
         try:
             return self._place(job.host, replaces)
-        except (messages.Error, errors.ConflictError) as error:
-            if isinstance(error, messages.Error) and error.code == "accountDoesNotExist":
+        except messages.Error as error:
+            if error.code == "accountDoesNotExist":
                 self.account_url = ""
                 self.log_in()
-            elif not replaces or self._status not in (400, 403, 404, 409):
+            elif not replaces or self._status not in _REFUSED:
                 raise
         return self._place(job.host, None)  # it may be replaced already, or belong to another account
 
@@ -170,37 +198,64 @@ class _Session:
         return JobResult(order_url=self._post(self._directory["newOrder"], order).headers["Location"])
 
     def finish(self, job: FinishOrder) -> JobResult:
-        pause_s = POLL_S[0]
+        pause_s, refusals = POLL_S[0], 0
         while True:
-            order = messages.Order.from_json(self._post(job.order_url).json())
-            if order.status == messages.STATUS_VALID and order.certificate:
-                return JobResult(chain=self._post(order.certificate).content)
-            if order.status in (messages.STATUS_PENDING, messages.STATUS_INVALID):
-                for url in order.authorizations or ():
-                    self._authorize(url, respond=order.status == messages.STATUS_PENDING)
-            if order.status == messages.STATUS_INVALID:
-                raise _OrderFailed(f"the CA rejected the order: {_describe(order.error)}")
-            if order.status == messages.STATUS_READY:
-                request = crypto_util.make_csr(job.key, [job.host])
-                self._post(order.finalize, messages.CertificateRequest(csr=ca.request_in(request)))
-            delay_s = self._retry_after_s or pause_s
+            try:
+                if (chain := self._advance(job)) is not None:
+                    return JobResult(chain=chain)
+            except messages.Error as error:
+                refusals += 1
+                if self._status not in _REFUSED or error.code == "rateLimited" or refusals == REFUSALS:
+                    raise
+            delay_s = min(self._retry_after_s, MAX_SUGGESTED_POLL_S) or pause_s
             if time.monotonic() + delay_s > self._deadline:
                 raise _OrderUnfinished
             time.sleep(delay_s)
             pause_s = min(2 * pause_s, POLL_S[1])
 
+    def _advance(self, job: FinishOrder) -> bytes | None:
+        """Take the step that the order's state calls for. Returns the chain once it is issued."""
+        order = messages.Order.from_json(self._post(job.order_url).json())
+        if order.status == messages.STATUS_VALID and order.certificate:
+            return self._post(order.certificate).content
+        if order.status in (messages.STATUS_PENDING, messages.STATUS_INVALID):
+            for url in order.authorizations or ():
+                self._authorize(url, respond=order.status == messages.STATUS_PENDING)
+        if order.status == messages.STATUS_INVALID:
+            reason = _describe(order.error) or "it has expired, or the CA gave no reason"
+            raise _OrderFailed(f"the CA rejected the order: {reason}")
+        if order.status == messages.STATUS_READY:
+            request = crypto_util.make_csr(job.key, [job.host])
+            self._submit(order.finalize, messages.CertificateRequest(csr=ca.request_in(request)))
+        return None
+
+    def _submit(self, url: str, body: josepy.JSONDeSerializable) -> None:
+        """Send a request at most once in a job, because the state may not show that it has arrived."""
+        if url not in self._sent:
+            self._post(url, body)
+            self._sent.add(url)
+
     def _authorize(self, url: str, *, respond: bool) -> None:
         authorization = messages.Authorization.from_json(self._post(url).json())
-        offered = [one for one in authorization.challenges or () if isinstance(one.chall, challenges.HTTP01)]
-        if authorization.status == messages.STATUS_VALID:
+        status, offered = authorization.status, authorization.challenges or ()
+        if status == messages.STATUS_VALID:
+            self._validation_error = ""
             return
-        if authorization.status != messages.STATUS_PENDING:
-            problem = next((one.error for one in offered if one.error is not None), None)
-            raise _OrderFailed(f"the CA could not validate the name: {_describe(problem)}")
-        if not offered:
+        self._validation_error = next(filter(None, (_describe(one.error) for one in offered)), "")
+        if status != messages.STATUS_PENDING:
+            reason = self._validation_error or f"the authorization is {status.name}"
+            raise _OrderFailed(f"the CA could not validate the name: {reason}")
+        challenge = next((one for one in offered if isinstance(one.chall, challenges.HTTP01)), None)
+        if challenge is None:
             raise _OrderFailed("the CA does not offer the HTTP-01 challenge for this name")
-        if respond and offered[0].status == messages.STATUS_PENDING:
-            self._client.answer_challenge(offered[0], offered[0].chall.response(self._key))
+        # After an error, another response asks for a retry (RFC 8555, section 8.2).
+        if respond and (challenge.status == messages.STATUS_PENDING or self._validation_error):
+            try:
+                self._submit(challenge.uri, challenge.chall.response(self._key))
+            except messages.Error:
+                if self._status != 409:
+                    raise
+                self._sent.add(challenge.uri)  # an earlier job has started the validation
 
     def fetch_windows(self, chains: dict[str, bytes]) -> Iterator[tuple[str, RenewalWindow]]:
         """A certificate without renewal information keeps its renewal time."""
@@ -222,13 +277,16 @@ class _Session:
         """Describe a failure. The order is kept unless the CA refused a request for it."""
         if isinstance(error, _OrderUnfinished):
             text = "the CA is still working on the order"
-            return JobResult(error=text, retry_after=self._retry_after_s * SECOND, order_url=order_url)
+            if self._validation_error:
+                text = f"the CA could not validate the name yet: {self._validation_error}"
+            return JobResult(error=text, order_url=order_url)
         if isinstance(error, OSError) and not isinstance(error, requests.JSONDecodeError):
             causes = (cause for pattern, cause in _CAUSES.items() if re.search(pattern, str(error)))
             text = f"cannot reach the ACME directory: {next(causes, 'the connection failed')}"
             return JobResult(error=text, unavailable=True, order_url=order_url)
         if isinstance(error, messages.Error):
-            code, text = error.code, f"the CA responded with HTTP {self._status}: {_describe(error)}"
+            reason = _describe(error) or "it gave no reason"
+            code, text = error.code, f"the CA responded with HTTP {self._status}: {reason}"
         else:
             code, text = None, f"the directory's response (HTTP {self._status}) is not valid ACME"
         rate_limited = self._status == 429 or code == "rateLimited"
@@ -237,17 +295,19 @@ class _Session:
             error=text,
             unavailable=not (refused or rate_limited),
             rate_limited=rate_limited,
-            retry_after=self._retry_after_s * SECOND,
+            retry_after=self._retry_after_s * SECOND if self._status >= 400 else 0,
             order_url="" if refused and not rate_limited else order_url,
         )
 
 
 def _describe(problem: messages.Error | None) -> str:
-    if problem is None:
-        return "it has expired, or the CA gave no reason"
+    """Return "" if the CA gave no reason. ZeroSSL sends empty problems."""
+    if problem is None or problem == messages.Error():
+        return ""
     details = (one.detail or one.title for one in (problem, *(problem.subproblems or ())))
     kind = str(problem.typ).rpartition(":")[2]
-    return make_printable(f"{'; '.join(str(detail) for detail in details if detail)} ({kind})", 400)
+    text = f"{'; '.join(str(detail) for detail in details if detail)} ({kind})"
+    return make_printable(text, MAX_PROBLEM_LENGTH)
 
 
 def _to_nanoseconds(moment: datetime.datetime) -> int:

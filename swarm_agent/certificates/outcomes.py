@@ -25,6 +25,7 @@ MAX_SHARED_LIMIT: Final = HOUR
 RENEWAL_INFO_PERIOD: Final = (MINUTE, 6 * HOUR, 24 * HOUR)  # the shortest, the default and the longest
 _RENEWAL_INFO_GRID: Final = 17 * MINUTE  # names share a process, and the CA is spared the full hour
 _FAILURES_AFTER_REPAIR: Final = 4  # still within the CA's limit if the check flaps
+_ATTEMPTS_PER_ORDER: Final = 6  # a CA may leave an order open for months
 
 
 def record_certificate(record: SiteCertificate, certificate: IssuedCertificate, now: int) -> SiteCertificate:
@@ -52,6 +53,9 @@ def record_failure(
     record: SiteCertificate, source: CertificateSource, result: JobResult, now: int
 ) -> SiteCertificate:
     before = rules.get_issuance(record, source)
+    is_unfinished = not (result.unavailable or result.rate_limited)
+    if is_unfinished and (before.failures + 1) % _ATTEMPTS_PER_ORDER == 0:
+        result = replace(result, order_url="")
     issuance = Issuance(
         source=source.id,
         order_url=before.order_url if result.order_url else "",

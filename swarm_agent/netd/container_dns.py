@@ -14,7 +14,6 @@ import errno
 import logging
 import socket
 import time
-from functools import cached_property
 from pathlib import Path
 
 from swarm_agent.netd import engine_settings
@@ -29,10 +28,9 @@ from swarm_agent.netd.engine_resolver import (
 from swarm_agent.network.dns import dnswire
 from swarm_agent.network.dns.dnsserver import Forwarder, NameServer, open_sockets
 from swarm_agent.network.dns.resolver import Zone
-from swarm_agent.network.kernel import ctnetlink, namespaces
+from swarm_agent.network.kernel import ctnetlink, namespaces, nft_batch
 from swarm_agent.network.kernel.netlink import Netlink
 from swarm_agent.network.kernel.netlink_format import NETLINK_NETFILTER
-from swarm_agent.network.kernel.nft import Loaders, NftError
 from swarm_agent.network.state_files import EndpointEntry, NetworkEntry, StateFiles
 
 log = logging.getLogger(__name__)
@@ -49,14 +47,8 @@ class _Redirect:
     def __init__(self, *, standby: bool) -> None:
         table, priority = ("swarm_dns_standby", -104) if standby else ("swarm_dns", -105)
         self.port = _PORT + 1 if standby else _PORT
-        self.clear = f"add table ip {table}\ndelete table ip {table}\n"
-        queries = f"ip daddr {ENGINE} ip saddr != {SOURCE} meta l4proto {{ tcp, udp }} th dport 53"
-        self.add = f"""{self.clear}table ip {table} {{
-  chain output {{ type nat hook output priority {priority}; policy accept;
-    {queries} dnat to {ENGINE}:{self.port}
-  }}
-}}
-"""
+        self.clear = nft_batch.encode_table_removal(table)
+        self.add = nft_batch.encode_dns_redirect(table, priority, ENGINE, self.port, except_from=SOURCE)
 
 
 def _is_plain_task(endpoint: EndpointEntry) -> bool:
@@ -194,10 +186,6 @@ class ContainerDNS:
         self._tasks: dict[str, EndpointEntry] = {}  # joined node endpoints of tasks, which no longer change
         self._serving: dict[str, tuple[_ContainerZone, asyncio.Task[None]]] = {}
 
-    @cached_property
-    def _loaders(self) -> Loaders:
-        return Loaders()  # most hosts never need the library
-
     async def refresh(self) -> None:
         """Match the state files. On return, containers that depend on their server have it, if they exist."""
         async with self._lock:
@@ -268,7 +256,7 @@ class ContainerDNS:
                 await asyncio.sleep(poll_s if absent and loop.time() < poll_until else _RETRY_S)
 
     async def _open(self, zone: _ContainerZone, stack: contextlib.AsyncExitStack) -> None:
-        sandbox, redirect, loaders = zone.sandbox, self._redirect, self._loaders
+        sandbox, redirect = zone.sandbox, self._redirect
         with namespaces.entered_at(sandbox):
             zone.inode = zone.read_inode()
             sockets = open_sockets("", ENGINE, redirect.port)
@@ -277,24 +265,26 @@ class ContainerDNS:
         stack.push_async_callback(server.close)
         stack.callback(await server.serve(*sockets))
         stack.push_async_callback(server.drain, _DRAIN_S)
-        stack.push_async_callback(asyncio.to_thread, _remove_redirect, loaders, sandbox, redirect)
+        stack.push_async_callback(asyncio.to_thread, _remove_redirect, sandbox, redirect)
         if zone.is_plain_task:
-            adding = asyncio.create_task(asyncio.to_thread(_load_rules, loaders, sandbox, redirect.add))
+            adding = asyncio.create_task(asyncio.to_thread(_load_rules, sandbox, redirect.add))
             stack.push_async_callback(asyncio.wait, [adding])  # or it could overtake the removal
             await asyncio.shield(adding)
         else:  # its program is about to start, and has no other way to the swarm's names
-            _load_rules(loaders, sandbox, redirect.add)
+            _load_rules(sandbox, redirect.add)
         await asyncio.to_thread(_delete_flows, sandbox, keep_port=_PORT)
 
 
-def _load_rules(loaders: Loaders, sandbox: Path, text: str) -> None:
-    with namespaces.entered_at(sandbox), contextlib.closing(loaders.open(None)) as nft:
-        nft.run(text)
+def _load_rules(sandbox: Path, batch: bytes) -> None:
+    """Load rules through netlink: the container's program could start while ``nft`` runs."""
+    kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
+    with namespaces.entered_at(sandbox), socket.socket(socket.AF_NETLINK, kind, NETLINK_NETFILTER) as sock:
+        nft_batch.commit(sock, batch)
 
 
-def _remove_redirect(loaders: Loaders, sandbox: Path, redirect: _Redirect) -> None:
-    with contextlib.suppress(OSError, NftError):  # the container may be gone
-        _load_rules(loaders, sandbox, redirect.clear)
+def _remove_redirect(sandbox: Path, redirect: _Redirect) -> None:
+    with contextlib.suppress(OSError):  # the container may be gone
+        _load_rules(sandbox, redirect.clear)
         _delete_flows(sandbox, keep_port=_PORT if redirect.port != _PORT else 0)
 
 

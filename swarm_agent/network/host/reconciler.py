@@ -49,7 +49,6 @@ from swarm_agent.network.kernel import (
 from swarm_agent.network.kernel import guards as guarding
 from swarm_agent.network.kernel.encryption import Encryption
 from swarm_agent.network.kernel.namespace_handles import Spaces
-from swarm_agent.network.kernel.nft import Loaders
 from swarm_agent.network.kernel.sockets import HostSockets, Seen
 from swarm_agent.network.model.attaching import attached_task, missing_for
 from swarm_agent.network.model.changes import (
@@ -129,7 +128,6 @@ class HostNetwork:
         self,
         engine: EngineApi,
         journal: StateFiles | None = None,
-        loaders: Loaders | None = None,
         sockets: HostSockets | None = None,
         control_ports: tuple[int, ...] = (),
         *,
@@ -145,7 +143,6 @@ class HostNetwork:
         self._logged = LoggedFiles(self._journal)
         self._engine = EngineNetworks(engine, self._journal)
         self._engine_api = engine
-        self._loaders = loaders
         self._spaces: Spaces | None = None
         self._worker: ThreadPoolExecutor | None = None
         self._lock = asyncio.Lock()
@@ -378,9 +375,9 @@ class HostNetwork:
         self._ports.remember()
         sysctl_conntrack.prepare_kernel()
         if self._spaces is None:
-            self._spaces = Spaces(self._loaders or Loaders())
-        self._guard.remove_if_inactive(self._loaders or Loaders())
-        able = sysctl_conntrack.able(self._s.host().nft)
+            self._spaces = Spaces()
+        self._guard.remove_if_inactive()
+        able = sysctl_conntrack.able()
         self._kernel = msgspec.structs.replace(able, source_guard=self._guard.is_active())
         if has_unzoned_connections(self._s):
             self._kernel = msgspec.structs.replace(self._kernel, zones=False)

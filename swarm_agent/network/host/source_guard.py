@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import logging
 import os
@@ -15,7 +14,7 @@ from collections.abc import Callable
 from swarm_agent.network.kernel import links, namespaces, source_rules, veth
 from swarm_agent.network.kernel.namespace_handles import NamespaceHandles
 from swarm_agent.network.kernel.netlink import Netlink
-from swarm_agent.network.kernel.nft import Loaders, NftError
+from swarm_agent.network.kernel.nft import Nft, NftError
 from swarm_agent.objects.examination import Trouble
 from swarm_agent.objects.ipv6 import NODE_SUBNET
 
@@ -45,23 +44,23 @@ class SourceGuard:
         what = f"source_guard is set, but {self._error}. Tasks can forge their addresses on this node"
         return [Trouble(code="NETWORK_BROKEN", entry="source guard", what=what)] if self._error else []
 
-    def remove_if_inactive(self, loaders: Loaders) -> None:
+    def remove_if_inactive(self) -> None:
         """Remove the rules of an earlier process. Listing them first does not load the kernel's module."""
         if self.is_active():
             return
         for netns in filter(namespaces.usable, namespaces.names(links.PREFIX)):
             try:
-                with contextlib.closing(loaders.open(netns)) as nft:
-                    if f"table {source_rules.TABLE}" in nft.text("list tables").splitlines():
-                        nft.run(source_rules.NO_TABLE)
-            except NftError as error:
+                nft = Nft(netns)
+                if f"table {source_rules.TABLE}" in nft.text("list tables").splitlines():
+                    nft.run(source_rules.NO_TABLE)
+            except (NftError, OSError) as error:
                 log.warning("cannot check %s for rules of the source guard: %s", netns, error)
 
 
 def probe_kernel() -> str:
     """Return why this host cannot enforce the guard, or "". It is tried in a temporary namespace."""
     try:
-        with namespaces.entered_new(), Netlink() as route, contextlib.closing(Loaders().open(None)) as nft:
+        with namespaces.entered_new(), Netlink() as route:
             here = namespaces.hold()
             try:
                 route.make_veth("port", "peer", peer_netns_fd=here, mtu=1500)
@@ -72,7 +71,7 @@ def probe_kernel() -> str:
             route.lock_port("port", locked=True)
             if not route.links()["port"].locked:  # older kernels ignore the request
                 return "the kernel cannot lock bridge ports, which needs Linux 5.18"
-            nft.run(source_rules.build_table((NODE_SUBNET,)))
+            Nft().run(source_rules.build_table((NODE_SUBNET,)))
     except NftError as error:
         return f"nftables cannot load its bridge rules: {str(error).splitlines()[0]}"
     except OSError as error:

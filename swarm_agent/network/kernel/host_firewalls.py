@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol
 
 from swarm_agent.network.kernel.guards import TABLE as GUARD_TABLE
-from swarm_agent.network.kernel.nft import NftError
+from swarm_agent.network.kernel.nft import NftCrashError, NftError
 from swarm_agent.network.model.contract import HOST_LINK
 
 _PROGRAMS: Final = ("iptables", "iptables-nft", "iptables-legacy")
@@ -71,7 +71,7 @@ def open_forwarding(nft: HostTables, *, ipv6: bool) -> list[Way]:
         for chain in _forward_chains(chains):
             if not (_of_iptables(chain) and read) and (ipv6 or chain["family"] != "ip6"):
                 ways.append(_open_chain(nft, chain))
-    except (NftError, ValueError) as error:
+    except (NftError, NftCrashError, ValueError) as error:
         ways.append(Way("nftables", fault=f"cannot read the host's nftables rules: {error}"))
     return [way for way in ways if way is not None]
 
@@ -85,7 +85,7 @@ def close_forwarding(nft: HostTables) -> None:
                     _iptables(program, "-D", chain, *_rule("-i" if f"-i {HOST_LINK}" in line else "-o"))
     chains = _chains(nft)
     for hooked in _forward_chains(chains):
-        with contextlib.suppress(NftError):  # it is gone, or nobody but its owner can write there
+        with contextlib.suppress(NftError, NftCrashError):  # it is gone, unreadable, or locked by its owner
             nft.run(without_us(hooked, _rules(nft, hooked)))
     if _in_zone(nft, chains):
         _firewall_cmd(f"--remove-interface={HOST_LINK}")
@@ -168,7 +168,7 @@ def _open(program: str, present: list[str]) -> Way | None:
 
 
 def _items(text: str, kind: str) -> Iterator[dict[str, Any]]:
-    """Of libnftables' JSON."""
+    """Of nft's JSON."""
     if text:
         for item in json.loads(text)["nftables"]:
             if kind in item:
@@ -210,7 +210,9 @@ def _open_chain(nft: HostTables, chain: dict[str, Any]) -> Way | None:
         if not text:
             return Way(place) if any(rule.get("comment") == _COMMENT for rule in rules) else None
         nft.run(text)
-    except NftError as error:
+    except (NftError, NftCrashError) as error:
+        if isinstance(error, NftCrashError) and chain.get("policy") != "drop":
+            return None  # its table has a newer nft's set: almost always a list of banned addresses
         fault = (
             f"chain {_place(chain)} of this host's nftables drops traffic to published ports and tasks' outbound traffic,"
             f" and cannot be changed: {error}"
@@ -220,7 +222,7 @@ def _open_chain(nft: HostTables, chain: dict[str, Any]) -> Way | None:
 
 
 def with_us(chain: dict[str, Any], rules: list[dict[str, Any]]) -> str:
-    """What makes a chain accept the swarm's packets, unless it does already or drops nothing. Both arguments are in libnftables' words."""
+    """What makes a chain accept the swarm's packets, unless it does already or drops nothing. Both arguments are in nft's JSON."""
     ours = [rule for rule in rules if rule.get("comment") == _COMMENT]
     last = len(rules)
     while last and _for_all(rules[last - 1]):

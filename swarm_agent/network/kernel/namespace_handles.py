@@ -9,6 +9,7 @@ import contextlib
 import logging
 import math
 import os
+import re
 import select
 from collections.abc import Callable, Iterator
 from typing import Final
@@ -18,7 +19,7 @@ from swarm_agent.network.kernel.differences import LINK, Difference, of_messages
 from swarm_agent.network.kernel.guards import TABLE as GUARD_TABLE
 from swarm_agent.network.kernel.netlink import Netlink
 from swarm_agent.network.kernel.netlink_format import Message
-from swarm_agent.network.kernel.nft import Loaders, NftError
+from swarm_agent.network.kernel.nft import Nft, NftError
 from swarm_agent.network.kernel.sysctl_watch import SysctlWatch
 from swarm_agent.network.kernel.watch import Watch, WatchedLoader
 from swarm_agent.network.model.contract import HOST_LINK
@@ -31,7 +32,7 @@ _TABLES: Final = ("ip swarm", "ip6 swarm")
 class NamespaceHandles:
     """Open handles of one namespace: a route socket and a rule loader that act inside it, and the watch for its notifications."""
 
-    def __init__(self, name: str | None, loaders: Loaders) -> None:
+    def __init__(self, name: str | None) -> None:
         self.name = name
         self.identity = namespaces.identity(name) if name is not None else 0
         self.held = -1  # file descriptor of the namespace itself
@@ -43,7 +44,7 @@ class NamespaceHandles:
             with namespaces.entered(name):
                 self.route, self.watch = Netlink(), Watch(None)
                 self.held = namespaces.hold()
-        self.nft = WatchedLoader(loaders.open(name), self.watch)
+        self.nft = WatchedLoader(Nft(name), self.watch)
         self.sysctls = SysctlWatch()
         self.renamed = False  # whether it was missing from /run/netns since this was reset
         self.noted: list[Difference] | None = None  # what was wrong with rules; None: not noted
@@ -55,15 +56,19 @@ class NamespaceHandles:
 
     def tables(self) -> dict[str, str]:
         """The text of our nftables tables, by family and name."""
+        if self.name is not None:  # one run of nft is enough where no other program keeps tables
+            listed = re.finditer(
+                r"^table (\w+ \S+) \{.*?^\}\n", self.nft.text("list ruleset"), re.MULTILINE | re.DOTALL
+            )
+            return {table[1]: table[0] for table in listed if table[1] in (*_TABLES, source_rules.TABLE)}
         found = {}
-        for table in (*_TABLES, f"inet {GUARD_TABLE}" if self.name is None else source_rules.TABLE):
+        for table in (*_TABLES, f"inet {GUARD_TABLE}"):
             with contextlib.suppress(NftError):  # there is no such table
                 found[table] = self.nft.text(f"list table {table}")
         return found
 
     def close(self) -> None:
         self.route.close()
-        self.nft.close()
         self.watch.close()
         self.sysctls.close()
         if self.held >= 0:
@@ -76,8 +81,7 @@ class Spaces:
     ``news`` is readable when there are notifications from any of them.
     """
 
-    def __init__(self, loaders: Loaders) -> None:
-        self._loaders = loaders
+    def __init__(self) -> None:
         self._open: dict[str | None, NamespaceHandles] = {}
         self.news = select.epoll()
 
@@ -111,7 +115,7 @@ class Spaces:
 
     def _get(self, name: str | None) -> NamespaceHandles:
         if name not in self._open:
-            self._open[name] = NamespaceHandles(name, self._loaders)
+            self._open[name] = NamespaceHandles(name)
             for fd in self._open[name].watch.fds():
                 self.news.register(fd, select.EPOLLIN)
         return self._open[name]

@@ -1,186 +1,113 @@
-"""Loads nftables text, with one libnftables context per namespace (0.4 ms per update), or by running ``nft -f -`` each time (16 ms).
+"""Loads and lists nftables rules by running the ``nft`` program.
 
-The text comes from ``rules`` and ``guards``. A context always acts on the namespace in which it was created, even if the thread enters another one;
-contexts are not shared between threads.
+The text comes from ``rules`` and ``guards``. libnftables must not be loaded into a daemon: it aborts, exits or
+crashes on conditions that other programs cause.
+
+Before most changes, ``nft`` reads the sets of all tables, and releases before 1.1 crash on a set that a newer
+release wrote. If a transaction ends with ``list table``, they read only that table. After a crash, rules are
+therefore loaded in that form, with one transaction for each table.
 """
 
 from __future__ import annotations
 
 import contextlib
-import ctypes
-import ctypes.util
-import fcntl
 import logging
-import os
-import resource
-import socket
+import re
+import signal
 import subprocess
-from typing import Protocol
+from typing import Final
 
 from swarm_agent.network.kernel import namespaces
 
 log = logging.getLogger(__name__)
 
-_NAMES = ("libnftables.so.1",)
-_OUTPUT_JSON = 1 << 4
-_FD_SETSIZE, _SPARE_RANGE = 1024, 32
+TIMEOUT_S: Final = 60.0
+_COMMAND: Final = re.compile(r"^(?:table|(?:add|delete|flush|insert) \w+) (\w+ \S+)", re.MULTILINE)
+# For transactions that leave no table to list. The kernel removes a table with an owner when nft exits.
+_LIST_TEMPORARY: Final = "add table ip swarm_loading { flags owner; }\nlist table ip swarm_loading"
 
 
 class NftError(Exception):
-    """A transaction was refused. Nothing was changed."""
+    """A command was refused. Nothing was changed."""
 
 
-class Loader(Protocol):
-    def run(self, text: str) -> None: ...
-
-    def ask(self, text: str) -> str:
-        """The answer to a ``list`` command, as JSON."""
-
-    def text(self, text: str) -> str:
-        """The answer to a ``list`` command, as people write it."""
-
-    def close(self) -> None: ...
+class NftCrashError(OSError):
+    """A signal ended ``nft``. As after a timeout, the result of the command is unknown."""
 
 
-class _Library:
-    """libnftables in this process, acting on one namespace."""
+class Nft:
+    """Runs ``nft`` in the named namespace, or in the calling thread's if ``netns`` is None."""
 
-    def __init__(self, library: ctypes.CDLL) -> None:
-        self._library = library
-        self._context = library.nft_ctx_new(0)
-        if not self._context:
-            raise NftError(
-                "cannot open libnftables: check that the kernel has nf_tables (modprobe nf_tables)"
-            )
-        library.nft_ctx_buffer_output(self._context)
-        library.nft_ctx_buffer_error(self._context)
-
-    def run(self, text: str) -> None:
-        if not text:
-            return
-        if self._library.nft_run_cmd_from_buffer(self._context, text.encode()) != 0:
-            raise NftError(
-                self._library.nft_ctx_get_error_buffer(self._context).decode(errors="replace").strip()
-            )
-
-    def ask(self, text: str) -> str:
-        self._library.nft_ctx_output_set_flags(self._context, _OUTPUT_JSON)
-        try:
-            return self.text(text)
-        finally:
-            self._library.nft_ctx_output_set_flags(self._context, 0)
-
-    def text(self, text: str) -> str:
-        self.run(text)
-        answer: bytes = self._library.nft_ctx_get_output_buffer(self._context)
-        return answer.decode(errors="replace")
-
-    def close(self) -> None:
-        if self._context:
-            self._library.nft_ctx_free(self._context)
-            self._context = None
-
-
-class _Command:
-    """Runs the ``nft`` program for each transaction."""
-
-    def __init__(self, netns: str | None) -> None:
+    def __init__(self, netns: str | None = None) -> None:
         self._netns = netns
+        self._by_table = False
 
-    def run(self, text: str) -> None:
+    def run(self, text: str) -> int:
+        """Load rules, and return the number of transactions that this took."""
         if not text:
-            return
-        if self._netns is None:
-            self._call("-f", "-", text=text)
-            return
-        with namespaces.entered(self._netns):
-            self._call("-f", "-", text=text)
+            return 0
+        if not self._by_table:
+            try:
+                self._call("-f", "-", text=text)
+            except NftCrashError as error:
+                log.warning("loading one table at a time from now on, because %s", error)
+                self._by_table = True
+            else:
+                return 1
+        transactions = split_by_table(text)
+        for transaction in transactions:
+            self._call("-f", "-", text=transaction)
+        return len(transactions)
 
-    def ask(self, text: str) -> str:
-        return self._listed("-j", text)
+    def ask(self, command: str) -> str:
+        """Return the output of a ``list`` command as JSON."""
+        return self._call("-j", command)
 
-    def text(self, text: str) -> str:
-        return self._listed(text)
+    def text(self, command: str) -> str:
+        """Return the output of a ``list`` command in the syntax of rules."""
+        return self._call(command)
 
-    def _listed(self, *arguments: str) -> str:
-        if self._netns is None:
-            return self._call(*arguments)
-        with namespaces.entered(self._netns):
-            return self._call(*arguments)
-
-    @staticmethod
-    def _call(*arguments: str, text: str = "") -> str:
-        try:
-            done = subprocess.run(
-                ["nft", *arguments],
-                input=text,
-                capture_output=True,
-                text=True,
-                timeout=60,
-                check=False,
-            )
-        except FileNotFoundError as error:
-            raise NftError("this host lacks the nft program: install nftables") from error
-        except subprocess.TimeoutExpired as error:
-            raise TimeoutError(f"the nft program did not end within {error.timeout:g} s") from error
+    def _call(self, *arguments: str, text: str = "") -> str:
+        with contextlib.nullcontext() if self._netns is None else namespaces.entered(self._netns):
+            try:
+                done = subprocess.run(
+                    ["nft", *arguments],
+                    input=text,
+                    capture_output=True,
+                    text=True,
+                    errors="replace",
+                    timeout=TIMEOUT_S,
+                    check=False,
+                )
+            except FileNotFoundError as error:
+                raise FileNotFoundError("this host lacks the nft program: install nftables") from error
+            except subprocess.TimeoutExpired as error:
+                raise TimeoutError(f"the nft program did not end within {error.timeout:g} s") from error
+        if done.returncode < 0:
+            raise NftCrashError(_describe_crash(-done.returncode))
         if done.returncode != 0:
-            raise NftError(done.stderr.strip())
+            raise NftError(done.stderr.strip() or f"the nft program exited with code {done.returncode}")
         return done.stdout
 
-    def close(self) -> None:
-        pass
+
+def split_by_table(text: str) -> list[str]:
+    """Return one transaction for each table in ``text``, during which ``nft`` reads no other table."""
+    commands = list(_COMMAND.finditer(text))
+    ends = [command.start() for command in commands[1:]] + [len(text)]
+    tables: dict[str, str] = {}
+    for command, end in zip(commands, ends, strict=True):
+        tables[command[1]] = tables.get(command[1], "") + text[command.start() : end].rstrip() + "\n"
+    return [
+        part + (_LIST_TEMPORARY if f"delete table {table}\n" in part else f"list table {table}")
+        for table, part in tables.items()
+    ]
 
 
-def _load_library() -> ctypes.CDLL | None:
-    for name in _NAMES:
-        try:
-            library = ctypes.CDLL(name)
-        except OSError:
-            continue
-        library.nft_ctx_new.restype = ctypes.c_void_p
-        library.nft_ctx_new.argtypes = [ctypes.c_uint32]
-        for function in ("nft_ctx_free", "nft_ctx_buffer_output", "nft_ctx_buffer_error"):
-            getattr(library, function).argtypes = [ctypes.c_void_p]
-        library.nft_ctx_output_set_flags.argtypes = [ctypes.c_void_p, ctypes.c_uint]
-        library.nft_run_cmd_from_buffer.argtypes = [ctypes.c_void_p, ctypes.c_char_p]
-        for buffer in (library.nft_ctx_get_error_buffer, library.nft_ctx_get_output_buffer):
-            buffer.argtypes = [ctypes.c_void_p]
-            buffer.restype = ctypes.c_char_p
-        return library
-    log.warning(
-        "this host has no libnftables.so.1: every rule update runs the nft program instead, which takes 16 ms"
+def _describe_crash(number: int) -> str:
+    crash = f"the nft program was ended by signal {number} ({signal.strsignal(number)})"
+    if number != signal.SIGSEGV:
+        return crash
+    return (
+        f"{crash}. Old versions of nftables crash on a set that a newer version wrote, for example from a "
+        "container on the host's network: upgrade the host's nftables, or remove that set"
     )
-    return None
-
-
-class Loaders:
-    """Opens loaders. Checks once whether the library exists."""
-
-    def __init__(self, *, library: bool = True) -> None:
-        self._library = _load_library() if library else None
-
-    def open(self, netns: str | None) -> Loader:
-        """A loader for the named namespace, or for this thread's if None."""
-        spare = _find_spare_descriptor() if self._library is not None else None
-        if self._library is None or spare is None:
-            return _Command(netns)
-        with contextlib.nullcontext() if netns is None else namespaces.entered(netns):
-            loader = _Library(self._library)
-        if _find_spare_descriptor() == spare:
-            return loader
-        loader.close()  # other threads have opened files meanwhile
-        return _Command(netns)
-
-
-def _find_spare_descriptor() -> int | None:
-    """Return a free descriptor just below ``FD_SETSIZE``, or None. While it is free, no new one is higher.
-
-    libnftables calls select(2) on its socket, which aborts the process for a higher number. About 50 overlays,
-    or a thousand published ports or connections, use up the low ones.
-    """
-    if resource.getrlimit(resource.RLIMIT_NOFILE)[0] <= _FD_SETSIZE:
-        return _FD_SETSIZE - 1
-    with socket.socket(socket.AF_UNIX) as probe:
-        spare = fcntl.fcntl(probe, fcntl.F_DUPFD_CLOEXEC, _FD_SETSIZE - _SPARE_RANGE)
-        os.close(spare)
-    return spare if spare < _FD_SETSIZE else None

@@ -1,6 +1,6 @@
-"""Updates of services' chains, as nftables text and as netlink messages.
+"""Updates of services' chains, as nftables text and as netlink messages, and netd's redirect of DNS queries.
 
-libnftables reads all chains and sets before each transaction, so its cost grows with the number of services.
+``nft`` reads all chains and sets before each transaction, so its cost grows with the number of services.
 The frequent updates therefore go to the kernel directly. Invariant: both forms load the same rules. Numbers
 of attributes are those of ``linux/netfilter/nf_tables.h``.
 """
@@ -10,7 +10,7 @@ from __future__ import annotations
 import socket
 import struct
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from swarm_agent.network.kernel.netlink_format import (
     NLM_F_ACK,
@@ -23,17 +23,23 @@ from swarm_agent.network.kernel.netlink_format import (
     nested,
     pack_ip,
 )
-from swarm_agent.network.model.contract import PortKey
+
+if TYPE_CHECKING:  # netd uses only the standard library
+    from swarm_agent.network.model.contract import PortKey
 
 SEED = 0x5347  # the same on all hosts: a client gets the same task through each of them
 _MAX_BYTES = 150_000  # a transaction must fit the default send buffer
 _MAX_ELEMENTS = 500  # in one message, whose attributes have 16-bit lengths
 _SUBSYSTEM, _BEGIN, _END = 10, 16, 17
+_NEWTABLE, _DELTABLE = 0, 2
 _NEWCHAIN, _DELCHAIN, _NEWRULE, _DELRULE, _NEWSET, _NEWSETELEM, _DELSETELEM = 3, 5, 6, 8, 9, 12, 14
 _FAMILIES = {"ip": 2, "ip6": 10}
 _PROTOCOLS = {"tcp": 6, "udp": 17, "sctp": 132}
 _GOTO = 0xFFFFFFFC
 _META_L4PROTO = 16
+_EQUAL, _NOT_EQUAL = 0, 1
+_NETWORK_HEADER, _TRANSPORT_HEADER = 1, 2
+_HOOK_OUTPUT = 3
 _CONSTANT_ANONYMOUS_MAP = 0xB
 _TYPE_INTEGER, _TYPE_IPV4, _TYPE_IPV6, _TYPE_PORT = 4, 7, 8, 13  # nft's own, for listing a map
 _KEYS_IN_HOST_ORDER = struct.pack("=BBI", 0, 4, 1)  # likewise
@@ -101,17 +107,50 @@ def encode(updates: Sequence[RuleUpdate]) -> bytes | None:
     if any(isinstance(update, PutChain) and update.dnat is None for update in updates):
         return None
     requests = [
-        (kind, struct.pack("B3x", _FAMILIES[update.family]) + _string(1, "swarm") + body)
+        (kind, _name_table("swarm", update.family) + body)
         for number, update in enumerate(updates, 1)
         for kind, body in _encode_update(update, number)
     ]
+    batch = _encode_batch(requests)
+    return batch if len(batch) <= _MAX_BYTES else None
+
+
+def encode_table_removal(table: str) -> bytes:
+    """Return a transaction that removes an IPv4 table, if it exists."""
+    name = _name_table(table)
+    return _encode_batch([(_NEWTABLE, name), (_DELTABLE, name)])
+
+
+def encode_dns_redirect(table: str, priority: int, server: str, port: int, except_from: str) -> bytes:
+    """Return a transaction that replaces an IPv4 table. It sends queries for ``server`` to ``port``."""
+    name = _name_table(table)
+    hook = nested(4, _numbers({1: _HOOK_OUTPUT, 2: priority & 0xFFFFFFFF}))
+    requests = [(_NEWTABLE, name), (_DELTABLE, name), (_NEWTABLE, name)]
+    requests.append((_NEWCHAIN, name + _string(3, "output") + hook + _string(7, "nat")))
+    for protocol in ("tcp", "udp"):
+        expressions = nested(
+            4,
+            _match_header(_NETWORK_HEADER, 16, _EQUAL, pack_ip(server)),
+            _match_header(_NETWORK_HEADER, 12, _NOT_EQUAL, pack_ip(except_from)),
+            _match_protocol(protocol),
+            _match_header(_TRANSPORT_HEADER, 2, _EQUAL, struct.pack("!H", 53)),
+            *_encode_rule("ip", DnatRule((server,), by_source=False, port=port), 0),
+        )
+        requests.append((_NEWRULE, name + _string(2, "output") + expressions))
+    return _encode_batch(requests)
+
+
+def _name_table(table: str, family: str = "ip") -> bytes:
+    return struct.pack("B3x", _FAMILIES[family]) + _string(1, table)
+
+
+def _encode_batch(requests: Sequence[_Request]) -> bytes:
     marker = struct.pack("!xxH", _SUBSYSTEM)
     frames = [_frame(_BEGIN, 0, marker)]
     for number, (kind, body) in enumerate(requests, 1):
-        flags = 0 if kind in (_DELCHAIN, _DELRULE, _DELSETELEM) else NLM_F_CREATE
+        flags = 0 if kind in (_DELTABLE, _DELCHAIN, _DELRULE, _DELSETELEM) else NLM_F_CREATE
         frames.append(_frame(_SUBSYSTEM << 8 | kind, flags | NLM_F_ACK * (number == len(requests)), body))
-    batch = b"".join([*frames, _frame(_END, 0, marker)])
-    return batch if len(batch) <= _MAX_BYTES else None
+    return b"".join([*frames, _frame(_END, 0, marker)])
 
 
 def commit(sock: socket.socket, batch: bytes) -> None:
@@ -148,6 +187,16 @@ def _data(kind: int, value: bytes) -> bytes:
 
 def _expression(name: str, numbers: dict[int, int], more: bytes = b"") -> bytes:
     return nested(1, _string(1, name), nested(2, _numbers(numbers), more))
+
+
+def _match_protocol(protocol: str) -> bytes:
+    load = _expression("meta", {1: 1, 2: _META_L4PROTO})  # into register 1
+    return load + _expression("cmp", {1: 1, 2: _EQUAL}, _data(3, bytes([_PROTOCOLS[protocol]])))
+
+
+def _match_header(header: int, offset: int, operator: int, value: bytes) -> bytes:
+    load = _expression("payload", {1: 1, 2: header, 3: offset, 4: len(value)})  # into register 1
+    return load + _expression("cmp", {1: 1, 2: operator}, _data(3, value))
 
 
 def _encode_elements(kind: int, target: bytes, elements: list[bytes]) -> Iterator[_Request]:
@@ -191,8 +240,7 @@ def _encode_map(family: str, rule: DnatRule, map_id: int) -> Iterator[_Request]:
 def _encode_rule(family: str, rule: DnatRule, map_id: int) -> Iterator[bytes]:
     """The expressions that ``nft --debug=netlink`` shows for the rule's text."""
     if rule.protocol:
-        yield _expression("meta", {1: 1, 2: _META_L4PROTO})  # into register 1
-        yield _expression("cmp", {1: 1, 2: 0}, _data(3, bytes([_PROTOCOLS[rule.protocol]])))  # equal
+        yield _match_protocol(rule.protocol)
     nat = {1: 1, 2: _FAMILIES[family], 3: 1}  # DNAT to the address in register 1
     if len(rule.targets) == 1:
         yield _expression("immediate", {1: 1}, _data(2, pack_ip(rule.targets[0])))

@@ -11,7 +11,7 @@ import subprocess
 from pathlib import Path
 
 from swarm_agent.network.kernel import host_ipv6, namespaces, rules
-from swarm_agent.network.kernel.nft import Loader, NftError
+from swarm_agent.network.kernel.nft import Nft, NftError
 from swarm_agent.network.model.contract import HOST_LINK
 from swarm_agent.network.model.plan import HostIPv6, Kernel
 
@@ -33,13 +33,20 @@ def prepare_kernel() -> None:
     namespaces.set_sysctl("net/ipv4/ip_forward", "1")
 
 
-def able(nft: Loader) -> Kernel:
-    """What the kernel can do beyond the basics. Says what it lacks."""
+def able() -> Kernel:
+    """What the kernel can do beyond the basics. Logs what it lacks.
+
+    The rules are tried in a temporary namespace, where other programs' tables cannot affect the result.
+    """
     found = {}
     for name, text in rules.tests().items():
         try:
-            nft.run(text)
+            with namespaces.entered_new():
+                Nft().run(text)
             found[name] = True
+        except OSError as error:  # no result; loading the real rules will report the cause
+            log.warning("cannot test whether this host's kernel has %s, assuming so: %s", name, error)
+            return Kernel(ipv6=host_ipv6.exists())
         except NftError as error:
             log.warning(f"this host's kernel lacks {name} for the swarm's rules, which do without: {error}")
             found[name] = False

@@ -20,7 +20,7 @@ from typing import Final
 from swarm_agent.network.kernel import netlink_format, nft_batch
 from swarm_agent.network.kernel.guards import TABLE as GUARD_TABLE
 from swarm_agent.network.kernel.netlink_format import NETLINK_NETFILTER, Message, attributes
-from swarm_agent.network.kernel.nft import Loader
+from swarm_agent.network.kernel.nft import Nft, NftCrashError
 
 log = logging.getLogger(__name__)
 
@@ -195,9 +195,11 @@ def _is_tunnel_entry(body: bytes, tunnel: int) -> bool:
 class WatchedLoader:
     """Loads rules, and detects whether another program has changed any since the last time."""
 
-    def __init__(self, loader: Loader, watch: Watch) -> None:
+    def __init__(self, loader: Nft, watch: Watch) -> None:
         self._loader = loader
         self._watch = watch
+        self._listings: dict[str, str | NftCrashError] = {}  # by command
+        self._listed_generation = -1
 
     def run(self, text: str) -> None:
         if text:
@@ -207,34 +209,48 @@ class WatchedLoader:
         """Apply the updates in one transaction."""
         if updates and (batch := nft_batch.encode(updates)):
             try:
-                self._transact(lambda: nft_batch.commit(self._watch.batches, batch))
+                self._transact(lambda: self._commit(batch))
             except OSError as error:  # nftables explains the error, or knows better
                 log.warning(f"cannot update rules through netlink, loading their text: {error}")
             else:
                 return
         self.run(nft_batch.render(updates))
 
-    def _transact(self, load: Callable[[], None]) -> None:
+    def _commit(self, batch: bytes) -> int:
+        nft_batch.commit(self._watch.batches, batch)
+        return 1
+
+    def _transact(self, load: Callable[[], int]) -> None:
+        """``load`` returns the number of its transactions."""
         self._watch.read()
         before = self._watch.generation()
         try:
-            load()
+            count = load()
         except Exception:
             self._watch.rules = True  # the rules differ from what we assumed
             raise
-        if before < 0 or self._watch.generation() == before + 1:
+        if before < 0 or self._watch.generation() == before + count:
             self._watch.forget_rules()  # no other transaction in between: all new notifications are our own
         else:
             self._watch.rules = True
 
     def ask(self, text: str) -> str:
-        return self._loader.ask(text)
+        """List rules as JSON. The program runs again only after rules have changed, so callers may poll."""
+        generation = self._watch.generation()
+        if generation < 0 or generation != self._listed_generation:
+            self._listings, self._listed_generation = {}, generation
+        if text not in self._listings:
+            try:
+                self._listings[text] = self._loader.ask(text)
+            except NftCrashError as error:
+                self._listings[text] = error
+        listing = self._listings[text]
+        if isinstance(listing, NftCrashError):
+            raise listing.with_traceback(None)
+        return listing
 
     def text(self, text: str) -> str:
         return self._loader.text(text)
-
-    def close(self) -> None:
-        self._loader.close()
 
 
 def _open(family: int, *, blocking: bool = False) -> socket.socket:

@@ -19,7 +19,6 @@ import msgspec
 from swarm_agent.network.host.reconciler import HostNetwork
 from swarm_agent.network.kernel import namespaces, nft, nft_batch
 from swarm_agent.network.kernel.netlink import Netlink
-from swarm_agent.network.kernel.nft import Loaders
 from swarm_agent.network.model.contract import AttachRequest, NetworkView
 from swarm_agent.network.state_files import StateFiles
 
@@ -75,7 +74,7 @@ def die_before(act: int) -> None:
     nft_batch.commit = counted(nft_batch.commit)
     namespaces.make = counted(namespaces.make)
     namespaces.set_sysctl = counted(namespaces.set_sysctl)
-    nft._Library.run = counted(nft._Library.run)  # type: ignore[method-assign]  # as above
+    nft.Nft.run = counted(nft.Nft.run)  # type: ignore[method-assign]  # as above
 
 
 def record_messages():
@@ -91,12 +90,10 @@ def record_messages():
     return sent
 
 
-async def main(engine: str, state: str, library: str, cut: str) -> None:
-    loaders = Loaders(library=library == "library")
+async def main(engine: str, state: str, cut: str) -> None:
     network = HostNetwork(
         UnixEngine(engine),
         StateFiles(Path(state)),
-        loaders,
         control_ports=CONTROL_PORTS,
         source_guard=Path(state).with_name("source-guard").exists(),
     )
@@ -143,4 +140,4 @@ async def main(engine: str, state: str, library: str, cut: str) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(main(*sys.argv[1:5]))
+    asyncio.run(main(*sys.argv[1:4]))

@@ -209,7 +209,7 @@ class Refused(Exception):
 class Host:
     """Life: ``start_engine``, ``start_netd``, ``start_daemon`` in any order that a real host may see; ``close``."""
 
-    def __init__(self, number: int, folder: Path, *, library: bool = True) -> None:
+    def __init__(self, number: int, folder: Path) -> None:
         self.number = number
         self.source = ROOT  # the checkout whose programs it runs
         self.node_id = f"node{number}"
@@ -220,7 +220,6 @@ class Host:
         self.set_resolv_conf(_USUAL[number % len(_USUAL)])
         self.engine_socket = str(folder / "docker.sock")
         self.state = folder / "net"
-        self.library = library
         self._logs: list[Any] = []
         self._rooted = False
         self.engine_options: dict[str, Any] = {}  # beside those that all engines of the lab have
@@ -340,7 +339,7 @@ class Host:
         """``cut``: the daemon dies before its so-manieth act upon the kernel after start."""
         self.daemon = self.spawn(
             "env", f"PATH={self.daemon_path}", sys.executable, "-m", "tests.cluster.network.daemon_side", self.engine_socket, str(self.state),
-            "library" if self.library else "program", str(cut), log="daemon.log", stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+            str(cut), log="daemon.log", stdin=subprocess.PIPE, stdout=subprocess.PIPE,
             env={**os.environ, "PYTHONPATH": str(ROOT)},
         )  # fmt: skip
         self.call("start")

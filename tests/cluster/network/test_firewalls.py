@@ -34,7 +34,6 @@ def host_address(n: int) -> str:
 def prepare(host: Host) -> None:
     host.space.run("ip", "addr", "add", f"{host_address(host.number)}/64", "dev", "eth0", "nodad")
     host.space.run("ip", "route", "add", "default", "via", "2001:db8:92::fe")
-    host.library = host.number != 1  # one uses the nft program
     FIREWALLS[host.number].begin(host)
 
 

@@ -145,14 +145,10 @@ def _rules(text: str) -> str:
 
 
 @pytest.mark.parametrize("seed", range(3))
-@pytest.mark.parametrize("library", [True, False], ids=["libnftables", "nft"])
-def test_steps_and_leaps_end_in_the_same_place(tmp_path: Path, library: bool, seed: int) -> None:
+def test_steps_and_leaps_end_in_the_same_place(tmp_path: Path, seed: int) -> None:
     """Ten changes one after another leave what one look at everything makes of the last view."""
     rng = random.Random(seed)
-    walker, leaper = (
-        Host(1, tmp_path / "walker", library=library),
-        Host(1, tmp_path / "leaper", library=library),
-    )
+    walker, leaper = Host(1, tmp_path / "walker"), Host(1, tmp_path / "leaper")
     try:
         for one in (walker, leaper):
             one.space.run("ip", "addr", "add", "10.92.0.1/32", "dev", "lo")

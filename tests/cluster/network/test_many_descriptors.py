@@ -1,37 +1,10 @@
-"""libnftables aborts its process if its socket's number is too high for select(2)."""
+"""Programs and libraries that call select(2) abort if a descriptor's number is too high for it."""
 
 import contextlib
-import subprocess
-import sys
-
-import pytest
 
 from swarm_agent.network.model.contract import NetworkView, Overlay, Peer
-from tests.cluster.network.lab import ROOT, Host, until
+from tests.cluster.network.lab import Host, until
 from tests.lib.subnets import a_subnet
-
-LOAD_RULES = """
-import os, resource, sys
-from swarm_agent.network.kernel import namespaces
-from swarm_agent.network.kernel.nft import Loaders
-
-resource.setrlimit(resource.RLIMIT_NOFILE, (int(sys.argv[2]),) * 2)
-loaders = Loaders()
-files = [os.dup(1) for _ in range(int(sys.argv[1]))]
-with namespaces.entered_new():
-    loader = loaders.open(None)
-    loader.run("add table ip probe")
-    print(type(loader).__name__, loader.text("list tables").strip())
-"""
-
-
-@pytest.mark.parametrize(
-    ("files", "limit", "loader"), [(0, 256, "_Library"), (900, 2048, "_Library"), (1100, 2048, "_Command")]
-)
-def test_rules_load_with_many_open_files(files, limit, loader):
-    command = [sys.executable, "-c", LOAD_RULES, str(files), str(limit)]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=60, check=False)
-    assert done.stdout == f"{loader} table ip probe\n", done.stderr
 
 
 def test_seventieth_overlay_is_set_up_and_repaired(tmp_path):

@@ -95,13 +95,14 @@ def query_swarm(module: AnsibleModule) -> dict[str, Any]:
 
 
 def list_tables() -> list[str]:
+    # `nft list tables` reads all sets, and an old nft crashes on those of a newer one.
     try:
         done = subprocess.run(
-            ["nft", "list", "tables"], capture_output=True, text=True, timeout=20, check=False
+            ["nft", "list", "chains"], capture_output=True, text=True, timeout=20, check=False
         )
     except (OSError, subprocess.TimeoutExpired):
         return []
-    return [line.removeprefix("table ") for line in done.stdout.splitlines()]
+    return [" ".join(line.split()[1:3]) for line in done.stdout.splitlines() if line.startswith("table ")]
 
 
 def identify_firewall(tables: list[str]) -> str:

@@ -10,6 +10,7 @@ from swarm_agent.objects.labels import handover
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import Node, Service, Task, TaskStatus
+from swarm_agent.policy.admission import may_start
 from swarm_agent.store import Change, View
 
 MINUTE = 60 * defaults.SECOND
@@ -34,7 +35,9 @@ def make(
     revision_id: str = "",
 ) -> Task:
     """Create a task without a node, by default with the service's current revision. ``ready``: the node prepares it but does not start it
-    yet."""
+    yet. The current revision also replaces one that the stack's policy refuses."""
+    if revision_id not in ("", service.revision_id) and not may_start(p.view, service, revision_id):
+        revision_id = ""
     waits = ready or bool(options(service.spec.labels).depends_on)
     task = Task(
         id=p.new_id(),

@@ -6,8 +6,9 @@
 4. A restricted stack does not grow beyond its quota.
 5. A wildcard in a policy's hosts does not give a service a host name that another stack serves.
 
-The swarm's own changes are not checked. They only return to a service's previous spec, which rule 2 has
-admitted or ``audit`` has removed, and only within the quota.
+The swarm's own changes do not pass ``admit``. They only return to a service's previous spec, which rule 2 has
+admitted or ``audit`` has removed, and only within the quota. A task that moves keeps an earlier revision only
+if ``may_start`` allows it.
 """
 
 from __future__ import annotations
@@ -75,7 +76,10 @@ def list_violations(view: View, row: Service | Network | Secret | Config | Clust
 
 def list_spec_violations(view: View, policy: StackPolicy, spec: ServiceSpec) -> list[str]:
     scope = Scope(view, policy.id, policy.spec, wants_discovery(spec.labels))
-    return [*walk(field_rules.RULES, scope, spec), *quota.list_missing_limits(policy.spec, spec)]
+    return [
+        *walk(field_rules.RULES, scope, spec),
+        *quota.list_missing_limits(policy.spec, spec.task_template),
+    ]
 
 
 def list_revision_violations(
@@ -85,11 +89,18 @@ def list_revision_violations(
     scope = Scope(view, policy.id, policy.spec, revision.discovery)
     reasons = [*walk(field_rules.RULES, scope, revision.template, "TaskTemplate.")]
     reasons += walk(field_rules.RULES, scope, revision.endpoint, "EndpointSpec.")
+    reasons += quota.list_missing_limits(policy.spec, revision.template)
     if revision.pre_start is not None and revision.pre_start.image:
         reasons += check_image(scope, revision.pre_start.image)
     if revision.discovery and not wants_discovery(spec.labels):
         reasons += label_rules.check_service_labels(scope, {SOCKET_LABEL: "discovery"})
     return reasons
+
+
+def may_start(view: View, service: Service, revision_id: str) -> bool:
+    """Return whether the service's policy, if it has one, allows a new task of an earlier revision."""
+    policy, revision = find_policy(view, service.spec.labels), view.revisions.get(revision_id)
+    return not (policy and revision and list_revision_violations(view, policy, service.spec, revision))
 
 
 def check_ownership(view: View, stack: str, stacks: Collection[str]) -> None:

@@ -10,7 +10,14 @@ import msgspec
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.specs import STACK_LABEL, Limits, Reservations, Resources, ServiceSpec
+from swarm_agent.objects.spec.specs import (
+    STACK_LABEL,
+    Limits,
+    Reservations,
+    Resources,
+    ServiceSpec,
+    TaskTemplate,
+)
 from swarm_agent.objects.stored.policy_records import PolicySpec, StackPolicy
 from swarm_agent.objects.stored.records import Config, Network, Secret, Service
 from swarm_agent.objects.units import format_bytes
@@ -74,8 +81,8 @@ def list_excesses(policy: StackPolicy, usage: StackUsage, before: StackUsage) ->
             yield f"stack {policy.id} would have {text(used)} {noun}, and its limit is {text(limit)}"
 
 
-def list_missing_limits(allowed: PolicySpec, spec: ServiceSpec) -> Iterator[str]:
-    resources = spec.task_template.resources or Resources()
+def list_missing_limits(allowed: PolicySpec, template: TaskTemplate) -> Iterator[str]:
+    resources = template.resources or Resources()
     limits = resources.limits or Limits()
     if allowed.max_memory_bytes and not limits.memory_bytes:
         yield "TaskTemplate.Resources.Limits.MemoryBytes: the policy's max_memory requires a memory limit"

@@ -33,22 +33,26 @@ async def set_(backend: Backend, command: SetPolicies) -> Response:
         if await _commit(backend, view):
             break
     if new := [stack for stack in changed if stack not in before and get_policy(store, stack)]:
-        await _audit_again(backend, new)
+        audit.warnings.extend(await _audit_again(backend, new))
     verbs = {stack: "removed" if spec is None else "changed" for stack, spec in changed.items()}
     changes = [f"policy of stack {s} {verbs[s] if s in before else 'created'}" for s in sorted(changed)]
-    return json_response({"Changes": changes, "Warnings": audit.warnings})
+    return json_response({"Changes": changes, "Warnings": list(dict.fromkeys(audit.warnings))})
 
 
-async def _audit_again(backend: Backend, stacks: list[str]) -> None:
-    """Take new policies back if a write that was admitted just before them violates one.
+async def _audit_again(backend: Backend, stacks: list[str]) -> list[str]:
+    """Take new policies back if a write that was admitted just before them violates one. Returns warnings.
 
     A changed policy needs no second audit, because writes to its stack conflict with the change.
     """
     await backend.propose(())  # the log has all earlier writes before this entry
-    violations = audit_policies(PendingView(backend.store), stacks).violations
-    while violations and not await _commit(backend, _draft(backend.store, dict.fromkeys(stacks))):
-        pass
-    _check(violations)
+    while True:
+        audit = audit_policies(PendingView(backend.store), stacks)
+        view = _draft(backend.store, dict.fromkeys(stacks if audit.violations else ()))
+        for service in () if audit.violations else audit.services:
+            view.put(service)
+        if await _commit(backend, view):
+            _check(audit.violations)
+            return audit.warnings
 
 
 def _draft(store: Store, policies: Mapping[str, PolicySpec | None]) -> PendingView:

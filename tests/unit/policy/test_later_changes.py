@@ -4,7 +4,14 @@ import pytest
 
 from swarm_agent.certificates.sources import select_source
 from swarm_agent.control.names import named_service
+from swarm_agent.control.orchestrator.drain import move
+from swarm_agent.control.transaction import Key, KeyKind, Transaction
+from swarm_agent.control.volumes.controllers import _move_slot
+from swarm_agent.control.volumes.ownership import _replace_tasks
+from swarm_agent.objects.stored.policy_records import PolicySpec, StackPolicy
 from tests.unit.policy.swarm import build_service, build_store, put
+from tests.unit.policy.test_writes import POLICIES, ROOT, run
+from tests.unit.policy.test_writes import build_service as build_web
 
 
 @pytest.mark.parametrize(
@@ -24,3 +31,62 @@ def test_label_never_names_a_foreign_service():
     assert named_service(store, web, "web").id == web.id
     assert named_service(store, web, "blog_db") is None
     assert named_service(store, store.services.get("blog-db"), "shop_web").id == web.id
+
+
+async def keep_first_revision_running(swarm):
+    """Update twice without replacing the task, so that neither spec of the service shows what it runs."""
+    await swarm.deploy("admin", build_web())
+    (task,) = swarm.store.tasks.all()
+    for user in "12":
+        limited = build_web(User=user)
+        limited["TaskTemplate"]["Resources"] = {"Limits": {"MemoryBytes": 1 << 30}}
+        await swarm.post("admin", swarm.update_target(), limited)
+    return task
+
+
+def test_policy_is_refused_while_a_task_runs_without_the_required_limit(tmp_path):
+    async def story(swarm):
+        await keep_first_revision_running(swarm)
+        body = {"Policies": {"shop": {"images": "nginx", "max_memory": "2G"}}}
+        assert "has not completed" in await swarm.refuse("admin", POLICIES, body, 400)
+
+    run(tmp_path, story)
+
+
+@pytest.mark.parametrize("is_allowed", [True, False])
+@pytest.mark.parametrize("cause", ["volume operation", "volume", "drain"])
+def test_replacement_keeps_its_revision_only_if_the_policy_allows_it(tmp_path, cause, is_allowed):
+    async def story(swarm):
+        task, backend = await keep_first_revision_running(swarm), swarm.home.backend
+        spec = PolicySpec(images=("docker.io",), max_memory_bytes=0 if is_allowed else 2 << 30)
+        backend.put(StackPolicy(id="shop", spec=spec))  # as an older release would have accepted it
+        tx = Transaction(swarm.store, backend.controllers.memory, backend.now(), backend.new_id)
+        tx.view.group(task.service_id)
+        if cause == "volume operation":
+            _replace_tasks(tx, [task])
+        elif cause == "volume":
+            _move_slot(tx, swarm.get(), task.slot, "another node")
+        else:
+            move(tx, swarm.get(), task, cause, Key(KeyKind.DRAIN, task.node_id))
+        (new,) = (one for one in tx.view.tasks.all() if one.cause == cause)
+        assert new.revision_id == (task if is_allowed else swarm.get()).revision_id
+
+    run(tmp_path, story)
+
+
+def test_previous_spec_that_was_written_just_before_the_policy_is_removed(tmp_path):
+    async def story(swarm):
+        await swarm.deploy("admin", build_web(replicas=0))
+        backend, propose = swarm.home.backend, swarm.home.backend.propose
+
+        async def propose_after_two_updates(*arguments):
+            backend.propose = propose
+            for container in (ROOT, {}):
+                await swarm.post("admin", swarm.update_target(), build_web(replicas=0, **container))
+            return await propose(*arguments)
+
+        backend.propose = propose_after_two_updates
+        assert "no longer roll back" in (await swarm.restrict())["Warnings"][0]
+        assert swarm.get().previous_spec is None
+
+    run(tmp_path, story)

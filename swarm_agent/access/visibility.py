@@ -101,7 +101,7 @@ def select_rows(store: Store, scope: ReadScope) -> Iterator[Record]:
 def redact_row(row: Record, scope: ReadScope) -> Record:
     """Remove secrets from a selected row. The result depends on nothing else, so it can be cached."""
     if isinstance(row, Service):
-        row = replace(row, registry_auth="")
+        row = replace(row, registry_auth="", former_logins={})
     if not scope.is_viewer:
         return row
     match row:

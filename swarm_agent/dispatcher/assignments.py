@@ -8,10 +8,11 @@ import msgspec
 
 from swarm_agent.ca.join_server import ManagerAddress
 from swarm_agent.control.orchestrator.slot import FREED_BY_THE_OLD
+from swarm_agent.control.service_logins import get_service_login
 from swarm_agent.control.volumes import managed
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.labels.options import KEEP_IMAGES, options, swarm_label
-from swarm_agent.objects.registries import login_for, registry_of, repository
+from swarm_agent.objects.registries import login_for
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import DriverSpec
 from swarm_agent.objects.stored.records import Revision, Service, Task
@@ -135,16 +136,14 @@ def _list_required_volumes(store: Store, task: Task) -> tuple[str, ...]:
 
 
 def _logins(store: Store, service: Service, task: Task) -> dict[str, tuple[str, ...]]:
-    """Logins for the task's images: the swarm's own, which is renewed, then the one that came with the service. That one is for the registry of the
-    service's image alone."""
+    """Logins for the task's images: the swarm's own, which is renewed, then the one that came with the service."""
     revision = store.revisions.get(task.revision_id)
     if revision is None or task.desired_state > TaskState.COMPLETE:
         return {}
     image = defaults.container(revision.template).image or ""
-    registry = registry_of(repository(image))
     found = {}
     for one in (image, revision.pre_start.image if revision.pre_start is not None else ""):
-        own = service.registry_auth if registry_of(repository(one)) == registry else ""
+        own = get_service_login(service, one)
         found[one] = tuple(filter(None, (login_for(one, store.logins.get), own)))
     return {one: logins for one, logins in found.items() if one and logins}
 

@@ -20,6 +20,7 @@ HUB = "docker.io"
 HUB_ADDRESS = "https://index.docker.io/v1/"
 """What Docker's clients and engines call the hub where they mean a login."""
 _HUB_NAMES = frozenset((HUB, "index.docker.io", "registry-1.docker.io", "registry.hub.docker.com"))
+MAX_ADDRESS = 512  # characters; the pattern below takes quadratic time
 _ADDRESS = re.compile(
     r"(?:https?://)?(?P<domain>[^/]*)(?:/v[12])?/*|(?:https?://)?(?P<scope>.*?)/*", re.DOTALL
 )
@@ -57,6 +58,8 @@ def scope_of(text: str) -> str:
     Raises:
         InvalidSpec: it is neither a registry nor the beginning of a repository's name.
     """
+    if len(text) > MAX_ADDRESS:
+        raise InvalidSpec(f"the address of a registry may have at most {MAX_ADDRESS} characters", "Server")
     match = _ADDRESS.fullmatch(text)
     scope = (match["domain"] or match["scope"] or "") if match is not None else text
     domain, slash, path = scope.partition("/")

@@ -14,13 +14,13 @@ from collections.abc import Set as AbstractSet
 import msgspec
 
 from swarm_agent.control.scheduler.feasibility import ARCHITECTURES
+from swarm_agent.control.service_logins import get_service_login
 from swarm_agent.http.server import HttpError
 from swarm_agent.images import catalog, manifests
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.errors import UNDECODABLE
 from swarm_agent.objects.images import is_image_id, is_uploaded, parse_image
-from swarm_agent.objects.registries import login_for, registry_of, repository
-from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.registries import login_for
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.store import View
 
@@ -48,10 +48,8 @@ def list_wanted(view: View) -> dict[str, tuple[str, ...]]:
     wanted: dict[str, tuple[str, ...]] = {}
     for service, image in _list_upstream(view):
         if _is_pinned(image):
-            own = defaults.container(service.spec.task_template).image or ""
-            same = registry_of(repository(own)) == registry_of(repository(image))
-            name = catalog.normalize(image)
-            logins = (login_for(image, view.logins.get), *wanted.get(name, ()), service.registry_auth * same)
+            name, own = catalog.normalize(image), get_service_login(service, image)
+            logins = (login_for(image, view.logins.get), *wanted.get(name, ()), own)
             wanted[name] = tuple(dict.fromkeys(filter(None, logins)))
     return wanted
 

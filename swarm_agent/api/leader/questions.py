@@ -49,7 +49,7 @@ async def plan(backend: Backend, command: PlanService) -> Response:
     if now is None:
         after, revision = service_rows.created(backend, store, backend.new_id(), spec, "")
     else:
-        after, revision = service_rows.updated(backend, store, now, spec, now.registry_auth)
+        after, revision = service_rows.updated(backend, store, now, spec, "")
     check_policies(backend, (Group(after.id, (Put(revision, 0), Put(after, after.version))),))
     found = forecast(store, backend.controllers.memory, backend.now(), backend.new_id, [(after, revision)])
     steps = found[after.id]

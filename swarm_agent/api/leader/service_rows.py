@@ -19,6 +19,7 @@ from swarm_agent.control.references import dealt_with, must_be_kept, resolve_con
 from swarm_agent.control.replica_count import check_scalable, keep_live_count
 from swarm_agent.control.revisions import next_number, revise, revision_of
 from swarm_agent.control.scheduler.usage import ClusterUsage
+from swarm_agent.control.service_logins import assign_logins
 from swarm_agent.control.volumes import admission as volume_admission
 from swarm_agent.http.server import HttpError
 from swarm_agent.objects import features, ports
@@ -96,7 +97,10 @@ def updated(
     *,
     versions: Mapping[str, int] | None = None,
 ) -> tuple[Service, Revision]:
-    """A service after an update with an ``acceptable`` spec, as it would be stored, and its revision."""
+    """A service after an update with an ``acceptable`` spec, as it would be stored, and its revision.
+
+    ``auth``: the registry credentials that came with the update, or "".
+    """
     if spec.name != now.spec.name:
         raise Unimplemented("renaming services is not supported")
     if defaults.mode(spec) != defaults.mode(now.spec):
@@ -114,11 +118,11 @@ def updated(
         previous_spec=(_before(now, spec) if goes_on else None) or now.spec,
         revision_id=revision.id,
         previous_revision_id=now.previous_revision_id if goes_on else now.revision_id,
-        registry_auth=auth,
         update_status=now.update_status if goes_on and going(now) else None,
         tracked=contents.tracked,
         endpoint=ports.still_published(now.endpoint, spec.endpoint_spec),
     )
+    changed = assign_logins(view, now, changed, auth)
     if _runs_again(now, spec):
         changed = jobs.again(changed, backend.now())
     changed = _timed(backend, changed, now.spec)
@@ -147,6 +151,7 @@ def back_to(
         tracked=dealt_with(view, spec),
         update_status=None if defaults.is_job(spec) else status,
     )
+    changed = assign_logins(view, now, changed)
     if _runs_again(now, spec):
         changed = jobs.again(changed, backend.now())
     changed = _timed(backend, changed, now.spec)

@@ -59,9 +59,8 @@ async def update(backend: Backend, command: UpdateService) -> Response:
 
     def change(now: Service) -> list[Put | Delete]:
         resolved(backend.store, spec)  # a network may have been removed meanwhile
-        auth = command.registry_auth or now.registry_auth
         changed, revision = updated(
-            backend, backend.store, now, spec, auth
+            backend, backend.store, now, spec, command.registry_auth
         )  # secret tracking may have changed ``now``
         known = backend.store.revisions.get(revision.id) is not None
         return [*(() if known else (Put(revision, 0),)), Put(changed, now.version)]

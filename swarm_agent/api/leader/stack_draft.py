@@ -284,9 +284,7 @@ class StackDraft:
             template = msgspec.structs.replace(spec.task_template, force_update=force)
             spec = keep_stored_spelling(msgspec.structs.replace(spec, task_template=template), there.spec)
             service_rows.acceptable(backend, view, spec, there.spec)
-            service, revision = service_rows.updated(
-                backend, view, there, spec, auth or there.registry_auth, versions=versions
-            )
+            service, revision = service_rows.updated(backend, view, there, spec, auth, versions=versions)
             fields = service_diff(there.spec, keep_live_count(spec, there.spec))
             resumes = rerun or is_paused_at_gate(view, there)  # its job may have been repaired
             if not fields and revision.id == there.revision_id and not resumes:

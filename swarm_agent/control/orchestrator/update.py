@@ -26,6 +26,7 @@ from swarm_agent.control.orchestrator.update_progress import (
 from swarm_agent.control.references import dealt_with, must_be_kept
 from swarm_agent.control.replica_count import keep_live_count
 from swarm_agent.control.revisions import previous_of
+from swarm_agent.control.service_logins import assign_logins
 from swarm_agent.control.tasks import live, make
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.objects.durations import duration_text
@@ -206,19 +207,18 @@ def _roll_back(p: Transaction, service: Service, before: Revision, cause: str) -
     assert service.previous_spec is not None
     if p.view.revisions.get(before.id) is None:
         p.put(before)
-    p.put(
-        msgspec.structs.replace(
-            service,
-            spec=keep_live_count(service.previous_spec, service.spec, rollback=True),
-            revision_id=before.id,
-            previous_spec=None,
-            previous_revision_id="",
-            tracked=dealt_with(p.view, service.previous_spec),
-            update_status=UpdateStatus(
-                state="rollback_started", message=f"update rolled back {cause}", started_at=p.now
-            ),
-        )
+    restored = msgspec.structs.replace(
+        service,
+        spec=keep_live_count(service.previous_spec, service.spec, rollback=True),
+        revision_id=before.id,
+        previous_spec=None,
+        previous_revision_id="",
+        tracked=dealt_with(p.view, service.previous_spec),
+        update_status=UpdateStatus(
+            state="rollback_started", message=f"update rolled back {cause}", started_at=p.now
+        ),
     )
+    p.put(assign_logins(p.view, service, restored))
     p.more(Key(KeyKind.SERVICE, service.id))
 
 

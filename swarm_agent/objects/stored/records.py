@@ -312,7 +312,8 @@ class Service(Record, frozen=True, kw_only=True, tag="service"):
     spec_version: int = 0
     endpoint: ServiceEndpoint | None = None
     update_status: UpdateStatus | None = None
-    registry_auth: str = ""  # X-Registry-Auth of the last create or update
+    registry_auth: str = ""  # X-Registry-Auth for the registry of its image
+    former_logins: dict[str, str] = {}  # the same for earlier images, by registry; feature level 10
     rebalancing: int = 0  # how many of its tasks may move at a time to rebalance it; 0: not being rebalanced
     evened: int = 0  # ``active_since`` of the last node for which the on-join policy rebalanced it
     tracked: tuple[ContentRef, ...] = ()  # newest handled version of each tracked secret and config

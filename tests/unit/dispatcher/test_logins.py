@@ -20,13 +20,13 @@ TASK = Task(
 
 def told(image: str, pre_start: str, *logins: str) -> dict[str, list[str]]:
     """By image, the users of its logins, in order; the service came with one of its own."""
-    store = Store()
+    store, template = Store(), TaskTemplate(container_spec=ContainerSpec(image=image))
     rows: tuple[AnyRecord, ...] = (
-        Service(id="s", spec=ServiceSpec(name="web"), registry_auth=OWN),
+        Service(id="s", spec=ServiceSpec(name="web", task_template=template), registry_auth=OWN),
         Revision(
             id="r",
             service_id="s",
-            template=TaskTemplate(container_spec=ContainerSpec(image=image)),
+            template=template,
             pre_start=PreStart(command=("x",), image=pre_start),
         ),
         *(Login(id=id_, username=id_, password="hush") for id_ in logins),

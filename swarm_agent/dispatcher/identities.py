@@ -21,7 +21,7 @@ from swarm_agent.dispatcher.node_status import with_condition
 from swarm_agent.dispatcher.session_timing import compute_timing
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.errors import AlreadyExists, SwarmError
-from swarm_agent.objects.stored.conditions import ADDRESS_LOST, DUPLICATE_IDENTITY
+from swarm_agent.objects.stored.conditions import DUPLICATE_IDENTITY
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.process import slowness
 from swarm_agent.rpc.messages import Hello, Probe
@@ -32,7 +32,6 @@ log = logging.getLogger(__name__)
 QUIET_PERIODS = 0.5  # a host that is silent for so long has gone; less than it takes to be marked down
 PROBE_S = 3.0  # the longest wait for the reply to a probe
 RESTART_S = 10.0  # the longest wait for a host that has announced a restart of its agent
-TAKEOVER_S = 15.0  # a refused host is admitted once the node has been down for so long
 FORGET_S = 20.0  # a refused host retries at least every 5 s
 MAX_COPIES = 8  # remembered for each node
 POLL_S = 0.05
@@ -74,21 +73,20 @@ class IdentityGuard:
         self._probes = itertools.count(1)
         self._holders: dict[str, HostKey] = {}  # by node id: the host that was admitted last
         self._copies: dict[str, dict[HostKey, _Copy]] = {}  # by node id
-        self._down_since: dict[str, float] = {}  # by node id, as noticed when a copy asked
         self._refused = asyncio.Event()
 
     async def admit(self, node_id: str, hello: Hello) -> None:
         """Return once the sender of ``hello`` may have the node's session.
 
         Raises:
-            AlreadyExists: another host has it.
+            AlreadyExists: another host has it, or the sender was refused before. Only an operator ends that.
         """
         host = identify_host(hello)
         probed: NodeSession | None = None
         number, asked = 0, 0.0
         while (node := self._store.nodes.get(node_id)) is not None and self._holders.get(node_id) != host:
-            known_copy = hello.refused or host in self._copies.get(node_id, {})
-            if known_copy and not self._may_take_over(node, hello):
+            copy = self._copies.get(node_id, {}).get(host)
+            if hello.refused or (copy is not None and copy.confirmed):
                 raise self._refuse(node, host, confirmed=True)
             if probed is not None and probed.probe_reply >= number:
                 raise self._refuse(node, host, confirmed=False)
@@ -101,20 +99,12 @@ class IdentityGuard:
                 wait = self._clock() - asked < PROBE_S * factor and self._is_recent(node, factor)
             else:
                 wait = self._may_return(node, host)
-            if not wait and not self._may_be_leased_elsewhere(node, host, hello, known_copy=known_copy):
+            if not wait and not self._may_be_leased_elsewhere(node, host, hello):
                 break
             await asyncio.sleep(POLL_S)
         if node is not None:
             self._holders[node_id] = host
             self._copies.get(node_id, {}).pop(host, None)
-            self._down_since.pop(node_id, None)
-
-    def _may_take_over(self, node: Node, hello: Hello) -> bool:
-        """Whether a refused host may replace the other one. Never without the node's address."""
-        if node.status.state != NodeState.DOWN:
-            return False
-        down_s = self._clock() - self._down_since.setdefault(node.id, self._clock())
-        return down_s >= TAKEOVER_S and all(one.type != ADDRESS_LOST for one in hello.description.conditions)
 
     def _is_recent(self, node: Node, factor: int, minimum_s: float = 0.0) -> bool:
         """Whether the node's host has sent a recent heartbeat, or may still be looking for this leader."""
@@ -134,11 +124,11 @@ class IdentityGuard:
         restarting = holder is not None and node.status.pause
         return self._is_recent(node, slowness.get_factor(), RESTART_S if restarting else 0.0)
 
-    def _may_be_leased_elsewhere(self, node: Node, host: HostKey, hello: Hello, *, known_copy: bool) -> bool:
+    def _may_be_leased_elsewhere(self, node: Node, host: HostKey, hello: Hello) -> bool:
         """Whether another host may still run strict singletons that this one would report as lost."""
         holder = self._holders.get(node.id)
         same_host = hello.leasing or _has_address(node, host.addr) or (holder and holder.boot == host.boot)
-        if node.status.fenced or (same_host and not known_copy):
+        if node.status.fenced or same_host:
             return False
         tasks = (task for task in self._store.tasks.by("node", node.id) if not task.status.state.terminal)
         revisions = (self._store.revisions.get(task.revision_id) for task in tasks)
@@ -186,7 +176,6 @@ class IdentityGuard:
                     inherited.discard(node_id)
                     if not self._copies.get(node_id):
                         self._copies.pop(node_id, None)
-                        self._down_since.pop(node_id, None)
 
     async def _report(self, node_id: str, addresses: list[str]) -> bool:
         """Set or clear the condition, and return whether that is done."""

@@ -26,6 +26,7 @@ from swarm_agent.agent.session.handover_reporter import HandoverReporter
 from swarm_agent.agent.session.held_ports import HeldPorts
 from swarm_agent.agent.session.log_sender import LogSender
 from swarm_agent.agent.session.manager_clients import ManagerClients
+from swarm_agent.agent.session.refusal import RefusalFile
 from swarm_agent.agent.session.session import SessionAgent
 from swarm_agent.agent.tasks.lease import Lease
 from swarm_agent.agent.tasks.task_socket import TaskSocket
@@ -121,8 +122,9 @@ class LocalMember:
         self._address = AddressTracker(node_files, config, environment, self.conditions, self._readdressed)
         self._told = NodeDescription()  # the description last sent to a manager
         self._tasks: dict[asyncio.Task[None], None] = {}  # ordered, so that they are cancelled in order
+        refusal = RefusalFile(node_files.state_dir, environment.write_state)
         self.session = SessionAgent(
-            self, lambda: self.identity, self._known_managers, self._hello, rng, environment.rpc
+            self, lambda: self.identity, self._known_managers, self._hello, rng, environment.rpc, refusal
         )
         self._readers = ManagerClients(lambda addr: environment.rpc.client(addr, self.identity))
         self.leader = LeaderCalls(

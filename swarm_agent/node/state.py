@@ -12,6 +12,7 @@ from pathlib import Path
 
 import msgspec
 
+from swarm_agent.agent.session.refusal import REFUSAL_FILE
 from swarm_agent.ca.identity_files import NodeIdentity, remove_identity, save_identity
 from swarm_agent.ca.join_server import ManagerAddress
 from swarm_agent.ca.key_file import Entropy, KeyFile, remove_keys
@@ -136,6 +137,7 @@ def forget(state_dir: Path) -> None:
     remove_written(state_dir / STOPPED_TASKS)
     remove_written(state_dir / PULLED_IMAGES_FILE)
     remove_written(state_dir / DESCRIPTION)
+    remove_written(state_dir / REFUSAL_FILE)
     remove_identity(state_dir)
     remove_keys(state_dir)
     forget_membership(state_dir)

@@ -253,17 +253,60 @@ def test_original_keeps_its_identity_through_a_restart(end):
     run(story)
 
 
-def test_copy_takes_over_and_the_refused_original_removes_its_containers():
+@pytest.mark.parametrize("event", ["none", "restart", "reboot and leader change"])
+def test_refused_copy_never_takes_over_from_its_original(event):
+    async def story(c):
+        await pin(c, "w1")
+        copy = await clone(c, "w1")
+        await asyncio.sleep(5)
+        await c["w1"].power_cut()
+        if event == "restart":
+            await restart(copy)
+        elif event != "none":
+            await copy.power_cut()
+            await restart(c["m1"])  # the next term remembers no copy
+            await asyncio.sleep(25)
+            copy.readdress(NEW)
+            copy.start()
+        await asyncio.sleep(45)
+        assert not is_connected(copy)
+        assert not copy.engine.running()
+        assert node(c, "w1").status.state == NodeState.DOWN
+        assert copy.addr in str((await findings(c))["NODE_DUPLICATED"])
+        c["w1"].start()
+        await wait_for(c, "the original's task", lambda: is_connected(c["w1"]) and c["w1"].engine.running())
+        assert not is_connected(copy)
+
+    run(story)
+
+
+def test_operator_admits_the_copy_and_the_refused_original_removes_its_containers():
     async def story(c):
         await pin(c, "w1")
         copy = await clone(c, "w1")
         await asyncio.sleep(10)
         await c["w1"].kill()
+        await copy.stop()
+        (copy.directory / "refused").unlink()
+        assert "NODE_DUPLICATED" in await findings(c)
+        await wait_for(c, "the condition to clear", lambda: not node(c, "w1").conditions)
+        copy.start()
         await wait_for(c, "the takeover", lambda: copy.engine.running() and not node(c, "w1").conditions, 60)
         assert c["w1"].engine.running()
         c["w1"].start()
         await wait_for(c, "the removal", lambda: not c["w1"].engine.containers)
         assert is_connected(copy)
+
+    run(story)
+
+
+def test_refused_copy_joins_as_a_new_node_after_leaving():
+    async def story(c):
+        copy = await clone(c, "w1")
+        await asyncio.sleep(5)
+        await copy.api("POST", "/swarm/leave")
+        await c.join(copy, "Worker")
+        await wait_for(c, "both sessions", lambda: is_connected(copy) and is_connected(c["w1"]))
 
     run(story)
 

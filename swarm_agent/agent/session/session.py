@@ -13,6 +13,7 @@ from typing import Any, Protocol
 import msgspec
 
 from swarm_agent.agent.session.assigned import Assigned, AssignedTasks
+from swarm_agent.agent.session.refusal import RefusalFile
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.ca.join_server import ManagerAddress
 from swarm_agent.network.model.contract import NetworkView
@@ -116,6 +117,7 @@ class SessionAgent:
         hello: Callable[[], Hello],
         rng: random.Random,
         rpc: Rpc,
+        refusal_file: RefusalFile | None = None,
     ) -> None:
         self._rpc = rpc
         self._orders = orders
@@ -156,7 +158,9 @@ class SessionAgent:
         self._probe = 0  # the number of a probe to reply to
         self._outdated = ""  # why the open session has to be replaced
         self._refusals = 0  # in a row
-        self.refusal = ""  # why the leader takes this host for a copy; "" once it has a session
+        self._refusal_file = refusal_file
+        # Why the leader takes this host for a copy; "" once it has a session.
+        self.refusal = refusal_file.reason if refusal_file else ""
         self.leader: str = ""  # RPC address of the manager that serves us
         self.connected = asyncio.Event()
         self._opened = asyncio.Event()  # set with each session that opens
@@ -290,9 +294,11 @@ class SessionAgent:
         self._over.set()
 
     async def _back_off(self, refusal: str) -> None:
-        if refusal != self.refusal:
+        if refusal != self.refusal or not self._refusals:
             log.error("the leader refuses this host: %s", refusal)
         self.refusal = refusal
+        if self._refusal_file:
+            await self._refusal_file.save(refusal)
         if not self._refusals:
             await self._orders.displaced()
         self._refusals += 1
@@ -320,6 +326,8 @@ class SessionAgent:
         call = client.bidirectional("Session")
         try:
             welcome = await self._open(call, addr, CONNECT_TIMEOUT_S * factor)
+            if self._refusal_file:  # an older leader admits a refused host once the other one is down
+                await self._refusal_file.save("")
             self._stretches = bool(welcome.slowness)
             self._record_leader(welcome.slowness)
             self.leader = addr

@@ -174,6 +174,8 @@ def _node(view: View, node: Node, now: int) -> Iterator[Finding]:
         )
         what = ": ".join(filter(None, ("the node is down", cause)))
         yield finding("NODE_DOWN", host, "node", what, since=node.status.since, demote=demote)
+        if copy := node.get_condition(conditions.DUPLICATE_IDENTITY):  # the refused host may be the only one
+            yield finding("NODE_DUPLICATED", host, "identity", copy.message, since=copy.since)
         if node.role == "manager" and view.cluster is not None and view.cluster.next_root is not None:
             what = "the root CA rotation needs all managers, and this one is down"
             yield finding("ROTATION_WAITS", host, "root certificate", what)

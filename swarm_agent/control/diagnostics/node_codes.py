@@ -101,7 +101,7 @@ NODE_CODES: Final[dict[str, Code]] = {
     "NODE_DUPLICATED": Code(
         WARNING,
         "A second host uses its identity",
-        "the second host is refused while the first one is connected",
+        "the second host is refused, even while the first one is down",
         "keep one of the two hosts, and reset the other: see docs/recovery.md",
     ),
     "NODE_CONDITION": Code(

@@ -20,7 +20,7 @@ from swarm_agent.ca import ca
 from swarm_agent.certificates import bundles, jobs, outcomes, private_ca, rules
 from swarm_agent.certificates.jobs import JobResult, NameCheck
 from swarm_agent.certificates.rules import CertificateAction, NameState
-from swarm_agent.certificates.sources import CertificateSource, select_source
+from swarm_agent.certificates.sources import CertificateSource, get_kind, select_source
 from swarm_agent.control.diagnostics import routes
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.objects import features
@@ -35,7 +35,9 @@ from swarm_agent.objects.stored.certificate_records import (
     Issuance,
     SiteCertificate,
 )
+from swarm_agent.objects.stored.policy_records import StackPolicy
 from swarm_agent.objects.stored.records import Cluster, Node, Secret, Service
+from swarm_agent.policy.certificate_orders import charge_order, find_ordering_policy
 from swarm_agent.process import supervision
 from swarm_agent.store import ApplyResult, Change, Delete, Group, Put, Store
 
@@ -302,6 +304,9 @@ class CertificateKeeper:
     async def _place_order(self, account: AcmeAccount, state: NameState) -> None:
         host, current, source = state.record.id, state.record.current, state.source
         assert source is not None
+        if refusal := await self._charge_quota(state.record, source):
+            await self._update({host: self._fail(host, source, JobResult(error=refusal))})
+            return
         replaces = current.chain if current is not None and current.source == source.id else b""
         result = await self._run_job(jobs.PlaceOrder(account, host, replaces))
         if result.error:
@@ -312,6 +317,18 @@ class CertificateKeeper:
         await self._update({host: edit}, (account, result))
         if not result.error:  # before the next order, so that few are open at a time
             self._queues[CertificateAction.FINISH_ORDER][host] = None
+
+    async def _charge_quota(self, record: SiteCertificate, source: CertificateSource) -> str:
+        """Count a restricted stack's order before it is placed. Return why it must wait, or ""."""
+        is_renewal = record.current is not None and get_kind(record.current.source) == source.kind
+        if is_renewal or self._store.feature_level < features.LEVEL_10:
+            return ""
+        is_retry = rules.get_issuance(record, source).failures > 0
+        while policy := find_ordering_policy(self._store, record.id):
+            charged, refusal = charge_order(policy, record.id, self._now(), is_retry=is_retry)
+            if charged == policy or (await self._propose((_put(charged),))).accepted[0]:
+                return refusal
+        return ""
 
     async def _finish_order(self, account: AcmeAccount, state: NameState) -> None:
         host, issuance, source = state.record.id, state.record.issuance, state.source
@@ -346,7 +363,7 @@ class CertificateKeeper:
                 return
 
 
-def _put(*rows: SiteCertificate | CertificateIssuers) -> Group:
+def _put(*rows: SiteCertificate | CertificateIssuers | StackPolicy) -> Group:
     return Group(rows[0].id, tuple(Put(row, row.version) for row in rows))
 
 

@@ -14,6 +14,7 @@ from swarm_agent.objects.text_files import decode_text
 from swarm_agent.objects.units import format_bytes
 
 _TARGET = "/swarm-agent/policies"
+_COUNTS = ("pids", "networks", "addresses", "routes", "certificates")
 
 
 def set_(path: str, arguments: argparse.Namespace) -> None:
@@ -37,9 +38,10 @@ def list_(path: str, arguments: argparse.Namespace) -> None:
             (one["Tasks"], limits.get("max_tasks")),
             (format_bytes(one["MemoryBytes"]), limits.get("max_memory")),
             (f"{one['NanoCPUs'] / 1e9:g}", limits.get("max_cpus")),
+            *((one.get(key.title(), "-"), limits.get(f"max_{key}")) for key in _COUNTS),
         )
         rows.append((one["Stack"], *(f"{used} of {limit}" if limit else used for used, limit in figures)))
-    print_table(("STACK", "TASKS", "MEMORY", "CPUS"), rows)
+    print_table(("STACK", "TASKS", "MEMORY", "CPUS", *map(str.upper, _COUNTS)), rows)
 
 
 def show(path: str, arguments: argparse.Namespace) -> None:

@@ -125,7 +125,12 @@ LEVELS: dict[int, Level] = {
         in_task=lambda revision: revision.discovery or _uses_uploaded_image(revision),
     ),
     LEVEL_9: Level(("sessions that resume a node's network view, and faster reconnects in large swarms",)),
-    LEVEL_10: Level(("a service's credentials for the registries of its earlier images",)),
+    LEVEL_10: Level(
+        (
+            "a service's credentials for the registries of its earlier images",
+            "quotas for process ids, networks, addresses, routes and certificates",
+        )
+    ),
 }
 
 

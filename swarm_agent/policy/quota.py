@@ -9,6 +9,7 @@ import msgspec
 
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.objects.labels.http_routes import list_claims
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import (
     STACK_LABEL,
@@ -37,6 +38,10 @@ class StackUsage(NamedTuple):
     nano_cpus: int = 0
     objects: int = 0  # services, networks, secrets and configs
     content_bytes: int = 0  # of all versions of secrets and configs, and of each task's spec
+    pids: int = 0
+    networks: int = 0  # its own, each of which takes a subnet from the address pools
+    addresses: int = 0  # of tasks and virtual IPs on shared networks
+    routes: int = 0  # pairs of host name and path
 
 
 def list_members(view: View, kind: type[Record], stack: str) -> list[Service | Network | Secret | Config]:
@@ -48,14 +53,23 @@ def measure_usage(view: View, stack: str, changed: Service | None = None) -> Sta
     rows = [row for kind in (Service, Network, Secret, Config) for row in list_members(view, kind, stack)]
     rows = [changed if changed is not None and row.id == changed.id else row for row in rows]
     specs = [row.spec for row in rows if type(row) is Service]
-    services = [(_count_tasks(view, spec), _count_rows(view, spec), _measure_task(spec)) for spec in specs]
+    services = [
+        (_count_tasks(view, spec), _count_rows(view, spec), _measure_task(view, spec)) for spec in specs
+    ]
     contents = sum(len(content.data) for row in rows for content in view.contents.by("owner", row.id))
+    contents += sum(_measure_logins(row) for row in rows if type(row) is Service)
+    with_vip = [spec for spec in specs if defaults.endpoint_mode(spec.endpoint_spec) == "vip"]
+    vips = sum(_count_shared_networks(view, spec) for spec in with_vip)
     return StackUsage(
         tasks=sum(count for count, _, _ in services),
         memory_bytes=sum(count * task.memory_bytes for count, _, task in services),
         nano_cpus=sum(count * task.nano_cpus for count, _, task in services),
         objects=len(rows),
         content_bytes=contents + sum(stored * task.content_bytes for _, stored, task in services),
+        pids=sum(count * task.pids for count, _, task in services),
+        networks=sum(type(row) is Network for row in rows),
+        addresses=vips + sum(count * task.addresses for count, _, task in services),
+        routes=sum(len(list_claims(spec.labels)) for spec in specs),
     )
 
 
@@ -75,6 +89,10 @@ def list_excesses(policy: StackPolicy, usage: StackUsage, before: StackUsage) ->
         ("CPUs", lambda nano_cpus: f"{nano_cpus / 1e9:g}"),
         ("services, networks, secrets and configs", str),
         ("of secrets, configs and tasks' specs", format_bytes),
+        ("process ids", str),
+        ("networks", str),
+        ("addresses on shared networks", str),
+        ("routes", str),
     )
     for (noun, text), used, was, limit in zip(units, usage, before, _get_limits(policy.spec), strict=True):
         if limit and used > max(limit, was):
@@ -90,17 +108,30 @@ def list_missing_limits(allowed: PolicySpec, template: TaskTemplate) -> Iterator
         yield "TaskTemplate.Resources.SwapBytes: with the policy's max_memory, it may not exceed the limit"
     if allowed.max_nano_cpus and not limits.nano_cpus:
         yield "TaskTemplate.Resources.Limits.NanoCPUs: the policy's max_cpus requires a CPU limit"
+    if allowed.max_pids and (limits.pids or 0) <= 0:
+        yield "TaskTemplate.Resources.Limits.Pids: the policy's max_pids requires a limit of process ids"
 
 
 def count_spare_tasks(view: View, policy: StackPolicy, spec: ServiceSpec) -> int:
     """How many more tasks of a service fit into its stack's quota."""
-    figures = zip(_get_limits(policy.spec), measure_usage(view, policy.id), _measure_task(spec), strict=True)
+    figures = zip(
+        _get_limits(policy.spec), measure_usage(view, policy.id), _measure_task(view, spec), strict=True
+    )
     return max(0, min((limit - used) // each for limit, used, each in figures if limit and each))
 
 
 def _get_limits(allowed: PolicySpec) -> StackUsage:
-    tasks = allowed.max_tasks or MAX_TASKS
-    return StackUsage(tasks, allowed.max_memory_bytes, allowed.max_nano_cpus, MAX_OBJECTS, MAX_CONTENT_BYTES)
+    return StackUsage(
+        tasks=allowed.max_tasks or MAX_TASKS,
+        memory_bytes=allowed.max_memory_bytes,
+        nano_cpus=allowed.max_nano_cpus,
+        objects=MAX_OBJECTS,
+        content_bytes=MAX_CONTENT_BYTES,
+        pids=allowed.max_pids,
+        networks=allowed.max_networks,
+        addresses=allowed.max_addresses,
+        routes=allowed.max_routes,
+    )
 
 
 def _count_tasks(view: View, spec: ServiceSpec) -> int:
@@ -118,7 +149,18 @@ def _count_rows(view: View, spec: ServiceSpec) -> int:
     return max(1, defaults.job(spec).total if is_replicated_job else _count_tasks(view, spec))
 
 
-def _measure_task(spec: ServiceSpec) -> StackUsage:
+def _count_shared_networks(view: View, spec: ServiceSpec) -> int:
+    networks = filter(
+        None, map(view.networks.get, {one.target or "" for one in spec.task_template.networks or ()})
+    )
+    return sum((one.spec.labels or {}).get(STACK_LABEL) != spec.labels.get(STACK_LABEL) for one in networks)
+
+
+def _measure_logins(service: Service) -> int:
+    return len(service.registry_auth) + sum(map(len, service.former_logins.values()))
+
+
+def _measure_task(view: View, spec: ServiceSpec) -> StackUsage:
     """A reservation above the limit counts instead of it, because it keeps other tasks off the node."""
     resources = spec.task_template.resources or Resources()
     limits, reserved = resources.limits or Limits(), resources.reservations or Reservations()
@@ -127,4 +169,6 @@ def _measure_task(spec: ServiceSpec) -> StackUsage:
         memory_bytes=max(limits.memory_bytes or 0, reserved.memory_bytes or 0),
         nano_cpus=max(limits.nano_cpus or 0, reserved.nano_cpus or 0),
         content_bytes=TASK_BYTES + len(msgspec.msgpack.encode(spec)),  # each task copies labels and aliases
+        pids=limits.pids or 0,
+        addresses=_count_shared_networks(view, spec),
     )

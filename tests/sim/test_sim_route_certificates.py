@@ -10,8 +10,9 @@ import pytest
 
 from swarm_agent.certificates.jobs import FinishOrder, JobResult, NameCheck, PlaceOrder, RenewalWindow
 from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.spec.specs import STACK_LABEL
 from tests.lib.sim_acme import SimAcme
-from tests.lib.sim_cluster import simulation
+from tests.lib.sim_cluster import service_spec, simulation
 from tests.sim.test_sim_notifications import list_codes, replace_leader
 from tests.unit.certificates.test_bundles import ca, private_ca, split
 
@@ -182,5 +183,39 @@ def test_route_without_a_task_is_a_finding():
         await deploy(cluster, "web", "wiki.internal", replicas=0)
         await asyncio.sleep(1)
         assert await list_codes(cluster) == ["ROUTE_UNAVAILABLE"]
+
+    play(story)
+
+
+def test_restricted_stack_orders_no_more_certificates_than_its_quota():
+    async def story(cluster, acme):
+        async def restrict(limit):
+            policy = {"images": "web", "hosts": "*.example.com", "max_certificates": limit}
+            await cluster.api("POST", "/swarm-agent/policies", {"Policies": {"shop": policy}})
+
+        async def serve(host):
+            labels = {STACK_LABEL: "shop", "swarm-agent.http.hosts": host, "swarm-agent.http.port": "80"}
+            network = {"Name": "shop_net", "Labels": {STACK_LABEL: "shop"}}
+            template = {"Networks": [{"Target": "shop_net"}]}
+            web = service_spec("shop_web", 0, "web:1", Labels=labels, TaskTemplate=template)
+            spec = {"Services": [web], "Networks": [network]}
+            await cluster.api("POST", "/swarm-agent/stacks/shop/deploy", {"Spec": spec})
+            await asyncio.sleep(5)
+
+        await restrict(1)
+        await serve(HOST)
+        await serve("second.example.com")
+        await deploy(cluster, hosts="other.example.com", replicas=0)
+        await wait_for_certificate(cluster, "other.example.com")
+        assert acme.orders == [HOST, "other.example.com"]
+        assert "its limit is 1" in cluster.store.certificates.get("second.example.com").issuance.error
+        await serve(f"{HOST},second.example.com")
+        first = get_current(cluster)
+        await cluster.api("POST", f"/swarm-agent/certificates/{HOST}/renew")
+        await wait_for_certificate(cluster, besides=first)
+        await restrict(2)
+        await cluster.api("POST", "/swarm-agent/certificates/second.example.com/renew")
+        await wait_for_certificate(cluster, "second.example.com")
+        assert (await cluster.api("GET", "/swarm-agent/policies"))[0]["Certificates"] == 2
 
     play(story)

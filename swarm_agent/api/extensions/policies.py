@@ -17,9 +17,12 @@ from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.spec.normalise import parse_json
 from swarm_agent.objects.stored.policy_records import PolicySpec, StackPolicy
 from swarm_agent.policy import quota, settings
+from swarm_agent.policy.certificate_orders import list_recent_orders
 
 PolicyDocument = dict[str, Any]
-_QUOTAS = {"max_tasks": "max_tasks", "max_memory": "max_memory_bytes", "max_cpus": "max_nano_cpus"}
+_LEVEL_10_COUNTS = ("max_pids", "max_networks", "max_addresses", "max_routes", "max_certificates")
+_COUNTS = ("max_tasks", *_LEVEL_10_COUNTS)
+_QUOTAS = {"max_memory": "max_memory_bytes", "max_cpus": "max_nano_cpus", **{key: key for key in _COUNTS}}
 _LISTS = tuple(name for name in PolicySpec.__struct_fields__ if name not in ("labels", *_QUOTAS.values()))
 _KEYS = (*_LISTS, "labels", *_QUOTAS)
 
@@ -32,13 +35,21 @@ class PoliciesRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_unkno
 
 
 class PolicyView(msgspec.Struct, frozen=True, rename="pascal"):
-    """A policy, and how much of its quota the stack's desired tasks use."""
+    """A policy, and how much of its quota the stack's desired tasks use.
+
+    Addresses are those on shared networks, and Certificates the new ones ordered in the last seven days.
+    """
 
     stack: str
     policy: PolicyDocument
     tasks: int
     memory_bytes: int
     nano_cpus: int = msgspec.field(name="NanoCPUs")
+    pids: int = 0
+    networks: int = 0
+    addresses: int = 0
+    routes: int = 0
+    certificates: int = 0
 
 
 class PoliciesChangedView(msgspec.Struct, frozen=True, rename="pascal"):
@@ -50,8 +61,19 @@ async def list_(backend: Backend, request: Request) -> Response:  # noqa: ARG001
     views = []
     for policy in sorted(backend.store.tables[StackPolicy].all(), key=lambda policy: policy.id):
         usage = quota.measure_usage(backend.store, policy.id)
-        document = format_document(policy.spec)
-        views.append(PolicyView(policy.id, document, usage.tasks, usage.memory_bytes, usage.nano_cpus))
+        view = PolicyView(
+            stack=policy.id,
+            policy=format_document(policy.spec),
+            tasks=usage.tasks,
+            memory_bytes=usage.memory_bytes,
+            nano_cpus=usage.nano_cpus,
+            pids=usage.pids,
+            networks=usage.networks,
+            addresses=usage.addresses,
+            routes=usage.routes,
+            certificates=len(list_recent_orders(policy, backend.now())),
+        )
+        views.append(view)
     return json_response(views)
 
 
@@ -69,6 +91,9 @@ async def parse_set(backend: Backend, request: Request) -> SetPolicies:
             policies[stack] = None if document is None else settings.normalise(parse_document(document))
         except (ValueError, InvalidSpec) as error:
             raise InvalidSpec(f"policy of stack {stack}: {error}") from error
+        for key in _LEVEL_10_COUNTS if backend.store.feature_level < features.LEVEL_10 else ():
+            if getattr(policies[stack], key, 0):
+                raise HttpError(501, f"{key} needs feature level 10: upgrade all managers")
     return SetPolicies(policies, given.replace)
 
 
@@ -89,7 +114,7 @@ def parse_document(document: PolicyDocument) -> PolicySpec:
 
 
 def format_document(spec: PolicySpec) -> PolicyDocument:
-    document: PolicyDocument = {key: getattr(spec, key) for key in (*_LISTS, "labels", "max_tasks")}
+    document: PolicyDocument = {key: getattr(spec, key) for key in (*_LISTS, "labels", *_COUNTS)}
     document["max_memory"] = _format_size(spec.max_memory_bytes)
     document["max_cpus"] = spec.max_nano_cpus / 1e9
     return {key: value for key, value in document.items() if value}
@@ -107,9 +132,10 @@ def _parse_value(key: str, value: object) -> object:
         number = parse_size(text) if key == "max_memory" else float(text) * (1e9 if key == "max_cpus" else 1)
     except (ValueError, OverflowError):
         number = math.nan
-    if not 1 <= number < 1 << 63 or (key == "max_tasks" and number % 1):
-        example = {"max_memory": "size, such as 4G", "max_cpus": "number", "max_tasks": "whole number"}[key]
-        raise ValueError(f"{text!r} is not a positive {example}; leave the key out for no limit")
+    if not 1 <= number < 1 << 63 or (key in _COUNTS and number % 1):
+        example = {"max_memory": "size, such as 4G", "max_cpus": "number"}.get(key, "whole number")
+        without = "the default" if key == "max_certificates" else "no limit"
+        raise ValueError(f"{text!r} is not a positive {example}; leave the key out for {without}")
     return round(number)
 
 

@@ -62,7 +62,8 @@ def _draft(store: Store, policies: Mapping[str, PolicySpec | None]) -> PendingVi
         if spec is None:
             view.remove(StackPolicy, stack)
         else:
-            view.put(StackPolicy(id=stack, spec=spec))
+            stored = get_policy(store, stack)
+            view.put(StackPolicy(id=stack, spec=spec, orders=stored.orders if stored else ()))
     return view
 
 

@@ -24,6 +24,17 @@ class PolicySpec(Spec, frozen=True, kw_only=True):
     max_tasks: int = 0
     max_memory_bytes: int = 0
     max_nano_cpus: int = msgspec.field(default=0, name="MaxNanoCPUs")
+    # Feature level 10:
+    max_pids: int = 0
+    max_networks: int = 0
+    max_addresses: int = 0  # on shared networks
+    max_routes: int = 0
+    max_certificates: int = 0  # new ones in seven days; 0 means the default
+
+
+class CertificateOrder(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    host: str  # "" once the name has needed another order
+    at: int  # nanoseconds, by the leader's wall clock
 
 
 class StackPolicy(Record, frozen=True, kw_only=True, tag="stackpolicy"):
@@ -33,3 +44,4 @@ class StackPolicy(Record, frozen=True, kw_only=True, tag="stackpolicy"):
     """
 
     spec: PolicySpec
+    orders: tuple[CertificateOrder, ...] = ()  # that count against max_certificates; feature level 10

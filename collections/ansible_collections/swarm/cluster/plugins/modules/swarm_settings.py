@@ -109,6 +109,7 @@ options:
       - Policies of restricted stacks, by the stack's name. They replace the existing ones.
       - Each may have the lists C(images), C(hosts), C(ports), C(networks), C(secrets), C(configs), C(volumes), C(bind_mounts), C(backup_targets)
         and C(constraints), the dictionary C(labels), and the quota C(max_tasks), C(max_memory) and C(max_cpus).
+      - The quotas C(max_pids), C(max_networks), C(max_addresses), C(max_routes) and C(max_certificates) need feature level 10.
       - Nothing is changed if an existing object would violate a policy. Needs feature level 8.
     type: dict
     version_added: 0.6.0
@@ -251,6 +252,8 @@ SWITCHES = {"encrypt_networks": "swarm-agent.encrypted", "keep_images": "swarm-a
 TARGET = "swarm-agent.backup-target."
 NOTIFICATIONS_LEVEL = 7
 POLICIES_LEVEL = 8
+QUOTAS_LEVEL = 10
+LATER_QUOTAS = ("max_pids", "max_networks", "max_addresses", "max_routes", "max_certificates")
 ACME_LEVEL = 8
 LEVEL_TIMEOUT_S = 15
 
@@ -373,6 +376,8 @@ def declare_policies(module, client):
     policies = module.params["stack_policies"]
     if policies is None or not reach_level(client, POLICIES_LEVEL, "stack policies", policies):
         return []
+    if any(isinstance(policy, dict) and policy.get(key) for policy in policies.values() for key in LATER_QUOTAS):
+        reach_level(client, QUOTAS_LEVEL, "the quotas " + ", ".join(LATER_QUOTAS), True)
     body = {"Policies": {stack: {} if policy is None else policy for stack, policy in policies.items()}, "Replace": True}
     response = client.change("POST", "/swarm-agent/policies", body=body)
     for warning in response["Warnings"]:

@@ -105,6 +105,7 @@ class Request:
         self.query: dict[str, str] = dict(parse_qsl(split.query, keep_blank_values=True))
         self.credential = connection.credential if connection is not None else None
         self.identity: Identity | None = None  # set once the credential is checked
+        self.check_body: Callable[[bytes], None] = lambda _body: None  # raises to refuse it
 
     @property
     def connection(self) -> ClientConnection:
@@ -124,6 +125,7 @@ class Request:
         """The whole body; further calls return the same. More than ``most`` bytes are refused."""
         if self._whole is None:
             self._whole = await self._read_body(most)
+        self.check_body(self._whole)
         return self._whole
 
     async def body_pieces(self) -> AsyncIterator[bytes]:

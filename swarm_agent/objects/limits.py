@@ -36,6 +36,11 @@ METRICS_PORT: Final = GateLimits(seconds=5.0, waiting=256, per_source=256, speak
 JOIN_BODY: Final = 64 * KIB
 API_HEAD: Final = 1 * MIB  # it may hold registry credentials and filters
 API_BODY: Final = 8 * MIB  # for calls that are answered here; what is passed to the engine is not limited
+IDENTITY_HEAD: Final = 64 * KIB  # this and the next four apply to viewers and deployers
+IDENTITY_FILTER_VALUES: Final = 1000  # each is compared with each row
+IDENTITY_VALUES: Final = 50_000  # in a JSON body
+IDENTITY_SPECS: Final = 1 * MIB  # in a request, without the data of secrets and configs that are no templates
+IDENTITY_LABEL: Final = 16 * KIB  # characters of a label that the swarm parses
 DASHBOARD_VIEWERS: Final = 50  # pages that are kept live by one manager
 PAST_CHANGES: Final = 20_000  # of tasks and nodes that a manager remembers, up to 300 bytes each
 WHAT_IF_PAIRS: Final = 2000  # of hosts that are supposed lost in one question: all of 63 hosts

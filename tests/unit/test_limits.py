@@ -31,6 +31,7 @@ HERE = "tests/unit/test_limits.py"
 GATE = "tests/unit/test_gate.py::test_so_many_begin_a_second"  # as of every port
 ROGUE = "tests/sim/test_rogue_worker.py::"
 DISCOVERY = "tests/unit/discovery/test_discovery_socket.py::"
+IDENTITY = "tests/unit/access/test_request_limits.py::"
 REACHED = {
     "JOIN_PORT": GATE,
     "RPC_PORT": "tests/cluster/test_rpc_strangers.py::test_what_they_cost",
@@ -41,6 +42,11 @@ REACHED = {
     "JOIN_BODY": "tests/unit/ca/test_join_server.py::test_noise_ends_the_connection",
     "API_HEAD": f"{HERE}::test_a_request_may_be_so_large",
     "API_BODY": f"{HERE}::test_a_request_may_be_so_large",
+    "IDENTITY_HEAD": f"{IDENTITY}test_large_query_is_refused",
+    "IDENTITY_FILTER_VALUES": f"{IDENTITY}test_large_query_is_refused",
+    "IDENTITY_VALUES": f"{IDENTITY}test_large_body_is_refused_before_validation",
+    "IDENTITY_SPECS": f"{IDENTITY}test_large_body_is_refused_before_validation",
+    "IDENTITY_LABEL": f"{IDENTITY}test_large_body_is_refused_before_validation",
     "DASHBOARD_VIEWERS": "tests/unit/api/test_dashboard.py::test_so_many_pages_are_kept_live",
     "PAST_CHANGES": "tests/unit/manager/test_past.py::test_so_much_is_remembered",
     "WHAT_IF_PAIRS": "tests/unit/api/test_what_if.py::test_so_many_pairs_are_answered_at_once",

@@ -9,6 +9,7 @@ from urllib.parse import quote
 
 import msgspec
 
+from swarm_agent.access.request_limits import check_spec
 from swarm_agent.agent.engine.engine_client import EngineError
 from swarm_agent.api import views
 from swarm_agent.api.backend import Backend
@@ -78,6 +79,8 @@ async def read(backend: Backend, request: Request) -> Response:
         project = await asyncio.to_thread(read_stack, sources, given.name)
     except FilesNeeded as needed:
         return json_response({"Needed": needed.paths})
+    if request.identity is not None and not request.identity.is_admin:  # anchors can multiply a small file
+        await asyncio.to_thread(check_spec, project.spec)
     if project.builds:
         if not backend.is_manager:
             raise HttpError(

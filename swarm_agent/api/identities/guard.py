@@ -1,7 +1,8 @@
 """Checks each request that comes with a credential, before any handler runs.
 
 In order: the credential must be valid in the current state, the role must suffice for the route's class,
-and the handler of a viewer or deployer gets the scoped backend. Every refusal goes to the audit log.
+a viewer's or deployer's request must be within its limits, and its handler gets the scoped backend. Every
+refusal of access goes to the audit log.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from typing import Any
 import msgspec
 
 from swarm_agent.access.authentication import AccessRefused, authenticate
+from swarm_agent.access.request_limits import has_more_values
 from swarm_agent.access.route_classes import RouteClass, find_class, require
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.identities.connection_watch import ConnectionWatch
@@ -20,7 +22,8 @@ from swarm_agent.api.identities.refusals import RefusalLog
 from swarm_agent.api.identities.scoped_backend import restrict
 from swarm_agent.api.readiness import must_be_manager
 from swarm_agent.api.routes import ApiRoute, find_route
-from swarm_agent.http.server import Request, Response, error_response
+from swarm_agent.http.server import HttpError, Request, Response, error_response
+from swarm_agent.objects import limits
 from swarm_agent.objects.errors import SwarmError, strip_rpc_prefix
 from swarm_agent.objects.stored.identity_records import Identity
 
@@ -50,6 +53,7 @@ class RequestGuard:
             return await self._dispatch(self._backend, request, find_route(request.method, path))
         try:
             found = _authorize(identity, request, path)
+            _limit(request)
             answer = await self._dispatch(
                 restrict(self._backend, identity, request.credential), request, found
             )
@@ -88,6 +92,24 @@ def _authorize(identity: Identity, request: Request, path: str) -> FoundRoute:
     if request.query.get("id"):
         require(identity, RouteClass.ADMIN, "choosing an object's id")
     return found
+
+
+def _limit(request: Request) -> None:
+    """Refuse a large head now, and a body with too many values before a handler decodes it."""
+    size = len(request.target) + sum(len(name) + len(value) for name, value in request.head.headers)
+    if size > limits.IDENTITY_HEAD:
+        most = f"{limits.IDENTITY_HEAD >> 10} KiB"
+        raise HttpError(431, f"without the role admin, the URL and headers may have at most {most}")
+    if has_more_values(request.query.get("filters", "").encode(), limits.IDENTITY_FILTER_VALUES):
+        most = f"{limits.IDENTITY_FILTER_VALUES} values"
+        raise HttpError(400, f"without the role admin, filters may have at most {most}")
+    request.check_body = _check_body
+
+
+def _check_body(body: bytes) -> None:
+    if has_more_values(body, limits.IDENTITY_VALUES):
+        most = f"{limits.IDENTITY_VALUES} values"
+        raise HttpError(413, f"without the role admin, a request may have at most {most}")
 
 
 def _read_reason(response: Response) -> str:

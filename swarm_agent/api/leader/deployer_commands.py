@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 from swarm_agent.access.authentication import AccessRefused
+from swarm_agent.access.request_limits import check_spec
 from swarm_agent.access.route_classes import RouteClass, require
 from swarm_agent.access.scoped_store import get_scoped_store
 from swarm_agent.access.visibility import ReadScope
@@ -30,7 +31,10 @@ FindStack = Callable[[Store, Identity, Any], str]
 
 
 def check_command(store: Store, identity: Identity, command: AnyCommand) -> None:
-    """Raise unless the identity is a deployer, and the command is about one of its restricted stacks."""
+    """Raise unless the identity is a deployer, and the command is about one of its restricted stacks.
+
+    Its spec must also be small enough to validate.
+    """
     if isinstance(command, commands.DryRun):
         return check_command(store, identity, command.command)
     find_stack = STACK_OF.get(type(command))
@@ -40,7 +44,9 @@ def check_command(store: Store, identity: Identity, command: AnyCommand) -> None
     if isinstance(command, commands.CommitImage | commands.RemoveImage) and stack not in identity.stacks:
         names = " or ".join(f"{UPLOAD_DOMAIN}/{name}/" for name in sorted(identity.stacks))
         raise PermissionDenied(f"this deployer can change only images below {names}")
-    return check_ownership(store, stack, identity.stacks)
+    check_ownership(store, stack, identity.stacks)
+    spec = getattr(command, "spec", None)
+    return None if spec is None else check_spec(spec)
 
 
 def _by_name(store: Store, identity: Identity, command: Any) -> str:  # noqa: ARG001

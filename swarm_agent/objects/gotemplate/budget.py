@@ -14,6 +14,10 @@ class TemplateBudget:
     def __init__(self) -> None:
         self._steps = self._characters = 0
 
+    @property
+    def is_spent(self) -> bool:
+        return self._steps > MAX_STEPS or self._characters > MAX_CHARACTERS
+
     def charge(self, name: str, steps: int = 0, characters: int = 0) -> None:
         """Raises TemplateError."""
         self._steps += steps

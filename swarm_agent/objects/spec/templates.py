@@ -95,7 +95,7 @@ def _texts(spec: ContainerSpec) -> Iterator[str]:
             yield from ((options.driver_config and options.driver_config.options) or {}).values()
 
 
-def expanded(spec: ContainerSpec, dot: Fields) -> ContainerSpec:
+def expanded(spec: ContainerSpec, dot: Fields, budget: TemplateBudget | None = None) -> ContainerSpec:
     """The container spec of one task, with its templates expanded.
 
     Raises:
@@ -103,7 +103,8 @@ def expanded(spec: ContainerSpec, dot: Fields) -> ContainerSpec:
     """
     if not has_template(spec):
         return spec
-    fill = functools.partial(expand, dot=dot, functions=FUNCTIONS, budget=TemplateBudget())  # one for all
+    budget = budget or TemplateBudget()  # one for all
+    fill = functools.partial(expand, dot=dot, functions=FUNCTIONS, budget=budget)
     return msgspec.structs.replace(
         spec,
         env=spec.env and tuple(_env(i, line, fill) for i, line in enumerate(spec.env)),
@@ -151,7 +152,9 @@ def _text(text: str, fill: _Fill, path: str) -> str:
 
 
 # --- validation -------------------------------------------------------------------------------------------------------
-def sample(spec: ContainerSpec, service_name: str, labels: Labels) -> ContainerSpec:
+def sample(
+    spec: ContainerSpec, service_name: str, labels: Labels, budget: TemplateBudget | None = None
+) -> ContainerSpec:
     """The container spec of a made-up task, with its templates expanded. Values that depend on the node are as short as possible.
 
     Raises:
@@ -165,7 +168,7 @@ def sample(spec: ContainerSpec, service_name: str, labels: Labels) -> ContainerS
         spec=NodeSpec(labels=_AnyLabel()),
         description=NodeDescription(hostname="h", architecture="x86_64", os="linux"),
     )
-    return expanded(spec, context(task, node))
+    return expanded(spec, context(task, node), budget)
 
 
 def check_driver(templating: DriverSpec | None, data: bytes) -> None:

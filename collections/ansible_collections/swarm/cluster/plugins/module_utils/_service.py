@@ -15,7 +15,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._units import Invali
 
 _TEMPLATE = ("TaskTemplate",)
 _CONTAINER = ("TaskTemplate", "ContainerSpec")
-_NAME = re.compile(r"[a-zA-Z0-9](?:[-_]*[A-Za-z0-9]+)*")
+_NAME = re.compile(r"[a-zA-Z0-9](?:[-_A-Za-z0-9]*[A-Za-z0-9])?")  # Docker's form backtracks exponentially
 _MODES = {"replicated": "Replicated", "global": "Global", "replicated-job": "ReplicatedJob", "global-job": "GlobalJob"}
 
 

@@ -12,6 +12,8 @@ from pathlib import Path
 
 from swarm_agent.objects.errors import UserError
 
+IP_TIMEOUT_S = 30
+
 
 class BadAddress(UserError):
     """The address or interface asked for cannot be used, or there is not exactly one to choose."""
@@ -78,7 +80,12 @@ def read_boot_id() -> str:
 
 def host_addresses() -> list[tuple[str, str]]:
     """(interface, address) for each IPv4 address of this host."""
-    listed = subprocess.run(["ip", "-json", "-4", "addr"], capture_output=True, check=True)
+    try:
+        listed = subprocess.run(
+            ["ip", "-json", "-4", "addr"], capture_output=True, timeout=IP_TIMEOUT_S, check=True
+        )
+    except subprocess.TimeoutExpired as err:
+        raise BadAddress(f"cannot list this host's addresses: {err}") from err
     return [
         (str(link["ifname"]), str(address["local"]))
         for link in json.loads(listed.stdout)

@@ -19,7 +19,7 @@ def tasks(content: Any) -> Iterator[dict[str, Any]]:
     for entry in content if isinstance(content, list) else []:
         if isinstance(entry, dict):
             yield entry
-            for key in ("tasks", "block", "rescue", "always"):
+            for key in ("pre_tasks", "tasks", "post_tasks", "handlers", "block", "rescue", "always"):
                 yield from tasks(entry.get(key))
 
 

@@ -121,6 +121,7 @@
               - --env-file={{ (cluster_scratch ~ '/env') if cluster_backup_env_file | default('') else '' }}
               - --backup={{ cluster_backup_id | default('latest') }}
               - "{{ cluster_scratch }}"
+          timeout: 3600
           when: cluster_backup_target is defined
           changed_when: false
 

@@ -137,12 +137,14 @@
   block:
     - name: List the SELinux modules
       ansible.builtin.command: semodule --list-modules
+      timeout: 900
       register: cluster_modules
       check_mode: false
       changed_when: false
 
     - name: Unload the agent's module
       ansible.builtin.command: semodule --remove=swarm_agent
+      timeout: 900
       when: "'swarm_agent' in cluster_modules.stdout.split()"
       changed_when: true
 
@@ -199,4 +201,5 @@
 # Ansible transfers modules to these directories. A raw command does not need them; directories that are not empty stay.
 - name: Remove Ansible's own empty directories
   ansible.builtin.raw: rmdir ~/.ansible/tmp ~/.ansible 2>/dev/null || true
+  timeout: 300
   changed_when: false

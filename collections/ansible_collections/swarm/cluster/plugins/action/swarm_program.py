@@ -19,6 +19,7 @@ from pathlib import Path
 
 from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
+from ansible_collections.swarm.cluster.plugins.module_utils import _commands
 from ansible_collections.swarm.cluster.plugins.plugin_utils._portable_python import digest_lock, gather_python
 from ansible_collections.swarm.cluster.plugins.plugin_utils._wheel import build_wheel, digest_sources, read_sources, read_wheel
 
@@ -83,7 +84,10 @@ def find_pip(scratch: Path) -> list[str]:
         return [sys.executable, "-m", "pip"]
     if program := shutil.which("pip3") or shutil.which("pip"):
         return [program]
-    created = subprocess.run([sys.executable, "-m", "venv", scratch], capture_output=True, check=False)
+    try:
+        created = _commands.run([sys.executable, "-m", "venv", scratch], GATHER_TIMEOUT_S, env=os.environ)
+    except _commands.CommandTimeout as error:
+        raise AnsibleActionFail("the controller cannot set up pip: %s" % error) from None
     if created.returncode != 0:
         raise AnsibleActionFail(
             "the controller needs pip to collect swarm-agent's packages, and %s has neither pip nor a "

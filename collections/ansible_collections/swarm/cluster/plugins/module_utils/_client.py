@@ -81,7 +81,11 @@ class _ContextConnection(http.client.HTTPConnection):
         if process is None:
             return ""
         process.terminate()
-        process.wait()
+        try:
+            process.wait(5)
+        except subprocess.TimeoutExpired:
+            process.kill()
+            process.wait(5)
         with process.stderr:
             os.set_blocking(process.stderr.fileno(), False)  # its ssh may still hold the pipe
             return (process.stderr.read() or b"").decode("utf-8", "replace").strip()

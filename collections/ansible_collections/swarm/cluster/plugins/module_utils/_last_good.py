@@ -7,10 +7,10 @@ import contextlib
 import json
 import os
 import re
-import subprocess
 import tempfile
 import time
 
+from ansible_collections.swarm.cluster.plugins.module_utils import _commands
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 
 RECORD = "last-good.json"
@@ -31,10 +31,15 @@ def switch(directory, version):
 
 
 def is_loadable(directory: str, version: str) -> bool:
-    """Whether a version's Python still exists and finds the package. A distribution upgrade ends that."""
+    """Whether a version's Python still exists and finds the package. A distribution upgrade ends that.
+
+    Raises CommandTimeout: a version that counted as broken would be deleted, even while it runs.
+    """
     command = [os.path.join(directory, version, "bin", "python3"), "-I", "-B", "-c", "import swarm_agent"]
     try:
-        return subprocess.run(command, capture_output=True, check=False).returncode == 0
+        return _commands.run(command).returncode == 0
+    except _commands.CommandTimeout:
+        raise
     except OSError:
         return False
 

@@ -3,19 +3,28 @@
 
 from __future__ import annotations
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _client
+import os
+
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 
+TIMEOUT_S = 3600
 
-def run(module, words, data=None):
+
+def run(module, words, data="", timeout_s=None):
     """``(exit code, standard output, standard error)``."""
     program = module.get_bin_path("swarmctl", opt_dirs=["/usr/local/bin", "/opt/swarm-agent/current/bin", "/opt/swarm-agent/bin"])
     if program is None:
         raise ApiError("swarmctl is not installed on this host; site.yml installs it with the agent")
     path, context = _client.Client.of(module).path, module.params.get("context")
     where = ["--context", context] if context else ["--socket", path]
-    code, out, err = module.run_command([program, *where, *words], data=data, binary_data=True)
-    return code, out, err
+    # Expanded as by ansible.builtin.command.
+    argv = [os.path.expanduser(os.path.expandvars(word)) for word in (program, *where, *words)]
+    try:
+        done = _commands.run(argv, timeout_s or TIMEOUT_S, data=data, env=os.environ, name="swarmctl " + words[0])
+    except OSError as error:
+        raise ApiError(str(error)) from error
+    return done.returncode, done.stdout, done.stderr
 
 
 def must_run(module, words):

@@ -115,6 +115,13 @@ def find_incompatibility(wanted: Path, current: Path, unlock_key: str, *, workin
     return ""
 
 
+def _stop(server: subprocess.Popen[bytes]) -> None:
+    try:
+        server.communicate(timeout=STANDBY_TIMEOUT_S)  # closing its input ends it
+    except subprocess.TimeoutExpired:
+        server.kill()
+
+
 @contextlib.contextmanager
 def serve_dns(directory: Path) -> Iterator[None]:
     """Answer containers' queries during the block, with any installed version that has a standby server."""
@@ -123,12 +130,12 @@ def serve_dns(directory: Path) -> Iterator[None]:
             if not version.exists():
                 continue
             command = [str(version), "-I", "-m", "swarm_agent.netd.standby_dns", str(STATE / "net")]
-            # On exit its input is closed, which ends it.
             server = stack.enter_context(
                 subprocess.Popen(
                     command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
                 )
             )
+            stack.callback(_stop, server)
             if (
                 server.stdout
                 and select.select([server.stdout], [], [], STANDBY_TIMEOUT_S)[0]

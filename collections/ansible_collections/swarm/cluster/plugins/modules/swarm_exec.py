@@ -12,6 +12,7 @@ description:
   - Works like M(ansible.builtin.command), in a container that may be on another host.
   - Remote exec must be enabled (C(swarmctl exec --allow)).
   - Must run on a manager.
+  - Fails if the command has not ended after 24 hours. Ansible's task keyword C(timeout) sets a shorter limit.
 extends_documentation_fragment:
   - swarm.cluster.connection
   - swarm.cluster.attributes
@@ -83,6 +84,8 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _swarmctl
 from ansible_collections.swarm.cluster.plugins.module_utils._units import text_map
 
+COMMAND_TIMEOUT_S = 24 * 3600
+
 
 def run(module):
     params = module.params
@@ -91,7 +94,7 @@ def run(module):
         words += ["--env", "%s=%s" % (name, value)]
     for option, value in (("--user", params["user"]), ("--workdir", params["chdir"])):
         words += [option, value] if value else []
-    code, out, err = _swarmctl.run(module, [*words, params["task"], "--", *params["argv"]], data=params["stdin"] or "")
+    code, out, err = _swarmctl.run(module, [*words, params["task"], "--", *params["argv"]], data=params["stdin"] or "", timeout_s=COMMAND_TIMEOUT_S)
     result = {"changed": True, "rc": code, "stdout": out, "stderr": err}
     if code:
         module.fail_json(msg="swarm_exec %s: the command exited with %d: %s" % (params["task"], code, err.strip() or out.strip()), **result)

@@ -116,9 +116,7 @@ import json
 import os
 import platform
 import re
-import shlex
 import shutil
-import signal
 import socket
 import struct
 import subprocess
@@ -127,7 +125,7 @@ import time
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _confinement, _haproxy, _platforms, _ports, _process, _python, _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands, _confinement, _haproxy, _platforms, _ports, _process, _python, _upgrade
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, about_engine
 
 # Each command is tried in a temporary network namespace of its own.
@@ -155,15 +153,11 @@ CONTAINERD_STORE = ["driver-type", "io.containerd.snapshotter.v1"]
 
 def run_with_timeout(module: AnsibleModule, words: list[str]) -> subprocess.CompletedProcess:
     """Run a command. One that hangs is killed with its children, and fails the module: a guessed fact would mislead the roles."""
-    done = subprocess.run(
-        ["timeout", "--signal=KILL", str(COMMAND_TIMEOUT_S), *words],
-        stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", env=dict(os.environ, LC_ALL="C"), check=False,
-    )
-    if done.returncode in (-signal.SIGKILL, 124, 137):
-        module.fail_json(
-            msg="cannot inspect this host: `%s` did not end within %g s. Run it there as root to find out why" % (shlex.join(words), COMMAND_TIMEOUT_S)
-        )
-    return done
+    try:
+        return _commands.run(words, COMMAND_TIMEOUT_S)
+    except _commands.CommandTimeout as error:
+        module.fail_json(msg="cannot inspect this host: %s. Run it there as root to find out why" % error)
+        raise
 
 
 def kernel(module):

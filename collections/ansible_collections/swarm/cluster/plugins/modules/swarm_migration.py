@@ -82,17 +82,23 @@ unlock_key:
 import contextlib
 import os
 import shutil
-import subprocess
 import time
 from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _last_good, _process, _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils import (
+    _client,
+    _commands,
+    _last_good,
+    _process,
+    _upgrade,
+)
 
 AGENT = "swarm-agent.service"
 NETWORK = "swarm-agent-net.service"
 HEARTBEAT_NS = 300 * 10**9  # no node is marked down while the agents restart
+SYSTEMCTL_TIMEOUT_S = 300  # longer than the units' own timeouts
 STATE_FILES = ("raft", "certificates", "keys.json", "membership.json")
 # Format 1 does not know these tables, and would leave them outdated.
 LATER_TABLES = ("ip6 swarm", "inet swarm_guard")
@@ -103,7 +109,7 @@ class MigrationError(Exception):
 
 
 def systemctl(verb: str, *units: str) -> None:
-    done = subprocess.run(["systemctl", verb, *units], capture_output=True, text=True, check=False)
+    done = _commands.run(["systemctl", verb, *units], SYSTEMCTL_TIMEOUT_S)
     if done.returncode:
         logs = "\n".join(_process.last_words(unit, 15) for unit in units)
         raise MigrationError(f"{done.stderr.strip()}\n{logs}")
@@ -209,7 +215,7 @@ class Migration:
         self._restore_copy()
         self.last_good.restore()
         for table in LATER_TABLES:
-            subprocess.run(["nft", f"delete table {table}"], capture_output=True, check=False)
+            _commands.run(["nft", f"delete table {table}"])
 
     def start(self) -> None:
         systemctl("daemon-reload")

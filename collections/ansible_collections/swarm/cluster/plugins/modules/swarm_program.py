@@ -107,6 +107,7 @@ wanted:
 """
 
 import configparser
+import contextlib
 import os
 import platform
 import shutil
@@ -116,9 +117,10 @@ import zipfile
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _last_good, _platforms, _python, _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils import _commands, _last_good, _platforms, _python, _upgrade
 from ansible_collections.swarm.cluster.plugins.module_utils._versions import find_current, is_installed, name_version
 
+INSTALL_TIMEOUT_S = 900  # for each step, on a slow host
 LAUNCHER = """#!{python}
 from {module} import {attribute}
 if __name__ == "__main__":
@@ -184,14 +186,16 @@ def install(archive, directory, wanted, chosen, python_archive):
                 raise ValueError("the archive contains something other than wheels: %s" % member.name)
         tar.extractall(wheels)
     interpreter = chosen.path or _python.install_portable(python_archive, Path(final, "python"), _platforms.detect().ca_bundle)
-    subprocess.run([interpreter, "-m", "venv", "--without-pip", final], check=True, capture_output=True)
+    created = _commands.run([interpreter, "-m", "venv", "--without-pip", final], INSTALL_TIMEOUT_S, env=os.environ)
+    if created.returncode != 0:
+        raise ValueError("%s cannot create a virtual environment: %s" % (interpreter, (created.stdout + created.stderr).strip()[-500:]))
     site = os.path.join(final, "lib", "python%d.%d" % chosen.release, "site-packages")
     for wheel in sorted(os.listdir(wheels)):
         unpack(os.path.join(wheels, wheel), final, site)
     shutil.rmtree(wheels)
     python = os.path.join(final, "bin", "python3")
-    subprocess.run([python, "-m", "compileall", "-q", "-j0", site], check=False, capture_output=True)
-    tried = subprocess.run([python, "-c", "import swarm_agent"], capture_output=True, text=True, check=False)
+    _commands.run([python, "-m", "compileall", "-q", "-j0", site], INSTALL_TIMEOUT_S, env=os.environ)
+    tried = _commands.run([python, "-c", "import swarm_agent"], INSTALL_TIMEOUT_S, env=os.environ)
     if tried.returncode != 0:
         raise ValueError("the unpacked program does not load: %s" % tried.stderr.strip()[-500:])
     with open(os.path.join(final, ".complete"), "w") as file:
@@ -260,7 +264,10 @@ def main():
         module.fail_json(msg="the agent needs the package %s: install it, or set swarm_agent_python to portable" % python.package)
     if wanted:
         wanted = name_version(wanted, python, module.params["python_digest"])
-    before = find_current(directory)
+    try:
+        before = find_current(directory)
+    except _commands.CommandTimeout as error:
+        module.fail_json(msg="cannot inspect the installed version: %s" % error)
     result = {
         "changed": bool(wanted) and before != wanted,
         "version": before,
@@ -281,8 +288,9 @@ def main():
                 prune(directory, wanted, module.params["keep"])
                 result["version"] = wanted
         except (OSError, ValueError, subprocess.SubprocessError, tarfile.TarError, zipfile.BadZipFile) as error:
-            if not is_installed(directory, wanted):
-                shutil.rmtree(os.path.join(directory, wanted), ignore_errors=True)
+            with contextlib.suppress(_commands.CommandTimeout):
+                if not is_installed(directory, wanted):
+                    shutil.rmtree(os.path.join(directory, wanted), ignore_errors=True)
             module.fail_json(msg="swarm-agent %s could not be installed in %s: %s" % (wanted, directory, error))
     module.exit_json(**result)
 

@@ -63,7 +63,7 @@ from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 
 # The name is fixed, so that a run finds what an interrupted one left.
@@ -148,8 +148,10 @@ def run(module: AnsibleModule) -> dict[str, Any]:
     client = _client.Client.of(module)
     network, timeout = module.params["network"], module.params["wait_timeout"]
     getent = module.get_bin_path("getent", required=True)
-    ldd_output = module.run_command([module.get_bin_path("ldd", required=True), getent], check_rc=True)[1]
-    rootfs = build_rootfs(getent, ldd_output)
+    ldd = _commands.run([module.get_bin_path("ldd", required=True), getent])
+    if ldd.returncode:
+        raise OSError(f"ldd {getent} failed: {ldd.stderr.strip()}")
+    rootfs = build_rootfs(getent, ldd.stdout)
     clean_up(client, network)
     try:
         progress = client.call("POST", "/images/create", {"fromSrc": "-", "repo": NAME}, rootfs, raw=True)
@@ -170,7 +172,7 @@ def main() -> None:
     module = AnsibleModule(argument_spec=spec)
     try:
         module.exit_json(**run(module))
-    except ApiError as error:
+    except (ApiError, OSError) as error:
         module.fail_json(msg=f"swarm_smoke_test: {error}")
 
 

@@ -283,7 +283,10 @@ class UnitModule:
             reason = _upgrade.find_incompatibility(current.with_name(previous), current, self.unlock_key, working=False)
             if reason:
                 return "\nNot rolled back to version %s: %s" % (previous, reason)
-        version = self.last_good.restore()
+        try:
+            version = self.last_good.restore()
+        except TimeoutError as error:
+            return "\nNot rolled back to version %s: %s" % (previous, error)
         if not version:
             return ""
         problem = self.take([(name, "restart") for name in names])
@@ -323,7 +326,10 @@ def main():
         },
         supports_check_mode=True,
     )
-    module.exit_json(**UnitModule(module).run())
+    try:
+        module.exit_json(**UnitModule(module).run())
+    except TimeoutError as error:
+        module.fail_json(msg="swarm_unit: %s" % error)
 
 
 if __name__ == "__main__":

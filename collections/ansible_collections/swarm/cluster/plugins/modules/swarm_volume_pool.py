@@ -69,12 +69,14 @@ from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.common.text.formatters import human_to_bytes
+from ansible_collections.swarm.cluster.plugins.module_utils import _commands
 
 FSTAB = Path("/etc/fstab")
 LABEL = "swarm-volumes"
 MIB = 1024 * 1024
 MIN_SIZE = 256 * MIB
 RESERVE = 1024 * MIB  # beside a loop file, for Raft and the engine
+TIMEOUT_S = 1800  # mkfs.btrfs discards a whole device, and umount writes the cache
 OPTIONS = "noatime,nofail,x-systemd.before=swarm-agent.service"
 # Discards would undo the preallocation, and expose the pool to a full root disk.
 LOOP_OPTIONS = f"{OPTIONS},loop,nodiscard,X-fstrim.notrim"
@@ -92,10 +94,10 @@ class Pool:
         self.actions: list[str] = []
 
     def run(self, *argv: object, accept: tuple[int, ...] = (0,)) -> str:
-        code, output, errors = self.module.run_command([str(word) for word in argv])
-        if code not in accept:
-            raise PoolError(f"{argv[0]} failed: {errors.strip()}")
-        return str(output).strip()
+        done = _commands.run(argv, TIMEOUT_S)
+        if done.returncode not in accept:
+            raise PoolError(f"{argv[0]} failed: {done.stderr.strip()}")
+        return done.stdout.strip()
 
     def plan(self, action: str) -> bool:
         """Record a change, and return whether to make it."""
@@ -229,7 +231,7 @@ def main() -> None:
         required_if=[("state", "present", ("device", "size"), True)],
         supports_check_mode=True,
     )
-    module.run_command_environ_update = {"PATH": f"{os.environ['PATH']}:/usr/sbin:/sbin", "LC_ALL": "C"}
+    os.environ["PATH"] += ":/usr/sbin:/sbin"
     pool = Pool(module)
     try:
         if module.params["state"] == "absent":

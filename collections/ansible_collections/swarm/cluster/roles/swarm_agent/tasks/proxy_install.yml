@@ -56,6 +56,7 @@
   ansible.builtin.command: "{{ item }}"
   args:
     creates: "{{ omit if swarm_agent_proxy_written is changed else '/run/swarm-agent-proxy/certificates' }}"
+  timeout: 300
   loop:
     - systemctl daemon-reload
     - systemd-sysusers /etc/sysusers.d/swarm-agent-proxy.conf

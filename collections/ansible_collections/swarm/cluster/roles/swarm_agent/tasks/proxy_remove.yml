@@ -26,6 +26,7 @@
   ansible.builtin.command: semodule --remove=swarm_agent_proxy
   args:
     removes: "{{ swarm_agent_directory }}/swarm_agent_proxy.cil"
+  timeout: 900
   register: swarm_agent_unloaded
   failed_when: swarm_agent_unloaded.rc != 0 and 'No such file' not in swarm_agent_unloaded.stderr
   when: ansible_facts.cluster_host.selinux

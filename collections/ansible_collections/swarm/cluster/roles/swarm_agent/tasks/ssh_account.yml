@@ -43,12 +43,19 @@
   block:
     - name: Check that sshd applies the restrictions
       ansible.builtin.command: sshd -T -C user={{ swarm_agent_ssh_account }},host=localhost,addr=127.0.0.1
+      timeout: 300
       register: swarm_agent_sshd_settings
       changed_when: false
+      # OpenSSH prints its keywords in mixed case from 10.4 on.
       failed_when: >-
-        ['disableforwarding yes', 'authenticationmethods publickey', 'authorizedkeysfile ' ~ swarm_agent_ssh_keys]
-        is not subset(swarm_agent_sshd_settings.stdout_lines)
+        ['disableforwarding yes', 'authenticationmethods publickey', 'authorizedkeysfile ' ~ swarm_agent_ssh_keys | lower]
+        is not subset(swarm_agent_sshd_settings.stdout_lines | map('lower'))
   rescue:
+    - name: Keep the file if sshd did not respond
+      ansible.builtin.fail:
+        msg: "{{ inventory_hostname }}: sshd -T failed: {{ ansible_failed_result.msg }}"
+      when: ansible_failed_result.rc is not defined
+
     - name: Remove the file that sshd does not apply
       swarm.cluster.swarm_files:
         files:
@@ -65,6 +72,7 @@
 # while it is enabled.
 - name: Reload sshd # noqa: command-instead-of-module
   ansible.builtin.command: systemctl try-reload-or-restart 'ssh.servic[e]' 'sshd.servic[e]'
+  timeout: 300
   changed_when: true
   when: swarm_agent_sshd_file is changed or ansible_facts.cluster_host.ssh_accounts != [swarm_agent_ssh_account]
 

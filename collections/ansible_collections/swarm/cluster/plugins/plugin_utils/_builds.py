@@ -17,6 +17,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
 from ansible.utils.display import Display
 from ansible_collections.swarm.cluster.plugins.action.swarm_program import Source
@@ -36,13 +37,17 @@ def _load_agent_package() -> None:
         spec.loader.exec_module(sys.modules["swarm_agent"])
 
 
-_load_agent_package()
-
-from swarm_agent.builds.engine import choose_engine
-from swarm_agent.builds.errors import BuildFailed, ImageError, ImageRequestFailed
-from swarm_agent.builds.project import ProjectBuilder, check_permitted
-from swarm_agent.builds.store_client import IMAGES, ImageStoreClient
-from swarm_agent.builds.upload import format_size
+# Ansible's tools import this file without the agent's sources.
+_LOAD_ERROR = ""
+try:
+    _load_agent_package()
+    from swarm_agent.builds.engine import choose_engine
+    from swarm_agent.builds.errors import BuildFailed, ImageError, ImageRequestFailed
+    from swarm_agent.builds.project import ProjectBuilder, check_permitted
+    from swarm_agent.builds.store_client import IMAGES, ImageStoreClient
+    from swarm_agent.builds.upload import format_size
+except (AnsibleActionFail, ImportError) as error:
+    _LOAD_ERROR = str(error)
 
 Json = dict[str, Any]
 _OUTPUT_BYTES = 4000  # of a failed build, in the error
@@ -118,6 +123,8 @@ class _DisplayProgress:
 
 def prepare_project(action: Any, params: Json, task_vars: Json) -> str:
     """Return the path on the host of the finished project, for the module. Raises Invalid."""
+    if _LOAD_ERROR:
+        raise Invalid("project_dir", f"needs swarm-agent's sources on the controller: {_LOAD_ERROR}")
     environment: Json = {}
     action._compute_environment_string(environment)
     environment = text_map(environment, "environment")

@@ -81,7 +81,9 @@ def test_hanging_program_fails_its_module(hanging, capsys):
 
 def test_error_about_swarmctl_omits_its_arguments(hanging):
     params = {"socket": "/unused", "timeout": 1}
-    module = SimpleNamespace(params=params, check_mode=False, get_bin_path=lambda name, **_: str(hanging / name))
+    module = SimpleNamespace(
+        params=params, check_mode=False, get_bin_path=lambda name, **_: str(hanging / name)
+    )
     with pytest.raises(ApiError, match=r"^`swarmctl exec` did not end within 0.05 s$"):
         _swarmctl.run(module, ["exec", "--env", "PASSWORD=s3cret"])
 

@@ -30,7 +30,7 @@ def test_variables_are_validated_first(tmp_path):
         assert accepted not in output
 
 
-def test_labels_that_lose_their_spelling_cause_a_warning(tmp_path):
+def test_labels_that_lose_their_spelling_are_reported_first(tmp_path):
     labels = {"version": 1.10, "ssd": True, "rack": 7, "zone": "1.10"}
     variables = {
         "swarm_node_labels": labels,
@@ -44,3 +44,4 @@ def test_labels_that_lose_their_spelling_cause_a_warning(tmp_path):
         ("version", "1.1"),
         ("ssd", "true"),
     }
+    assert re.findall(r"invalid inventory: .*?swarm_node_labels\.(\w+)", output)[0] == "ssd"

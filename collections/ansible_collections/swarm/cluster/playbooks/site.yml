@@ -10,6 +10,8 @@
 
     - name: Check groups and variables
       swarm.cluster.swarm_inventory:
+      vars:
+        cluster_sets_labels: true
       run_once: true
       # A playbook that has run roles before this one has checked them, and the roles have set variables of their own since.
       when: not cluster_checked | default(false)

@@ -33,8 +33,8 @@ def load_role_options(roles=ROLES):
     return found
 
 
-def check_variables(templar, hostvars, hosts):
-    """Validate the names and values of all roles' variables. Returns (problems, warnings)."""
+def check_variables(templar, hostvars, hosts, labelled=()):
+    """Validate the names and values of all roles' variables. Returns (problems, warnings). ``labelled``: the hosts whose labels this run sets."""
     options = load_role_options()
     invalid, names, unquoted = {}, {}, {}
     for host in hosts:
@@ -49,7 +49,11 @@ def check_variables(templar, hostvars, hosts):
         labels = values.get("swarm_node_labels")
         for key, value in labels.items() if isinstance(labels, dict) else ():
             if value is None or isinstance(value, (bool, float)):
-                unquoted.setdefault("swarm_node_labels.%s is read as %s: put it in quotes" % (key, json.dumps(value)), []).append(host)
+                refused = host in labelled and not isinstance(value, float)  # swarm_node would, after the installation
+                message = "swarm_node_labels.%s is read as %s: put it in quotes" % (key, json.dumps(value))
+                (invalid if refused else unquoted).setdefault(message, []).append(host)
+        if isinstance(values.get("swarm_engine_version"), float):
+            unquoted.setdefault("swarm_engine_version is read as %s: put it in quotes" % values["swarm_engine_version"], []).append(host)
         allowed = checked.validated_parameters.get(ALLOWED) or ()
         names[host] = [name for name in variables if name not in allowed]
     problems = variable_problems(names, set(options))
@@ -238,7 +242,8 @@ class ActionModule(ActionBase):
                 ]
             return result
         found = group_problems(groups, managers, workers, addresses)
-        problems, warnings = check_variables(self._templar, hostvars, hosts)
+        labelled = task_vars["ansible_play_hosts"] if task_vars.get("cluster_sets_labels") else ()
+        problems, warnings = check_variables(self._templar, hostvars, hosts, labelled)
         found += problems
         keys = {host: self._own(hostvars[host], "ansible_ssh_private_key_file") for host in hosts}
         found += key_problems(keys, next((hint for hint in (self._own(hostvars[host], "inventory_hint") for host in hosts) if hint), ""))

@@ -8,7 +8,10 @@ import json
 import os
 
 from ansible_collections.swarm.cluster.plugins.module_utils._logins import find_logins
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
+from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, warn_if_unquoted
+
+# The keys of a Compose file whose values are arbitrary text.
+_FREE_TEXT = ("aliases", "args", "command", "content", "driver_opts", "entrypoint", "environment", "labels", "options", "sysctls", "test")
 
 SETTLED_S = 5.0  # so long all services must stay as declared before a deployment has succeeded
 
@@ -25,6 +28,7 @@ def read(client, compose, environment, with_logins=False, folder="", build="", *
             if contents[path] is None:
                 raise Invalid("compose[%d]" % number, "there is no file %s on %s" % (path, "the controller" if folder else "this host"))
         elif isinstance(item, dict):
+            _warn_about_numbers(item, "compose[%d]" % number)
             path = "%s/compose[%d]" % (folder, number)
             contents[path] = base64.b64encode(json.dumps(item).encode()).decode()
         else:
@@ -38,6 +42,16 @@ def read(client, compose, environment, with_logins=False, folder="", build="", *
         body["Registries"] = find_logins(images, warnings)
     answer = _send(client, target, body)
     return dict(answer, Warnings=warnings + answer["Warnings"])
+
+
+def _warn_about_numbers(definition, path):
+    """An inline definition has passed through Ansible's YAML parser, unlike a file."""
+    for key, value in definition.items() if isinstance(definition, dict) else enumerate(definition):
+        inner = ("%s.%s" if isinstance(definition, dict) else "%s[%d]") % (path, key)
+        if key in _FREE_TEXT:
+            warn_if_unquoted(value, inner)
+        elif isinstance(value, (dict, list)):
+            _warn_about_numbers(value, inner)
 
 
 def _send(client, target, body):

@@ -5,6 +5,8 @@ from __future__ import annotations
 
 import re
 
+from ansible.module_utils.common.warnings import warn
+
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)(ns|us|ms|s|m|h)")
 _NANOSECONDS = {"ns": 1, "us": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9}
 _BYTES = re.compile(r"(\d+(?:\.\d+)?)\s*(?:([kmgt])i?)?b?", re.IGNORECASE)
@@ -72,12 +74,23 @@ def permissions(value, path):
 
 
 def text(value, path):
-    """A string. YAML's booleans and empty values are refused, because their original spelling is lost."""
+    """A string. YAML's booleans and empty values are refused, because their original spelling is lost. Decimal numbers cause a warning."""
     if isinstance(value, bool) or value is None:
         raise Invalid(path, "put the value in quotes: YAML reads it as %s" % {None: "nothing"}.get(value, str(value).lower()))
     if isinstance(value, (dict, list)):
         raise Invalid(path, "must be a single value, not a %s" % ("mapping" if isinstance(value, dict) else "list"))
+    warn_if_unquoted(value, path)
     return str(value)
+
+
+def warn_if_unquoted(value, path, kinds=(float,)):
+    """Warn about values, also in lists and mappings, that become text after YAML has dropped their spelling. A value may be secret."""
+    if isinstance(value, (dict, list)):
+        for key, inner in value.items() if isinstance(value, dict) else enumerate(value):
+            warn_if_unquoted(inner, ("%s.%s" if isinstance(value, dict) else "%s[%d]") % (path, key), kinds)
+    elif isinstance(value, kinds):
+        change = "a boolean, so yes becomes True" if isinstance(value, bool) else "a number, so 1.10 becomes 1.1"
+        warn("%s: put the value in quotes: YAML reads it as %s" % (path, change))
 
 
 def text_map(value, path):

@@ -25,6 +25,7 @@ FIT: dict[str, Any] = {
     "confinement": {"namespaces": True, "container": False, "raspberry_pi": False},
     "free_mb": {"/var/lib/swarm-agent": 10_000},
     "ports": [],
+    "programs": {"systemctl": "252", "nft": "1.0.6"},
     "machine": "x86_64",
     "bits": 64,
     "metrics": {"address": "127.0.0.1:9323", "conflicts_with_engine": False, "users": []},

@@ -18,8 +18,8 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _haproxy
 )
 def test_release_before_2_6_is_refused(output, refused):
     proxy = {"present": True, "version": _haproxy.parse_version(output), "users": []}
-    expected = [f"it has HAProxy {refused}"] if refused else []
-    assert [problem.partition(",")[0] for problem in _haproxy.list_problems(proxy)] == expected
+    expected = [f"HAProxy {refused} is too old"] if refused else []
+    assert [problem.partition(":")[0] for problem in _haproxy.list_problems(proxy)] == expected
 
 
 def test_taken_port_names_its_holder():

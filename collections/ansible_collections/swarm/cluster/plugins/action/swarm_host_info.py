@@ -8,10 +8,9 @@ import time
 from ansible.errors import AnsibleConnectionFailure
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.plugins.action import ActionBase
-from ansible_collections.swarm.cluster.plugins.module_utils import _confinement, _haproxy
+from ansible_collections.swarm.cluster.plugins.module_utils import _confinement, _haproxy, _programs
 from ansible_collections.swarm.cluster.plugins.module_utils._client import BROKEN
 
-ENGINE_AT_LEAST = (20, 10)
 PYTHON_AT_LEAST = (3, 9)  # for this collection's modules, not the agent
 # Those for which the package index has wheels of everything in requirements.lock.
 ARCHITECTURES = ("x86_64", "aarch64")
@@ -56,9 +55,7 @@ def engine_problems(host, guest):
     engine = host["engine"]
     if not engine["answers"]:
         return found
-    numbers = [int("".join(c for c in part if c.isdigit()) or 0) for part in engine["version"].split(".")[:2]]
-    if tuple(numbers) < ENGINE_AT_LEAST:
-        found.append("Docker Engine %s is too old: %d.%02d or newer is needed" % ((engine["version"],) + ENGINE_AT_LEAST))
+    found += _programs.list_problems({"dockerd": engine["version"]})
     if host["systemd"] and not engine["unit"]["there"] and not guest:
         found.append(
             "the engine at %s has no unit docker.service, as with Ubuntu's snap or Podman: "
@@ -74,7 +71,7 @@ def engine_problems(host, guest):
 
 
 def agent_problems(host, min_free_mb, any_architecture):
-    found = []
+    found = _programs.list_problems(host["programs"])
     if not any_architecture and (host["machine"] not in ARCHITECTURES or host["bits"] != 64):
         found.append(
             "a %d-bit system on %s is not supported: the agent's dependencies need a 64-bit system on %s"
@@ -160,6 +157,9 @@ class ActionModule(ActionBase):
         if host["confinement"]:
             for text in _confinement.list_warnings(host["confinement"], installed=host["units"]["swarm-agent.service"]["there"]):
                 self._display.warning("%s %s" % (task_vars["inventory_hostname"], text))
+        if "agent" in (arguments.get("checks") or []) or "engine" in (arguments.get("checks") or []):
+            for text in _programs.list_warnings(dict(host["programs"], dockerd=host["engine"].get("version", ""))):
+                self._display.warning("%s: %s" % (task_vars["inventory_hostname"], text))
         opens = self._templar.template(task_vars.get("swarm_agent_open_ports", False))
         if host["ufw_closed"] and not boolean(opens, strict=False):
             # Not an error: a single host needs no open port, and ufw does not list its before.rules.

@@ -7,14 +7,13 @@ import re
 from pathlib import Path
 from typing import Any
 
+from ansible_collections.swarm.cluster.plugins.module_utils import _programs
 from ansible_collections.swarm.cluster.plugins.module_utils._packages import call
 
 PORTS = [80, 443]
 PROGRAM = Path("/usr/sbin/haproxy")
 UNIT_FILE = Path("/etc/systemd/system/swarm-agent-proxy.service")
 CUSTOM_UNIT = Path("/etc/systemd/system/haproxy.service")  # as for an HAProxy that was built from source
-# In 2.4, servers that are added at run time are experimental, and lack options that the agent needs.
-OLDEST = (2, 6)
 # These read the host's package lists as they are, and do not wait for a mirror.
 _CANDIDATE_COMMANDS = {
     "apt": "apt-cache policy",
@@ -52,13 +51,9 @@ def inspect(platform: Any, listeners: list[dict[str, Any]]) -> dict[str, Any]:
 
 
 def list_problems(proxy: dict[str, Any]) -> list[str]:
-    problems = []
-    if proxy["version"] and tuple(proxy["version"]) < OLDEST:
-        found, oldest = (".".join(map(str, version)) for version in (proxy["version"], OLDEST))
-        problems.append(
-            f"{'it has' if proxy['present'] else 'its mirrors have'} HAProxy {found}, and the group "
-            f"swarm_proxies needs {oldest} or later: install a newer package, or choose other hosts"
-        )
+    problems = _programs.list_problems({"haproxy": ".".join(map(str, proxy["version"]))})
+    if not proxy["present"]:
+        problems = [f"its mirrors' {problem}" for problem in problems]
     for port, user in sorted({one["port"]: one for one in proxy["users"]}.items()):
         cause = (
             "a service publishes it: remove the port from that service"

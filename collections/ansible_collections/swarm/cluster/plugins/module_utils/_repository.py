@@ -5,7 +5,7 @@
 2. ``docker``, or a version, always does. A host on which that cannot take effect is rejected.
 3. ``auto`` keeps the role's repository where it exists, and adds it where no other source has an engine.
 
-Without a version, the pin is the installed major release, or else the newest tested one.
+Without a version, the pin is the installed major release, or else DEFAULT_RELEASE.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._platforms import DO
 if TYPE_CHECKING:
     from ansible_collections.swarm.cluster.plugins.module_utils._platforms import Platform, RepositoryLayout
 
-TESTED_RELEASE = "28"
+DEFAULT_RELEASE = "28"
 _PINNED = ("docker-ce", "docker-ce-cli", "docker-ce-rootless-extras")
 _HEADER = "# Written by the role swarm.cluster.swarm_engine.\n"
 
@@ -70,7 +70,7 @@ def plan(request: RepositoryRequest, host: EngineHost) -> dict[str, Any]:
             "swarm_engine_repository and swarm_engine_version, and install an engine by hand if there is none"
         )
     installed = _parse_version(host.docker_ce)
-    version = request.version or (str(installed[0]) if installed else TESTED_RELEASE)
+    version = request.version or (str(installed[0]) if installed else DEFAULT_RELEASE)
     pinned = _parse_version(version)
     _check_host(host, version, is_downgrade=installed[: len(pinned)] > pinned)
     url = f"{request.url.rstrip('/')}/{host.platform.docker_directory}"

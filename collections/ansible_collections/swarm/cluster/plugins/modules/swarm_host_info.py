@@ -31,7 +31,7 @@ options:
     type: path
   commands:
     description:
-      - Commands that the host needs.
+      - Commands that the host needs. The check V(agent) includes their versions.
     type: list
     elements: str
     default: []
@@ -125,7 +125,8 @@ import time
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands, _confinement, _haproxy, _platforms, _ports, _process, _python, _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands, _confinement, _haproxy, _platforms, _ports, _process, _programs, _python
+from ansible_collections.swarm.cluster.plugins.module_utils import _upgrade
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, about_engine
 
 # Each command is tried in a temporary network namespace of its own.
@@ -234,6 +235,14 @@ def inspect_ufw(module):
     if "proxy" in module.params["checks"]:
         ports += ["%d/tcp" % port for port in _haproxy.PORTS]
     return _ports.find_closed_ports(status, ports)
+
+
+def read_versions(module):
+    try:
+        return _programs.read_versions(["systemctl", "nft", *module.params["commands"]])
+    except OSError as error:
+        module.fail_json(msg="cannot inspect this host: %s" % error)
+        raise
 
 
 def find_missing(module):
@@ -447,6 +456,7 @@ def main():
         "free_mb": {path: free_mb(path) for path in ["/var/lib/swarm-agent", "/opt/swarm-agent"] + list_engine_directories(answering, planned)},
         "apt": shutil.which("apt-get") is not None,
         "missing": find_missing(module),
+        "programs": read_versions(module) if "agent" in params["checks"] else {},
         "kernel": kernel(module) if "agent" in params["checks"] else {},
         "confinement": _confinement.inspect() if "agent" in params["checks"] else {},
         "units": {name: units[name] for name in UNITS},

@@ -13,6 +13,7 @@ description:
   - Installs packages for the commands that a host lacks. A host that has them all is left unchanged, whatever its packages are called.
   - With apt, the host's package lists are updated only if they lack a package, or the mirror no longer has the version that they name, or if
     there is something to upgrade, in check mode, too.
+  - Fails if a command's release is too old for C(swarm-agent).
   - All waits for a mirror have a time limit, and a mirror that does not respond is named.
 extends_documentation_fragment:
   - swarm.cluster.attributes
@@ -93,7 +94,7 @@ packages:
 import os
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _apt, _dnf, _packages, _platforms
+from ansible_collections.swarm.cluster.plugins.module_utils import _apt, _dnf, _packages, _platforms, _programs
 
 MANAGERS = {"apt": _apt.Apt, "dnf": _dnf.Dnf}
 
@@ -113,6 +114,14 @@ def run(module):
             module.warn(warning)
 
 
+def check_versions(module):
+    versions = _programs.read_versions(module.params["commands"])
+    for warning in _programs.list_warnings(versions):
+        module.warn("%s: %s" % (os.uname().nodename, warning))
+    if problems := _programs.list_problems(versions):
+        raise _packages.PackageError("; ".join(problems))
+
+
 def main():
     module = AnsibleModule(
         argument_spec={
@@ -129,8 +138,10 @@ def main():
     )
     os.environ["PATH"] = os.environ.get("PATH", "") + ":/usr/sbin:/sbin"
     try:
-        module.exit_json(**run(module))
-    except _packages.PackageError as error:
+        result = run(module)
+        check_versions(module)
+        module.exit_json(**result)
+    except (_packages.PackageError, OSError) as error:
         module.fail_json(msg="swarm_packages: %s" % error)
 
 

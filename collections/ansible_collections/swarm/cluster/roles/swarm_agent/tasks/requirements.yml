@@ -26,7 +26,10 @@
 - name: Check that the host can run the agent
   swarm.cluster.swarm_host_info:
     checks: "{{ ['engine', 'agent'] + (['proxy'] if swarm_agent_is_proxy else []) }}"
-    commands: [wireguard-go]
+    commands: >-
+      {{ ['wireguard-go'] + (['sshd'] if swarm_agent_ssh_account else [])
+         + (['unshare'] if swarm_agent_volumes | bool
+                           or (swarm_keep_images | default(false) | bool and 'managers' in group_names) else []) }}
     agent_python: "{{ swarm_agent_python }}"
     engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
     tcp_ports: >-

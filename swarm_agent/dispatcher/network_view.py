@@ -8,27 +8,28 @@ entries of published ports are derived in ``published_ports``, those of containe
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from swarm_agent.control.scheduler.usage import bare
-from swarm_agent.dispatcher import attachments
-from swarm_agent.dispatcher.assignments import SILENT, holds_addresses, kept, may_be_placed
+from swarm_agent.dispatcher import attachments, view_fields
+from swarm_agent.dispatcher.assignments import holds_addresses, kept
 from swarm_agent.dispatcher.hostnames import derive_hostnames
 from swarm_agent.dispatcher.proxy_part import ProxyPart, is_proxy_host
 from swarm_agent.dispatcher.published_ports import IngressPorts, host_ports, published
+from swarm_agent.dispatcher.view_fields import addresses
 from swarm_agent.network.model.contract import (
     HOSTNAME_MARK,
     Endpoint,
     LocalNetwork,
     Overlay,
     Peer,
+    StackService,
     TaskAddress,
     VirtualIP,
 )
 from swarm_agent.network.model.view_parts import INGRESS, PROXY, SWARM, Own, SentPart, network_part, node_part
 from swarm_agent.objects import features
-from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.labels import encryption
 from swarm_agent.objects.labels.http_routes import is_proxy
 from swarm_agent.objects.labels.options import options
@@ -67,7 +68,9 @@ class ClusterNetworkState:
         self._tasks_on: defaultdict[str, dict[str, None]] = defaultdict(dict)  # network id -> ids of tasks
         # network id -> ids of attachments
         self._attached_on: defaultdict[str, dict[str, None]] = defaultdict(dict)
-        self._vips_on: defaultdict[str, dict[str, None]] = defaultdict(dict)  # network id -> ids of services
+        self._services_on: defaultdict[str, dict[str, None]] = defaultdict(
+            dict
+        )  # network id -> ids of services
         self._members: Counter[str] = Counter()  # address -> number of nodes that have it
         self._control_ports: Counter[int] = Counter()
         self._mtus: Counter[int] = Counter()  # MTU of a node's link -> number of nodes
@@ -77,8 +80,8 @@ class ClusterNetworkState:
         for node in store.nodes.all():
             self._derive_node(node.id, None, node)
         for service in store.services.all():
-            for network_id in _vip_networks(service):
-                self._vips_on[network_id][service.id] = None
+            for network_id in view_fields.list_service_networks(service):
+                self._services_on[network_id][service.id] = None
             self._ingress.derive(service.id)
         for attachment in store.attachments.all():
             for network_id in attachments.networks_of(attachment):
@@ -97,7 +100,7 @@ class ClusterNetworkState:
         for _ in range(min(most, len(self._unbooked))):
             task = self._store.tasks.get(self._unbooked.popitem()[0])
             if task is not None:
-                for network_id in _networks_of(task):
+                for network_id in view_fields.list_networks(task):
                     self._tasks_on[network_id][task.id] = None
                 self._derive_task(task)
         return self._concerned()
@@ -158,8 +161,9 @@ class ClusterNetworkState:
             for id_ in self._attached_on.get(network_id, ()):
                 attachment = self._store.attachments.get(id_)
                 part.load(f"endpoint/{id_}", attachments.endpoint(attachment, network_id))
-            for service_id in self._vips_on.get(network_id, ()):
+            for service_id in self._services_on.get(network_id, ()):
                 part.load(f"vip/{service_id}", self._vip(network_id, service_id))
+                part.load(f"service/{service_id}", self._stack_service(network_id, service_id))
         return part
 
     def _own_part(self, node_id: str) -> SentPart:
@@ -169,7 +173,7 @@ class ClusterNetworkState:
             used: Counter[str] = Counter()
             services: dict[str, None] = {}
             for task in self._store.tasks.by("node", node_id):
-                used.update(_networks_of(task))
+                used.update(view_fields.list_networks(task))
                 if task.status.ports or published(self._store.services.get(task.service_id), "host"):
                     services[task.service_id] = None
                 part.load(f"local/{task.id}", self._local(node_id, task.id))
@@ -192,10 +196,18 @@ class ClusterNetworkState:
                 self._proxy.apply(change)
             match change.row:
                 case Task():
-                    if old is None or new is None or _shown_of_task(old) != _shown_of_task(new):
+                    if (
+                        old is None
+                        or new is None
+                        or view_fields.select_of_task(old) != view_fields.select_of_task(new)
+                    ):
                         self._task_changed(old, new)
                 case Service() as service:
-                    if old is None or new is None or _shown_of_service(old) != _shown_of_service(new):
+                    if (
+                        old is None
+                        or new is None
+                        or view_fields.select_of_service(old) != view_fields.select_of_service(new)
+                    ):
                         self._service_changed(service.id, old, new)
                 case Network() as network:
                     self._derive_underlay()
@@ -204,19 +216,24 @@ class ClusterNetworkState:
                         self._put(part, "overlay", self._overlay(network.id))
                         self._put(part, "local-network", self._local_network(network.id))
                 case Node() as node:
-                    if old is None or new is None or _shown_of_node(old) != _shown_of_node(new):
+                    if (
+                        old is None
+                        or new is None
+                        or view_fields.select_of_node(old) != view_fields.select_of_node(new)
+                    ):
                         self._node_changed(node.id, old, new)
                 case Revision() as revision:
                     self._revision_changed(revision)
                 case Attachment():
                     self._attachment_changed(old, new)
                 case StackPolicy() as policy if old is None or new is None:
-                    self._policy_changed(policy.id)
+                    self._derive_stacks(policy.id)
                 case Cluster():
                     self._derive_underlay()
                     raised = old is None or new is None or old.feature_level != new.feature_level
                     if raised:  # the level decides who is a proxy host
                         self._regrouped.update(dict.fromkeys(self._by_node))
+                        self._derive_stacks()
                     if raised or encryption.of_all(old) != encryption.of_all(new):
                         for network_id, part in self._by_network.items():
                             self._put(part, "overlay", self._overlay(network_id))
@@ -235,7 +252,11 @@ class ClusterNetworkState:
             self._touched[part.name] = None
 
     def _task_changed(self, old: Task | None, new: Task | None) -> None:
-        if old is None or new is None or _stands(old) != _stands(new):
+        if (
+            old is None
+            or new is None
+            or view_fields.select_placement(old) != view_fields.select_placement(new)
+        ):
             if old is not None:
                 self._leave(old)
             if new is not None:
@@ -246,19 +267,19 @@ class ClusterNetworkState:
         row = new or old
         if row is not None:  # whether its predecessor stays a backend depends on this task
             for other in self._store.tasks.by("slot", slot_index_key(row.service_id, row.slot_key)):
-                if other.id != row.id and _may_be_kept(other):
+                if other.id != row.id and view_fields.may_be_kept(other):
                     self._derive_task(other)
 
     def _enter(self, task: Task) -> None:
         used = self._used.get(task.node_id)
-        for network_id in _networks_of(task):
+        for network_id in view_fields.list_networks(task):
             self._tasks_on[network_id][task.id] = None
             if used is not None and _count(used, network_id, +1) == 1:
                 self._regrouped[task.node_id] = None
 
     def _leave(self, task: Task) -> None:
         used = self._used.get(task.node_id)
-        for network_id in _networks_of(task):
+        for network_id in view_fields.list_networks(task):
             on = self._tasks_on[network_id]
             on.pop(task.id, None)
             if not on:
@@ -284,20 +305,30 @@ class ClusterNetworkState:
             self._proxy.derive_target(task.service_id, task.id)
 
     def _service_changed(self, service_id: str, old: Service | None, new: Service | None) -> None:
-        for network_id in _vip_networks(old):
-            self._vips_on[network_id].pop(service_id, None)
-            if not self._vips_on[network_id]:
-                del self._vips_on[network_id]
-        for network_id in _vip_networks(new):
-            self._vips_on[network_id][service_id] = None
-        for network_id in dict.fromkeys((*_vip_networks(old), *_vip_networks(new))):
-            part = self._by_network.get(network_id)
-            if part is not None:
-                self._put(part, f"vip/{service_id}", self._vip(network_id, service_id))
+        for network_id in view_fields.list_service_networks(old):
+            self._services_on[network_id].pop(service_id, None)
+            if not self._services_on[network_id]:
+                del self._services_on[network_id]
+        for network_id in view_fields.list_service_networks(new):
+            self._services_on[network_id][service_id] = None
+        for network_id in dict.fromkeys(
+            (*view_fields.list_service_networks(old), *view_fields.list_service_networks(new))
+        ):
+            self._derive_service(network_id, service_id)
         self._ingress.service_changed(service_id)
-        if old is None or new is None or _shown_to_tasks(old) != _shown_to_tasks(new):
+        if (
+            old is None
+            or new is None
+            or view_fields.select_for_tasks(old) != view_fields.select_for_tasks(new)
+        ):
             for task in self._store.tasks.by("service", service_id):
                 self._derive_task(task)
+
+    def _derive_service(self, network_id: str, service_id: str) -> None:
+        part = self._by_network.get(network_id)
+        if part is not None:
+            self._put(part, f"vip/{service_id}", self._vip(network_id, service_id))
+            self._put(part, f"service/{service_id}", self._stack_service(network_id, service_id))
 
     def _attachment_changed(self, old: Attachment | None, new: Attachment | None) -> None:
         row = new or old
@@ -326,20 +357,23 @@ class ClusterNetworkState:
     def _revision_changed(self, revision: Revision) -> None:
         service = self._store.services.get(revision.service_id)
         if service is not None and service.revision_id == revision.id:
-            for network_id in _vip_networks(service):
-                part = self._by_network.get(network_id)
-                if part is not None:
-                    self._put(part, f"vip/{service.id}", self._vip(network_id, service.id))
+            for network_id in view_fields.list_service_networks(service):
+                self._derive_service(network_id, service.id)
         for task in self._store.tasks.by("service", revision.service_id):
             if task.revision_id == revision.id:
                 self._derive_task(task)
 
-    def _policy_changed(self, stack: str) -> None:
+    def _derive_stacks(self, only: str | None = None) -> None:
+        """Derive the entries of one stack, or of all."""
+
+        def is_affected(labels: Mapping[str, str]) -> bool:
+            return STACK_LABEL in labels and only in (None, labels[STACK_LABEL])
+
         for service in self._store.services.all():
-            if service.spec.labels.get(STACK_LABEL) == stack:
+            if is_affected(service.spec.labels):
                 self._service_changed(service.id, service, service)
         for task in self._store.tasks.all():
-            if task.service_labels.get(STACK_LABEL) == stack:
+            if is_affected(task.service_labels):
                 self._derive_task(task)
 
     def _node_changed(self, node_id: str, old: Node | None, new: Node | None) -> None:
@@ -349,9 +383,13 @@ class ClusterNetworkState:
         own = self._by_node.get(node_id)
         if own is not None:
             self._put(own, "own", self._own(node_id))
-        renamed = old is None or new is None or _template_inputs(old) != _template_inputs(new)
+        renamed = (
+            old is None
+            or new is None
+            or view_fields.select_template_inputs(old) != view_fields.select_template_inputs(new)
+        )
         for task in self._store.tasks.by("node", node_id):
-            if (renamed and task.networks) or _may_be_kept(task):
+            if (renamed and task.networks) or view_fields.may_be_kept(task):
                 self._derive_task(task)
 
     def _derive_underlay(self) -> None:
@@ -446,6 +484,7 @@ class ClusterNetworkState:
             address=bare(address),
             aliases=() if hidden else (*self._aliases(task.revision_id, network_id), *hostnames),
             ready=ready,
+            stack=self._get_stack(task.service_labels),
         )
 
     def _vip(self, network_id: str, service_id: str) -> VirtualIP | None:
@@ -462,7 +501,27 @@ class ClusterNetworkState:
             address=bare(address),
             aliases=() if hidden else self._aliases(service.revision_id, network_id),
             by_source=options(service.spec.labels).balance == "source",
+            stack=self._get_stack(service.spec.labels),
         )
+
+    def _stack_service(self, network_id: str, service_id: str) -> StackService | None:
+        service = self._store.services.get(service_id)
+        if (
+            service is None
+            or network_id not in view_fields.list_service_networks(service)
+            or self._vip(network_id, service_id)
+        ):
+            return None
+        hidden = hides_names(self._store, service.spec.labels, network_id)
+        aliases = () if hidden else self._aliases(service.revision_id, network_id)
+        stack = self._get_stack(service.spec.labels)
+        return (
+            StackService(network_id, service.id, service.spec.name or "", aliases, stack) if stack else None
+        )
+
+    def _get_stack(self, labels: Mapping[str, str]) -> str:
+        """Empty below level 10, so that names do not change back and forth with the leader's release."""
+        return labels.get(STACK_LABEL, "") if self._store.feature_level >= features.LEVEL_10 else ""
 
     def _aliases(self, revision_id: str, network_id: str) -> tuple[str, ...]:
         """The aliases in a network; stored templates refer to networks by id."""
@@ -480,7 +539,8 @@ class ClusterNetworkState:
             tuple(part.network_id for part in task.networks),
             is_restricted(self._store, task),
         )
-        return TaskAddress(task.id, task.node_address, networks, self._servers(task), restricted=restricted)
+        servers, stack = self._servers(task), self._get_stack(task.service_labels)
+        return TaskAddress(task.id, task.node_address, networks, servers, restricted=restricted, stack=stack)
 
     def _servers(self, task: Task) -> tuple[str, ...]:
         """The name servers that a task on an overlay requests. The task itself uses our DNS server, which forwards to them."""
@@ -488,73 +548,6 @@ class ClusterNetworkState:
         if revision is None or not task.networks:
             return ()
         return defaults.name_servers(revision.template)
-
-
-# --- which fields matter -----------------------------------------------------------------------------------------------
-def _networks_of(task: Task) -> tuple[str, ...]:
-    """The networks of a task, while it holds its addresses."""
-    return tuple(part.network_id for part in task.networks) if holds_addresses(task) else ()
-
-
-def _stands(task: Task) -> tuple[str, tuple[str, ...]]:
-    return (task.node_id, _networks_of(task))
-
-
-def _may_be_kept(task: Task) -> bool:
-    """Whether other rows decide if the task receives traffic (``assignments.kept``)."""
-    return task.status.state == TaskState.RUNNING and task.desired_state == TaskState.SHUTDOWN
-
-
-def _shown_of_task(task: Task) -> tuple[object, ...]:
-    """The fields of a task that appear in entries, or decide whether its predecessor stays a backend."""
-    state = task.status.state
-    return (
-        state == TaskState.RUNNING,
-        state.terminal,
-        task.desired_state,
-        task.node_id,
-        task.node_address,
-        task.networks,
-        task.status.ports,
-        task.status.addresses,
-        state == TaskState.RUNNING and task.status.container,
-        task.cause,
-        task.displaced,
-        not task.node_id and may_be_placed(task),
-        task.revision_id,
-        task.service_name,
-    )
-
-
-def _shown_of_service(service: Service) -> tuple[object, ...]:
-    chosen = options(service.spec.labels)
-    routing = (chosen.balance, chosen.publish_tasks, chosen.publish_addresses, chosen.publish_handover)
-    names = (service.spec.name, service.spec.labels.get(STACK_LABEL))
-    return (service.endpoint, service.revision_id, names, defaults.is_job(service.spec), routing)
-
-
-def _shown_to_tasks(service: Service) -> tuple[object, ...]:
-    """The fields of a service that affect the entries of its tasks."""
-    return (
-        published(service, "host"),
-        options(service.spec.labels).publish_addresses,
-        defaults.is_job(service.spec),
-    )
-
-
-def _shown_of_node(node: Node) -> tuple[object, ...]:
-    """The fields of a node that appear in entries, or decide whether its tasks stay backends while they are replaced."""
-    away = node.status.state == NodeState.DOWN
-    kept_ = (away, away and node.status.fenced, away and node.status.message == SILENT)
-    about = node.description
-    reached = (node.data_addr, addresses((node,)), about.mtu, about.ipv6, about.tunnel_key, about.tunnel_port)
-    return (node.number, reached, kept_, node.spec.availability == "drain", _template_inputs(node))
-
-
-def _template_inputs(node: Node) -> tuple[object, ...]:
-    """The fields of a node that the host names of its tasks can contain."""
-    about = node.description
-    return (about.hostname, about.architecture, about.os, frozenset(node.spec.labels.items()))
 
 
 def _count(counted: Counter[Any], key: object, by: int) -> int:
@@ -566,28 +559,8 @@ def _count(counted: Counter[Any], key: object, by: int) -> int:
     return counted[key]
 
 
-def _vip_networks(service: Service | None) -> tuple[str, ...]:
-    if service is None or service.endpoint is None:
-        return ()
-    return tuple(vip.network_id for vip in service.endpoint.virtual_ips)
-
-
 def _reached_by(node: Node | None) -> tuple[set[str], set[int]]:
     if node is None:
         return set(), set()
     found, ports = addresses((node,))
     return set(found), set(ports)
-
-
-def addresses(nodes: Iterable[Node]) -> tuple[tuple[str, ...], tuple[int, ...]]:
-    """All known addresses of nodes, and the ports of managers, according to their records."""
-    found: set[str] = set()
-    ports: set[int] = set()
-    for node in nodes:
-        found |= {node.data_addr, node.status.addr, *node.description.addresses}
-        for place in (node.manager_addr, node.rpc_addr):
-            host, _, port = place.rpartition(":")
-            found.add(host.strip("[]"))
-            if port.isdigit():
-                ports.add(int(port))
-    return tuple(sorted(found - {""})), tuple(sorted(ports))

@@ -90,7 +90,7 @@ class _ContainerZone:
     def answer(self, question: dnswire.Question, _asker: str, limit: int) -> bytes | None:
         attachments = sorted({endpoint.attachment for endpoint in self.endpoints} - {""})
         if not attachments:
-            return self.zone.answer_on(question, self.zone.get_networks(self.node_address), limit)
+            return self.zone.answer_task(question, self.node_address, limit)
         for endpoint in self.endpoints:
             for name, _, alias in (link.lower().partition(":") for link in endpoint.links):
                 if alias and alias == question.name:

@@ -118,6 +118,7 @@ class TaskEntry(_Record):
     servers: tuple[str, ...] = ()
     internal: bool = False
     beside: bool = False
+    stack: str = ""  # its names take precedence
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,6 +9,7 @@ from swarm_agent.network.model.contract import (
     Overlay,
     Peer,
     PublishedPort,
+    StackService,
     TaskAddress,
     VirtualIP,
 )
@@ -19,6 +20,7 @@ NAMES = ("web", "Db", "db", "api", "tasks.web", "cache", "queue")
 WEIGHTS = {
     "endpoints": 16,
     "vips": 8,
+    "services": 3,
     "ports": 12,
     "local": 2,
     "peers": 1,
@@ -52,16 +54,21 @@ def _generate_entry(rng, kind, encrypted):
     network, node = NETWORKS[net], rng.randint(1, 3)
     aliases = tuple(rng.sample((*NAMES, "@web", "@Host", "t1"), rng.choice((0, 0, 1, 2))))
     owner = (f"s{service}", NAMES[service])
+    stack = rng.choice(("", "shop", "bank"))
+    if kind == "services":
+        return (net, service), [StackService(network, *owner, aliases, stack or "shop")]
     if kind == "ports":
         return _generate_ports(rng)
     if kind == "endpoints":
         owner = owner if number else ("", "")
         place = (f"n{node}", f"10.0.{net}.{rng.randint(2, 30)}")
-        task = Endpoint(network, f"t{number}", f"T{number}", *owner, *place, aliases, rng.random() < 0.7)
+        task = Endpoint(
+            network, f"t{number}", f"T{number}", *owner, *place, aliases, rng.random() < 0.7, stack
+        )
         return (net, number), [task]
     if kind == "vips":
         address = f"10.0.{net}.{rng.randint(28, 45)}"
-        return (net, service), [VirtualIP(network, *owner, address, aliases, rng.random() < 0.3)]
+        return (net, service), [VirtualIP(network, *owner, address, aliases, rng.random() < 0.3, stack)]
     net %= 2
     subnets = (a_subnet(f"10.0.{net}.0/24", "" if net else "fd00:1::/64"),)
     overlay = Overlay(NETWORKS[net], owner[1], 4096 + net, subnets, encrypted=encrypted and number < 4)

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from swarm_agent.control.scheduler.usage import bare
 from swarm_agent.dispatcher.assignments import draining, kept
 from swarm_agent.dispatcher.hostnames import derive_hostnames
-from swarm_agent.dispatcher.network_view import addresses
+from swarm_agent.dispatcher.view_fields import addresses
 from swarm_agent.network.model.contract import (
     Endpoint,
     LocalNetwork,
@@ -16,6 +16,7 @@ from swarm_agent.network.model.contract import (
     Overlay,
     Peer,
     PublishedPort,
+    StackService,
     TaskAddress,
     VirtualIP,
 )
@@ -26,7 +27,7 @@ from swarm_agent.objects.labels.http_routes import is_proxy
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.local_networks import config_of, is_local
-from swarm_agent.objects.spec.specs import PortConfig
+from swarm_agent.objects.spec.specs import STACK_LABEL, PortConfig
 from swarm_agent.objects.stored.records import Attachment, Cluster, Network, Node, Service, Task
 from swarm_agent.objects.underlay import MTU_OPTION, Underlay, tunnel_mtu
 from swarm_agent.policy.isolation import hides_names, is_restricted
@@ -86,6 +87,7 @@ class WholeView:
             ),
             endpoints=tuple(e for i in used for e in self._endpoints.get(i, ())),
             vips=tuple(v for i in used for v in self._vips.get(i, ())),
+            services=tuple(one for i in used for one in self._list_stack_services(i)),
             ports=self._ingress + self._host_ports(mine, attached),
             local=tuple(sorted(self._local(mine, attached), key=lambda known: known.task_id)),
             members=self._members,
@@ -96,6 +98,18 @@ class WholeView:
             tunnel_key=node.description.tunnel_key if node.number and node.data_addr else b"",
             proxy=self._build_proxy_view(node),
         )
+
+    def _get_stack(self, labels):
+        return labels.get(STACK_LABEL, "") if self._store.feature_level >= features.LEVEL_10 else ""
+
+    def _list_stack_services(self, network_id):
+        balanced = {vip.service_id for vip in self._vips.get(network_id, ())}
+        for service in sorted(self._store.services.all(), key=lambda s: s.id):
+            stack, targets = self._get_stack(service.spec.labels), service.spec.task_template.networks or ()
+            if stack and service.id not in balanced and any(one.target == network_id for one in targets):
+                hidden = hides_names(self._store, service.spec.labels, network_id)
+                aliases = () if hidden else self._aliases(service.revision_id).get(network_id, ())
+                yield StackService(network_id, service.id, service.spec.name, aliases, stack)
 
     def _build_proxy_view(self, node):
         store = self._store
@@ -129,6 +143,7 @@ class WholeView:
                     networks,
                     self._servers(task),
                     restricted=is_restricted(self._store, task),
+                    stack=self._get_stack(task.service_labels),
                 )
         for found in attached:
             if found.node_address:
@@ -167,6 +182,7 @@ class WholeView:
                             if hides_names(self._store, task.service_labels, part.network_id)
                             else (*aliases.get(part.network_id, ()), *hostnames),
                             ready=ready,
+                            stack=self._get_stack(task.service_labels),
                         )
                     )
         for attached in self._attached:
@@ -205,6 +221,7 @@ class WholeView:
                         if hides_names(self._store, service.spec.labels, vip.network_id)
                         else aliases.get(vip.network_id, ()),
                         by_source=options(service.spec.labels or {}).balance == "source",
+                        stack=self._get_stack(service.spec.labels),
                     )
                 )
         return out

@@ -14,6 +14,7 @@ from swarm_agent.dispatcher.network_feed import NetworkFeeds
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.spec.specs import (
+    STACK_LABEL,
     ClusterSpec,
     ContainerSpec,
     DNSConfig,
@@ -65,6 +66,8 @@ TASKS = tuple(f"t{n}" for n in range(8))
 ATTACHMENTS = ("a1", "a2")
 LABELS: tuple[dict[str, str], ...] = (
     {},
+    {STACK_LABEL: "shop"},
+    {STACK_LABEL: "bank"},
     {"swarm-agent.balance": "source"},
     {"swarm-agent.http.hosts": "a.test", "swarm-agent.http.port": "80"},
     {"swarm-agent.http.hosts": "a.test,b.test", "swarm-agent.http.port": "80", "swarm-agent.http.path": "/x"},
@@ -116,9 +119,13 @@ def a_service(rng: random.Random, id_: str) -> Service:
         for n in NETWORKS
         if rng.random() < 0.5
     )
+    targets = tuple(NetworkAttachmentConfig(target=n) for n in NETWORKS if rng.random() < 0.5)
+    template = TaskTemplate(networks=targets)
     return Service(
         id=id_,
-        spec=ServiceSpec(name=rng.choice((id_, "web")), mode=mode, labels=rng.choice(LABELS)),
+        spec=ServiceSpec(
+            name=rng.choice((id_, "web")), mode=mode, labels=rng.choice(LABELS), task_template=template
+        ),
         revision_id=rng.choice([r for r in REVISIONS if r.startswith(id_)]),
         endpoint=None if rng.random() < 0.2 else ServiceEndpoint(ports=ports, virtual_ips=vips),
     )
@@ -153,6 +160,7 @@ def a_task(rng: random.Random, id_: str) -> Task:
         id=id_,
         service_id=service_id,
         service_name=service_id,
+        service_labels=rng.choice(LABELS[:3]),
         revision_id=rng.choice([r for r in REVISIONS if r.startswith(service_id)]),
         slot=1 + (number // 2) % 2,
         node_id=rng.choice(("", *NODES, *NODES)),
@@ -231,7 +239,7 @@ def a_cluster(rng: random.Random, id_: str) -> Cluster:
         spec=ClusterSpec(labels=labels),
         root_ca=root,
         join_tokens=JoinTokens(worker="", manager=""),
-        feature_level=rng.choice((1, 8, 8)),
+        feature_level=rng.choice((1, 8, 10, 10)),
     )
 
 

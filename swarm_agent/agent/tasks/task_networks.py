@@ -7,6 +7,7 @@ from typing import Any
 from swarm_agent.network.model.contract import AttachRequest
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.local_networks import BRIDGE, id_in
+from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import NetworkAddress, Revision, Task
 
 
@@ -30,6 +31,7 @@ def attach_request(task: Task, revision: Revision) -> AttachRequest:
         local=tuple((id_, "") for id_ in (*_local(task), *((BRIDGE,) if BRIDGE in aliases else ()))),
         hostname=spec.hostname or "",
         hosts=(spec.hosts or ()) if task.networks else None,
+        stack=task.service_labels.get(STACK_LABEL, ""),
     )
 
 

@@ -17,6 +17,7 @@ from swarm_agent.control.diagnostics import (
     jobs,
     labels,
     managed_volumes,
+    names,
     routes,
     volumes,
 )
@@ -92,12 +93,13 @@ def find_in_nodes(
 
 
 def find_in_objects(view: View, usage: ClusterUsage | None) -> Iterator[Finding | None]:
-    """Findings about networks, labels and the state's backup. They do not depend on the time."""
+    """Findings about networks, names, labels and the state's backup. They do not depend on the time."""
     if usage is not None:
         used = subnets.by_hosts(sorted(view.nodes.all(), key=lambda n: (n.description.hostname, n.id)))
         for network in sorted(view.networks.all(), key=lambda n: n.spec.name or ""):
             yield from _network(network, usage, used)
             yield None
+    yield from names.find_ambiguous(view)
     yield from labels.find_in_other_objects(view)
     yield from managed_volumes.find_state_problems(view)
 

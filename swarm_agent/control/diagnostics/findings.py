@@ -28,6 +28,12 @@ CODES: Final[dict[str, Code]] = {
         "tasks on this network cannot reach that subnet or respond to clients in it",
         "create a network with another subnet and move the services to it",
     ),
+    "NAME_AMBIGUOUS": Code(
+        WARNING,
+        "Services of several stacks have the same name on the networks of one service",
+        "tasks of these stacks reach their own service, but other clients may reach any of them",
+        "use full service names (STACK_SERVICE), and rename the service or alias on the shared network",
+    ),
     "PORT_HELD": Code(
         WARNING,
         "A host program holds a published port",

@@ -17,6 +17,7 @@ from typing import TypeVar
 
 from swarm_agent.network.dns import dnswire
 from swarm_agent.network.dns.dnswire import Question
+from swarm_agent.network.model.stack_keys import qualify_name
 from swarm_agent.network.state_files import NamesEntry, StateFiles, TaskEntry
 from swarm_agent.network.state_log import StateLogReader
 from swarm_agent.objects.ipv6 import Subnets6, ipv4_on, ipv6_on
@@ -49,6 +50,7 @@ class Zone:
         self._tasks: dict[str, TaskEntry] = {}
         self._askers: dict[str, tuple[str, ...]] = {}
         self._servers: dict[str, tuple[str, ...]] = {}
+        self._stacks: dict[str, str] = {}
         self._internal: frozenset[str] = frozenset()
         self._seen: dict[type, dict[str, _Signature]] = {NamesEntry: {}, TaskEntry: {}}
 
@@ -61,6 +63,7 @@ class Zone:
         if self._refresh(TaskEntry, self._tasks):
             self._askers = {task.address: task.networks for task in self._tasks.values()}
             self._servers = {task.address: task.servers for task in self._tasks.values() if task.servers}
+            self._stacks = {task.address: task.stack for task in self._tasks.values()}
             self._internal = frozenset(task.address for task in self._tasks.values() if task.internal)
 
     def replay(self, network: str) -> None:
@@ -112,12 +115,18 @@ class Zone:
 
     def answer(self, question: Question, asker: str, limit: int) -> bytes | None:
         """The answer's bytes, or None if the name is not one of ours: then forward the query. Never None for a client on internal networks alone."""
-        known = self.answer_on(question, self._askers.get(asker, ()), limit)
+        known = self.answer_task(question, asker, limit)
         if known is None and asker in self._internal:
             return dnswire.failure(question, dnswire.NXDOMAIN)
         return known
 
-    def answer_on(self, question: Question, networks: Sequence[str], limit: int) -> bytes | None:
+    def answer_task(self, question: Question, asker: str, limit: int) -> bytes | None:
+        """The answer for the task with this node address, or None if its networks do not have the name."""
+        return self.answer_on(question, self.get_networks(asker), limit, self._stacks.get(asker, ""))
+
+    def answer_on(
+        self, question: Question, networks: Sequence[str], limit: int, stack: str = ""
+    ) -> bytes | None:
         """The answer for a client on these networks, or None if they do not have the name."""
         if question.klass not in {dnswire.IN, dnswire.ANY}:
             return dnswire.failure(question, dnswire.REFUSED)
@@ -128,7 +137,7 @@ class Zone:
             wanted = question.kind in {dnswire.PTR, dnswire.ANY}
             records = [(dnswire.PTR, dnswire.pack_name(pointer))] if wanted else []
             return dnswire.answer(question, records, ttl=TTL, limit=limit)
-        found = self.find(question.name, networks)
+        found = (stack and self.find(question.name, networks, stack)) or self.find(question.name, networks)
         if found is None:
             return None
         addresses = list(found.addresses)
@@ -141,8 +150,11 @@ class Zone:
             records += [(dnswire.AAAA, dnswire.pack_address(address)) for address in known]
         return dnswire.answer(question, records, ttl=TTL, limit=limit)
 
-    def find(self, name: str, networks: Sequence[str]) -> Resolved | None:
-        """Look up ``name`` or ``name.<network>``. The first of the client's networks that has the name wins."""
+    def find(self, name: str, networks: Sequence[str], stack: str = "") -> Resolved | None:
+        """Look up ``name`` or ``name.<network>``. The first of the client's networks that has the name wins.
+
+        ``stack``: consider only the services and tasks of this stack.
+        """
         for network in networks:
             records = self._names.get(network)
             if records is None:
@@ -150,8 +162,9 @@ class Zone:
             short = name.removesuffix("." + records.name.lower())
             # The engine's reverse names for containers of the same host end in its name of the network.
             for spelling in (name, short, name.removesuffix(f".swarm-{network}")):
-                if spelling in records.names:
-                    return Resolved(tuple(records.names[spelling]), records.subnets6)
+                key = qualify_name(spelling, stack) if stack else spelling
+                if key in records.names:
+                    return Resolved(tuple(records.names[key]), records.subnets6)
         return None
 
     def _pointer(self, name: str, networks: Sequence[str]) -> str | None:

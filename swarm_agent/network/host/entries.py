@@ -44,7 +44,9 @@ def of_names(network_id: str, names: Names) -> NamesEntry:
 
 
 def of_task(task: LocalTask) -> TaskEntry:
-    return TaskEntry(task.task_id, task.address, task.networks, task.servers, task.internal, task.beside)
+    return TaskEntry(
+        task.task_id, task.address, task.networks, task.servers, task.internal, task.beside, task.stack
+    )
 
 
 def resolver(node: NodePlan) -> ResolverEntry:

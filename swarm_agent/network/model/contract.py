@@ -76,6 +76,7 @@ class Endpoint(Struct, frozen=True, array_like=True):
     address: str
     aliases: tuple[str, ...] = ()
     ready: bool = False  # RUNNING and not being stopped
+    stack: str = ""  # from feature level 10, as in the other entries
 
 
 class VirtualIP(Struct, frozen=True, array_like=True):
@@ -85,6 +86,21 @@ class VirtualIP(Struct, frozen=True, array_like=True):
     address: str
     aliases: tuple[str, ...] = ()
     by_source: bool = False  # the client's address decides which task gets the connection
+    stack: str = ""
+
+
+class StackService(Struct, frozen=True, array_like=True):
+    """A stack's service without a virtual IP on a network. It keeps its names while it has no task."""
+
+    network_id: str
+    service_id: str
+    service_name: str
+    aliases: tuple[str, ...]
+    stack: str
+
+    @property
+    def address(self) -> str:
+        return ""
 
 
 class PublishedPort(Struct, frozen=True, array_like=True):
@@ -111,6 +127,7 @@ class TaskAddress(Struct, frozen=True, array_like=True):
     servers: tuple[str, ...] = ()  # DNS servers for names outside the swarm; empty: the host's
     attached: bool = False  # no task, but a container that belongs to no service
     restricted: bool = False  # its stack has a policy (feature level 8)
+    stack: str = ""
 
 
 class NetworkView(Struct, frozen=True):
@@ -138,6 +155,7 @@ class NetworkView(Struct, frozen=True):
     encrypted: bool = False
     tunnel_key: bytes = b""
     proxy: ProxyView | None = None  # on proxy hosts
+    services: tuple[StackService, ...] = ()
 
 
 class AttachRequest(Struct, frozen=True):
@@ -153,6 +171,7 @@ class AttachRequest(Struct, frozen=True):
     local: tuple[tuple[str, str], ...] = ()
     hostname: str = ""  # of a task that specifies one, with templates expanded
     hosts: tuple[str, ...] | None = None  # the user's lines for /etc/hosts; None: keep the engine's file
+    stack: str = ""
 
 
 class ContainerNetwork(Struct, frozen=True):

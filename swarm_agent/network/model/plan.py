@@ -17,17 +17,18 @@ from msgspec import Struct
 
 from swarm_agent.network.model.contract import (
     HOST_LINK,
-    HOSTNAME_MARK,
     NODE_NETNS,
     Endpoint,
     LocalNetwork,
     NetworkView,
     Overlay,
     PortKey,
+    StackService,
     TaskAddress,
     VirtualIP,
     netns_of,
 )
+from swarm_agent.network.model.names import collect_names
 from swarm_agent.objects.ipv6 import NODE_SUBNET, SMALLEST_IPV6_MTU, Subnets6, ipv6_of
 from swarm_agent.objects.labels.handover import STANDBY, select_state
 from swarm_agent.objects.spec.local_networks import BRIDGE
@@ -209,6 +210,7 @@ class LocalTask(Struct, frozen=True):
     internal: bool = False
     beside: bool = False
     restricted: bool = False
+    stack: str = ""
 
 
 _ABLE = Kernel()
@@ -311,6 +313,10 @@ def plan_networks(view: NetworkView, kernel: Kernel) -> tuple[dict[str, OverlayP
     for vip in sorted(view.vips, key=lambda v: v.service_id):
         if vip.network_id in vips:
             vips[vip.network_id].append(vip)
+    services: dict[str, list[StackService]] = {network_id: [] for network_id in endpoints}
+    for service in view.services:
+        if service.network_id in services:
+            services[service.network_id].append(service)
 
     overlays = {}
     names = {}
@@ -324,14 +330,16 @@ def plan_networks(view: NetworkView, kernel: Kernel) -> tuple[dict[str, OverlayP
             encrypted_ends if overlay.encrypted else tunnel_ends,
             kernel,
         )
-        names[overlay.network_id] = _names(overlay.name, ipv6_subnets(overlay.subnets), here, virtual)
+        names[overlay.network_id] = _names(
+            overlay.name, ipv6_subnets(overlay.subnets), here, virtual, services[overlay.network_id]
+        )
     for local in view.local_networks:
         reached = [
             endpoint
             for endpoint in endpoints[local.network_id]
             if local.driver != BRIDGE or endpoint.node_id == view.node_id
         ]
-        names[local.network_id] = _names(local.name, (), reached, [])
+        names[local.network_id] = _names(local.name, (), reached, [], services[local.network_id])
     return overlays, names
 
 
@@ -401,7 +409,7 @@ def plan_task(
     internal = bool(known) and len(known) == len(task.networks) and all(o.internal for o in known)
     internal = not beside and (internal or task.task_id in kept_in)
     return LocalTask(
-        task.task_id, task.address, task.networks, task.servers, internal, beside, task.restricted
+        task.task_id, task.address, task.networks, task.servers, internal, beside, task.restricted, task.stack
     )
 
 
@@ -517,39 +525,17 @@ def _ports(view: NetworkView, own: ipaddress.IPv4Network, *, ipv6: bool) -> dict
     return ports
 
 
-def _names(network: str, subnets6: Subnets6, endpoints: list[Endpoint], vips: list[VirtualIP]) -> Names:
-    """The names of a network: a service or alias leads to its virtual IP, with the prefix ``tasks.`` to its ready tasks, and a task's name and host names to its
-    address."""
-    found: dict[str, set[str]] = {}
-    pointers: dict[str, str] = {}
-    hostnames: dict[str, set[str]] = {}
-    balanced = set()
-    for vip in vips:
-        balanced.add(vip.service_id)
-        pointers[vip.address] = f"{vip.service_name}.{network}"
-        for name in (vip.service_name, *vip.aliases):
-            found.setdefault(name.lower(), set()).add(vip.address)
-            found.setdefault(f"tasks.{name}".lower(), set())
-    for endpoint in endpoints:
-        pointers[endpoint.address] = f"{endpoint.task_name}.{network}"
-        found.setdefault(endpoint.task_name.lower(), set()).add(endpoint.address)
-        if not endpoint.service_name:
-            shared: tuple[str, ...] = endpoint.aliases
-        else:
-            marked = [alias for alias in endpoint.aliases if alias.startswith(HOSTNAME_MARK)]
-            own = (endpoint.service_name, *(alias for alias in endpoint.aliases if alias not in marked))
-            shared = tuple(f"tasks.{name}" for name in own)
-            for alias in marked if endpoint.ready else ():
-                hostnames.setdefault(alias.removeprefix(HOSTNAME_MARK).lower(), set()).add(endpoint.address)
-            if endpoint.service_id not in balanced:  # without a virtual IP, its names lead to its tasks
-                shared += own
-        for name in shared:
-            addresses = found.setdefault(name.lower(), set())
-            if endpoint.ready:
-                addresses.add(endpoint.address)
-    found = hostnames | found  # a host name takes no traffic from a service of the same name
-    names = {name: in_order(found[name]) for name in sorted(found)}
-    return Names(network, names, pointers, subnets6)
+def _names(
+    network: str,
+    subnets6: Subnets6,
+    endpoints: list[Endpoint],
+    vips: list[VirtualIP],
+    services: list[StackService],
+) -> Names:
+    pointers = {vip.address: f"{vip.service_name}.{network}" for vip in vips}
+    pointers |= {endpoint.address: f"{endpoint.task_name}.{network}" for endpoint in endpoints}
+    found = collect_names(endpoints, vips, services)
+    return Names(network, {name: in_order(found[name]) for name in sorted(found)}, pointers, subnets6)
 
 
 def in_order(addresses: list[str] | set[str]) -> tuple[str, ...]:

@@ -7,20 +7,21 @@ functions of ``plan``. Invariant: the result equals ``plan`` of the whole view.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from typing import Generic, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
 from swarm_agent.network.model.contract import (
-    HOSTNAME_MARK,
     Endpoint,
     NetworkView,
     PortKey,
     PublishedPort,
+    StackService,
     VirtualIP,
 )
 from swarm_agent.network.model.deltas import diff_items, patch
+from swarm_agent.network.model.names import list_keys
 from swarm_agent.network.model.plan import (
     HostIPv6,
     Kernel,
@@ -37,7 +38,7 @@ from swarm_agent.network.model.plan import (
 
 _K = TypeVar("_K", bound=Hashable)
 _V = TypeVar("_V", bound=Hashable)
-_Entry = Endpoint | VirtualIP
+_Entry = Endpoint | VirtualIP | StackService
 
 
 class PlanInputs(NamedTuple):
@@ -55,8 +56,8 @@ class PlanInputs(NamedTuple):
 class _Index(Generic[_K, _V]):
     """Items by key, with the keys that changed since ``dirty`` was cleared."""
 
-    def __init__(self, list_keys: Callable[[_V], Iterable[_K]]) -> None:
-        self._list_keys = list_keys
+    def __init__(self, get_keys: Callable[[_V], Iterable[_K]]) -> None:
+        self._list_keys = get_keys
         self.items: dict[_K, list[_V]] = {}
         self.dirty: set[_K] = set()
 
@@ -78,24 +79,13 @@ class _Index(Generic[_K, _V]):
         return {item for key in keys for item in self.items.get(key, ())}
 
 
-def _list_names(entry: _Entry) -> Iterator[str]:
-    """Yield every name whose addresses may depend on the entry."""
-    if isinstance(entry, Endpoint):
-        yield entry.task_name.lower()
-    for name in map(str.lower, (entry.service_name, *entry.aliases)):
-        yield name
-        yield f"tasks.{name}"
-        if name.startswith(HOSTNAME_MARK):
-            yield name.removeprefix(HOSTNAME_MARK)
-
-
 class _Network:
     """The endpoints and virtual IPs of one network."""
 
     def __init__(self) -> None:
         self.services = _Index[str, _Entry](lambda entry: (entry.service_id,))
-        self.addresses = _Index[str, _Entry](lambda entry: (entry.address,))
-        self.names = _Index[str, _Entry](_list_names)
+        self.addresses = _Index[str, _Entry](lambda entry: filter(None, (entry.address,)))
+        self.names = _Index[str, _Entry](list_keys)
         self.nodes: Counter[str] = Counter()  # endpoints by node id
 
     def update(self, added: list[_Entry], removed: list[_Entry]) -> None:
@@ -106,7 +96,7 @@ class _Network:
         # A virtual IP takes its service's names over from the tasks.
         balanced = {entry.service_id for entry in (*added, *removed) if isinstance(entry, VirtualIP)}
         for entry in self.services.select(balanced):
-            self.names.dirty.update(_list_names(entry))
+            self.names.dirty.update(list_keys(entry))
 
     def pop_dirty(self) -> tuple[set[_Entry], list[str], list[str]]:
         """Return all entries that decide about the changed addresses and names, followed by these."""
@@ -120,7 +110,7 @@ class _Network:
 
 def _strip(view: NetworkView) -> NetworkView:
     """Return the view without the parts that grow with the number of services."""
-    return replace(view, endpoints=(), vips=(), ports=(), proxy=None)
+    return replace(view, endpoints=(), vips=(), services=(), ports=(), proxy=None)
 
 
 def only_adds(old: NetworkView, new: NetworkView) -> bool:
@@ -157,7 +147,11 @@ class Planner:
         self.handover_ports.difference_update(previous)
         self.handover_ports.update(port for port in self._ports.select(self._ports.dirty) if port.handover)
         changed: defaultdict[str, tuple[list[_Entry], list[_Entry]]] = defaultdict(lambda: ([], []))
-        for added, removed in (diff_items(old.endpoints, view.endpoints), diff_items(old.vips, view.vips)):
+        for added, removed in (
+            diff_items(old.endpoints, view.endpoints),
+            diff_items(old.vips, view.vips),
+            diff_items(old.services, view.services),
+        ):
             for entry in added:
                 changed[entry.network_id][0].append(entry)
             for entry in removed:
@@ -214,6 +208,7 @@ class Planner:
             local_networks=tuple(one for one in view.local_networks if one.network_id in ids),
             endpoints=tuple(entry for entry in entries if isinstance(entry, Endpoint)),
             vips=tuple(entry for entry in entries if isinstance(entry, VirtualIP)),
+            services=tuple(entry for entry in entries if isinstance(entry, StackService)),
         )
         overlays, names = plan_networks(touched, kernel)
         for id_ in names.keys() - fresh:

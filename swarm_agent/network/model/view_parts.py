@@ -31,6 +31,7 @@ from swarm_agent.network.model.contract import (
     Overlay,
     Peer,
     PublishedPort,
+    StackService,
     TaskAddress,
     VirtualIP,
 )
@@ -88,6 +89,7 @@ ENTRIES: dict[str, Any] = {
     "local-network": LocalNetwork,  # of a network, instead of "overlay"
     "endpoint": Endpoint,  # of a network, by task
     "vip": VirtualIP,  # of a network, by service
+    "service": StackService,  # of a network, by service
     "own": Own,  # of a node
     "local": TaskAddress,  # of a node, by task
     "ports": tuple[PublishedPort, ...],  # of a node, by service: what is published there alone
@@ -334,6 +336,7 @@ class ReceivedView:
             overlays=tuple(overlay for part in networks for overlay in part.values("overlay")),
             endpoints=_concatenate(networks, "endpoint"),
             vips=_concatenate(networks, "vip"),
+            services=_concatenate(networks, "service"),
             ports=ingress.ingress.freeze() + tuple(chain.from_iterable(mine.values("ports"))),
             local=mine.values("local"),
             members=swarm.values("member"),

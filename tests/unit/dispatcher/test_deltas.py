@@ -16,7 +16,7 @@ from swarm_agent.agent.session.session import SessionAgent
 from swarm_agent.ca.join_server import ManagerAddress
 from swarm_agent.dispatcher.dispatcher import Dispatcher
 from swarm_agent.dispatcher.network_feed import NetworkFeeds
-from swarm_agent.network.model.contract import NetworkView
+from swarm_agent.network.model.contract import Endpoint, NetworkView
 from swarm_agent.network.model.view_parts import ViewPart
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import SwarmError
@@ -295,7 +295,8 @@ def corrupted(message: Networks) -> Networks:
     (raw,) = message.parts
     part = msgspec.msgpack.decode(raw, type=ViewPart)
     key, data = next(iter(part.upserts.items()))
-    damaged = replace(part, upserts={key: data[:-1] + bytes([data[-1] ^ 1])})  # not ready, then
+    endpoint = replace(msgspec.msgpack.decode(data, type=Endpoint), ready=False)
+    damaged = replace(part, upserts={key: msgspec.msgpack.encode(endpoint)})
     return replace(message, parts=(msgspec.Raw(msgspec.msgpack.encode(damaged)),))
 
 

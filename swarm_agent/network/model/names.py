@@ -1,0 +1,69 @@
+"""Decides which names of one network lead to which addresses. Pure.
+
+1. A service's name and aliases lead to its virtual IP; without one, to its ready tasks.
+2. With the prefix ``tasks.``, they lead to its ready tasks.
+3. A task's name leads to its address. So do its host names, unless a service has the same name.
+4. A stack's names also have a qualified key with that stack's addresses alone, which its tasks look up first.
+   The key exists even without addresses, so that an outage never sends clients to another stack.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from swarm_agent.network.model.contract import HOSTNAME_MARK, Endpoint, StackService, VirtualIP
+from swarm_agent.network.model.stack_keys import qualify_name
+
+
+def collect_names(
+    endpoints: Iterable[Endpoint], vips: Iterable[VirtualIP], services: Iterable[StackService]
+) -> dict[str, set[str]]:
+    """Return the addresses by name, in lower case."""
+    found: dict[str, set[str]] = {}
+    hostnames: dict[str, set[str]] = {}
+    balanced = set()
+    for service in services:
+        for name in map(str.lower, (service.service_name, *service.aliases)):
+            found[qualify_name(name, service.stack)] = set()
+            found[qualify_name(f"tasks.{name}", service.stack)] = set()
+    for vip in vips:
+        balanced.add(vip.service_id)
+        for name in (vip.service_name, *vip.aliases):
+            _add(found, name, vip.stack, [vip.address])
+            _add(found, f"tasks.{name}", vip.stack, [])
+    for endpoint in endpoints:
+        _add(found, endpoint.task_name, "", [endpoint.address])
+        if not endpoint.service_name:
+            shared: tuple[str, ...] = endpoint.aliases
+        else:
+            marked = [alias for alias in endpoint.aliases if alias.startswith(HOSTNAME_MARK)]
+            own = (endpoint.service_name, *(alias for alias in endpoint.aliases if alias not in marked))
+            shared = tuple(f"tasks.{name}" for name in own)
+            for alias in marked if endpoint.ready else ():
+                _add(hostnames, alias.removeprefix(HOSTNAME_MARK), endpoint.stack, [endpoint.address])
+            if endpoint.service_id not in balanced:
+                shared += own
+        for name in shared:
+            _add(found, name, endpoint.stack, [endpoint.address] if endpoint.ready else [])
+    return hostnames | found
+
+
+def list_keys(entry: Endpoint | VirtualIP | StackService) -> Iterator[str]:
+    """Yield every key whose addresses may depend on the entry."""
+    if isinstance(entry, Endpoint):
+        yield entry.task_name.lower()
+    for name in (entry.service_name, *entry.aliases):
+        yield from _spell(name, entry.stack)
+        yield from _spell(f"tasks.{name}", entry.stack)
+        if name.startswith(HOSTNAME_MARK):
+            yield from _spell(name.removeprefix(HOSTNAME_MARK), entry.stack)
+
+
+def _add(names: dict[str, set[str]], name: str, stack: str, addresses: list[str]) -> None:
+    for key in _spell(name, stack):
+        names.setdefault(key, set()).update(addresses)
+
+
+def _spell(name: str, stack: str) -> tuple[str, ...]:
+    name = name.lower()
+    return (name, qualify_name(name, stack)) if stack else (name,)

@@ -1,0 +1,6 @@
+"""The keys of a stack's own DNS names. Standard library only, because netd uses it too."""
+
+
+def qualify_name(name: str, stack: str) -> str:
+    """Return the key of a name's addresses within one stack. No query matches it: those are in lower case."""
+    return f"{name} IN {stack}"

@@ -151,6 +151,19 @@ def test_diverged_state_is_found_unasked():
     play(story)
 
 
+def test_stopped_manager_is_silent_and_not_diverged():
+    async def story(cluster):
+        await cluster.start(3, 0)
+        await cluster.api("GET", "/swarm-agent/doctor")
+        await cluster.set_node("m1", Labels={"zone": "a"})
+        follower = next(cluster[name] for name in ("m2", "m3") if name != cluster.leader().name)
+        await follower.stop()
+        found = (await cluster.api("GET", "/swarm-agent/doctor"))["Findings"]
+        assert [one["Code"] for one in found if one["Node"] == follower.name] == ["NODE_SILENT"]
+
+    play(story)
+
+
 def test_ordinary_work_causes_no_finding_and_idle_swarm_no_work(monkeypatch):
     async def work(cluster):
         await cluster.create("web", 2, "slow:1", EndpointSpec=PORT)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections import Counter, defaultdict
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 
 from swarm_agent.control import allocator, subnets
 from swarm_agent.control.admission import ingress_holders
@@ -73,7 +73,9 @@ def find_in_nodes(
     """``silent``: the nodes that did not respond to an examination."""
     nodes = sorted(view.nodes.all(), key=lambda n: (n.description.hostname, n.id))
     away = {node.data_addr for node in nodes if not is_addressable(node)}
-    wall = _estimate_wall_time(examined, now)
+    # A silent node's clock is extrapolated from its last report, and may have been set since.
+    clocks = {node_id: found.clock for node_id, found in examined.items() if node_id not in silent}
+    wall = _estimate_wall_time(clocks.values(), now)
     for node in nodes:
         yield from _node(view, node, now)
         if node.status.state == NodeState.DOWN:
@@ -81,8 +83,10 @@ def find_in_nodes(
         if node.id in silent:
             what = "the node did not respond to the diagnostic check"
             yield finding("NODE_SILENT", name(node), "agent", what)
+        if node.id in clocks:
+            yield from _clock(name(node), clocks[node.id] - wall)
         if node.id in examined:
-            found = _examined(name(node), examined[node.id], wall, away)
+            found = _examined(name(node), examined[node.id], away)
             yield from (one for one in found if not _is_explained(one, node))
         yield None
     yield from _releases(nodes)
@@ -143,9 +147,9 @@ def find_filling_disks(
             yield finding("DISK_FILLING", name(node), "engine's disk", what, degree=1 + (used >= 95))
 
 
-def _estimate_wall_time(examined: Mapping[str, Examination], now: int) -> int:
+def _estimate_wall_time(clocks: Iterable[int], now: int) -> int:
     """After a clock was set back, the swarm's time is ahead of every host's, the leader's too."""
-    return min(now, max((one.clock for one in examined.values()), default=now))
+    return min(now, max(clocks, default=now))
 
 
 def name(node: Node) -> str:
@@ -203,12 +207,14 @@ def _certificate(view: View, node: Node, now: int) -> Iterator[Finding]:
         yield finding("CERTIFICATE_LATE", name(node), "certificate", what, degree=degree, again=again)
 
 
-def _examined(host: str, found: Examination, now: int, away: set[str]) -> Iterator[Finding]:
-    """``away``: data addresses of nodes that are down."""
-    off = found.clock - now
+def _clock(host: str, off: int) -> Iterator[Finding]:
     if abs(off) > CLOCK_OFF:
         what = f"the clock is {abs(off) // defaults.SECOND} s {'ahead' if off > 0 else 'behind'}"
         yield finding("CLOCK_OFF", host, "clock", what, degree=2 if abs(off) > CLOCK_REFUSED else 1)
+
+
+def _examined(host: str, found: Examination, away: set[str]) -> Iterator[Finding]:
+    """``away``: data addresses of nodes that are down."""
     for trouble in found.troubles:
         if trouble.task_id or (trouble.code == "TUNNEL_CLOSED" and trouble.entry.rpartition(" ")[2] in away):
             continue

@@ -56,8 +56,8 @@ class NodeReports:
             table.pop(node_id, None)
 
     def compare_states(self, digests: Mapping[str, str]) -> None:
-        """``digests``: by node id, all of the same log entry."""
-        self._states.update(digests)
+        """``digests``: by node id, all of the same log entry. They replace all earlier ones."""
+        self._states = dict(digests)
         self.changed = True
 
     def expire(self, now: float) -> None:

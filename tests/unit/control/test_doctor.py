@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import msgspec
 import pytest
 
-from swarm_agent.control.diagnostics.doctor import findings
+from swarm_agent.control.diagnostics.doctor import find_in_nodes, findings
 from swarm_agent.control.diagnostics.findings import CODES, Finding, finding
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.objects.enums import NodeState, TaskState
@@ -319,3 +319,12 @@ def test_every_advice_can_be_given(code: str) -> None:
     advice = finding(code, "h1", "entry", "what", **more).do
     assert advice
     assert not re.search(r"[{}]", advice)
+
+
+def test_last_clock_of_a_silent_node_is_not_compared():
+    """All clocks were ten minutes fast and have been set back, so the swarm's time is still ahead."""
+    store, earlier = Store(), NOW - 600 * SECOND
+    groups = tuple(Group(row.id, (Put(row, 0),)) for row in NODES)
+    store.apply(1, 1, encode_entry(StoreEntry(1, groups)))
+    examined = {**EXAMINED, "n1": examination(1, clock=earlier), "n2": examination(2, clock=earlier)}
+    assert [one.code for one in find_in_nodes(store, examined, {"n3"}, NOW) if one] == ["NODE_SILENT"]

@@ -19,7 +19,7 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.stored.scaling_records import ScalingDecision, ScalingStatus
 from swarm_agent.policy.lookup import find_policy
-from swarm_agent.process import ticks
+from swarm_agent.process import supervision, ticks
 from swarm_agent.store import ApplyResult, Change, Group, Put, Store
 
 log = logging.getLogger(__name__)
@@ -48,7 +48,7 @@ class Autoscaler:
     async def run(self) -> None:
         for service in self._store.services.all():
             self._follow(service.id, service)
-        unwatch = self._store.watch(self._on_commit, Service)
+        unwatch = self._store.watch(supervision.guard(self._on_commit), Service)
         try:
             while True:
                 await self._needed.wait()
@@ -80,10 +80,11 @@ class Autoscaler:
     async def _scale_all(self) -> None:
         samples = self._get_samples()
         for service_id in list(self._controllers):
-            try:
-                await self._scale(service_id, samples)
-            except SwarmError as error:  # the next round decides again
-                log.warning("cannot scale service %s: %s", service_id, error)
+            with supervision.contain():
+                try:
+                    await self._scale(service_id, samples)
+                except SwarmError as error:  # the next round decides again
+                    log.warning("cannot scale service %s: %s", service_id, error)
             await asyncio.sleep(0)
 
     async def _scale(self, service_id: str, samples: Mapping[str, NodeSample]) -> None:

@@ -10,6 +10,7 @@ from swarm_agent.deployments.verdict import judge
 from swarm_agent.objects.commands import FinishDeployment
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.records import Stack
+from swarm_agent.process import supervision
 from swarm_agent.rpc.messages import CommandReply, Order
 from swarm_agent.store import Store
 
@@ -40,7 +41,11 @@ class DeploymentWatcher:
                     await changed.wait()
                     continue
                 await asyncio.sleep(INTERVAL_S)
-                if not all([await self._check(name) for name in names]):
+                checked = 0
+                for name in names:
+                    with supervision.contain():
+                        checked += await self._check(name)
+                if checked < len(names):
                     await asyncio.sleep(RETRY_S)
         finally:
             unwatch()
@@ -54,9 +59,6 @@ class DeploymentWatcher:
             reply = await self._execute(Order(FinishDeployment(name), "the leader"))
         except SwarmError as err:
             log.warning("cannot finish the deployment of stack %s: %s", name, err)
-            return False
-        except Exception:  # a bug here must not end the leadership
-            log.exception("cannot finish the deployment of stack %s", name)
             return False
         if reply.status >= 400:
             log.warning("cannot finish the deployment of stack %s: %s", name, reply.body.decode())

@@ -49,6 +49,7 @@ class ImageKeeper:
         self._began = self._clock()
         self._leased_found = False
         self._logged = ""
+        self._is_active = False
 
     def on_commit(self, index: int, changes: Sequence[Change]) -> None:  # noqa: ARG002 - a watcher
         for change in changes:
@@ -58,16 +59,15 @@ class ImageKeeper:
         self._wake.set()
 
     async def run(self) -> None:
-        await self._wake.wait()
+        if not self._is_active:
+            await self._wake.wait()
+        self._is_active = True  # a restart does not wait
         while True:
             self._wake.clear()
             try:
                 error = await self._reconcile()
-            except (SwarmError, TimeoutError) as err:
+            except (SwarmError, OSError) as err:
                 error = str(err)
-            except Exception as err:  # a bug must not end the repairs
-                log.exception("cannot maintain the stored images")
-                error = repr(err)
             if error and error != self._logged:
                 log.warning("cannot maintain the stored images: %s", error)
             self._logged = error

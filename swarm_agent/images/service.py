@@ -21,6 +21,7 @@ from swarm_agent.images.manifests import OciDescriptor, OciManifest
 from swarm_agent.images.sources import ImageSources, RemoteSource
 from swarm_agent.objects.errors import NotFound, PermissionDenied, SwarmError
 from swarm_agent.objects.stored.image_records import ImagePlatform, StoredImage
+from swarm_agent.process.supervision import Supervisor
 from swarm_agent.rpc.grpc import Method
 from swarm_agent.rpc.messages import BlobPiece, BlobRange, CopyBlobs, ImageQuery
 
@@ -60,10 +61,11 @@ class ImageService:
         self._active = False
         self._tasks: dict[str, asyncio.Task[None]] = {}  # the keeper, and early copies by digest
 
-    def start(self) -> None:
+    def start(self, supervisor: Supervisor) -> None:
         if self.disk.folder.exists():
             self._activate()
-        self._tasks["keeper"] = asyncio.create_task(self._keeper.run(), name="image keeper")
+        keeping = supervisor.run("stored images", self._keeper.run)
+        self._tasks["keeper"] = asyncio.create_task(keeping, name="image keeper")
 
     def _activate(self) -> None:
         if not self._active:

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import logging
 import math
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -18,7 +17,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarm_agent.control.diagnostics import doctor, mutes, ranking, resource_pressure
-from swarm_agent.control.diagnostics.findings import CODES, Finding
+from swarm_agent.control.diagnostics.findings import CODES, Finding, finding
 from swarm_agent.control.diagnostics.node_reports import NodeReports
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import lost_node, same_for_tasks
@@ -26,7 +25,7 @@ from swarm_agent.dispatcher.dispatcher import Dispatcher
 from swarm_agent.manager.examiner import Examiner
 from swarm_agent.objects import features
 from swarm_agent.objects.examination import Examination
-from swarm_agent.objects.findings import FindingSet
+from swarm_agent.objects.findings import SEVERITIES, FindingSet
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.samples import NodeSample
 from swarm_agent.objects.spec.defaults import SECOND
@@ -34,11 +33,11 @@ from swarm_agent.objects.stored.records import Cluster, Node, Service, Task, Vol
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import list_mounts
 from swarm_agent.process import ticks
+from swarm_agent.process.supervision import Supervisor
 from swarm_agent.rpc.messages import COMPARE_ONLY, UsageQuery
 from swarm_agent.store import Change, Store
 
-log = logging.getLogger(__name__)
-
+DOCTOR = "findings"  # the name of this feature
 TICK_S = 5.0
 RECHECK_S = 10.0  # for usage samples, and for services that depend on the time
 NODES_S = 30.0  # for certificates; also between two comparisons of the nodes' state with the leader's
@@ -77,15 +76,23 @@ async def evaluate_state(
 
 
 class Doctor:
-    """Of one term of leadership. ``current`` is at most ``TICK_S`` old."""
+    """Of one term of leadership. ``supervisor``: of the leader's features; ``own``: the id of its node."""
 
     def __init__(
-        self, store: Store, usage: Callable[[], ClusterUsage], dispatcher: Dispatcher, now: Callable[[], int]
+        self,
+        store: Store,
+        usage: Callable[[], ClusterUsage],
+        dispatcher: Dispatcher,
+        now: Callable[[], int],
+        supervisor: Supervisor,
+        *,
+        own: str,
     ) -> None:
         self._store = store
         self._usage = usage
         self._dispatcher = dispatcher
         self._now = now
+        self._supervisor, self._own = supervisor, own
         self._clock = asyncio.get_running_loop().time
         self._began = self._compared_at = self._clock()
         self._lock = asyncio.Lock()
@@ -99,7 +106,8 @@ class Doctor:
         self._timed: set[str] = set()  # services to evaluate every ``RECHECK_S``
         self._rechecked_at = self._nodes_at = -math.inf
         self._unreported: tuple[str, ...] = ()
-        self.current = FindingSet()
+        self._evaluated = FindingSet()
+        self._failing_since: dict[str, int] = {}  # by feature
         self.examined_at = 0.0  # of the last ``diagnose``, seconds since the epoch; 0: never
         self._unwatch = store.watch(self._on_commit)
         dispatcher.on_check = lambda node_id, report: self._reports.record(node_id, report, self._clock())
@@ -111,11 +119,27 @@ class Doctor:
     async def run(self) -> None:
         while True:
             await asyncio.sleep(ticks.compute_delay(TICK_S))
-            try:
-                self._compare_nodes()
-                await self._update()
-            except Exception:  # a bug in a diagnosis must not end the leadership
-                log.exception("cannot update the findings")
+            self._compare_nodes()
+            await self._update()
+
+    @property
+    def current(self) -> FindingSet:
+        """The findings, at most ``TICK_S`` old. Failed features are added here, as the doctor may be one."""
+        failures, known = self._supervisor.list_failures(), self._failing_since
+        self._failing_since = {one.feature: known.get(one.feature) or self._now() for one in failures}
+        if not failures:
+            return self._evaluated
+        node = self._store.nodes.get(self._own)
+        host = doctor.name(node) if node is not None else self._own
+        found = [
+            *self._evaluated.findings,
+            *(
+                finding("FEATURE_FAILED", host, one.feature, one.text, since=self._failing_since[one.feature])
+                for one in failures
+            ),
+        ]
+        found.sort(key=lambda one: SEVERITIES.index(one.severity))
+        return replace(self._evaluated, findings=tuple(found))
 
     def close(self) -> None:
         self._unwatch()
@@ -123,7 +147,8 @@ class Doctor:
     async def refresh(self) -> FindingSet:
         """Bring ``current`` up to date for a reader, and return it."""
         self._rechecked_at = -math.inf
-        await self._update()
+        with self._supervisor.contain(DOCTOR):
+            await self._update()
         return self.current
 
     async def diagnose(self, examiner: Examiner, request_id: str, port: PortKey | None) -> Diagnosis:
@@ -151,6 +176,10 @@ class Doctor:
         return min(node.feature_level, self._store.level) >= features.LEVEL_7
 
     def _on_commit(self, index: int, changes: Sequence[Change]) -> None:  # noqa: ARG002 - the watcher's signature
+        with self._supervisor.contain(DOCTOR):  # an error would stop Raft
+            self._mark_changes(changes)
+
+    def _mark_changes(self, changes: Sequence[Change]) -> None:
         for change in changes:
             self._store_changed = self._uncompared = True
             row = change.row
@@ -186,16 +215,19 @@ class Doctor:
     async def _update(self) -> None:
         async with self._lock:
             await _collect(self._evaluate())
-            self._set("sources", [one for source in self._sources for one in source()])
-            findings = self.current.findings
+            for number, source in enumerate(self._sources):
+                with self._supervisor.contain(DOCTOR):  # one source must not hide the others
+                    self._set(f"source {number}", list(source()))
+            findings = self._evaluated.findings
             if self._parts_changed:
-                self._parts_changed = False
                 since, now = {one.key: one.since for one in findings}, self._now()
                 findings = tuple(
                     replace(one, since=since.get(one.key) or one.since or now)
                     for one in ranking.rank(itertools.chain.from_iterable(self._parts.values()))
                 )
-            self.current = FindingSet(findings, self._clock() - self._began >= COMPLETE_S, self._unreported)
+                self._parts_changed = False
+            complete = self._clock() - self._began >= COMPLETE_S
+            self._evaluated = FindingSet(findings, complete, self._unreported)
 
     def _set(self, part: str, found: list[Finding]) -> None:
         if found != self._parts.get(part, []):
@@ -260,14 +292,12 @@ class Doctor:
 
     def _evaluate_service(self, service_id: str, samples: Mapping[str, NodeSample]) -> None:
         store, now = self._store, self._now()
-        self._timed.discard(service_id)
-        service, found = store.services.get(service_id), []
-        if service is not None:
-            try:
+        self._timed.add(service_id)  # after an error, it is evaluated again
+        with self._supervisor.contain(DOCTOR):  # one service must not hide the findings of all others
+            service, found = store.services.get(service_id), []
+            if service is not None:
                 found = list(doctor.find_in_service(store, service, now))
                 found += resource_pressure.check_service(store, service, samples, now)
-                if found or doctor.depends_on_time(store, service):
-                    self._timed.add(service_id)
-            except Exception:  # one service must not hide the findings of all others
-                log.exception("cannot diagnose service %s", service.spec.name)
-        self._set(service_id, found)
+            self._set(service_id, found)
+            if service is None or not (found or doctor.depends_on_time(store, service)):
+                self._timed.discard(service_id)

@@ -14,6 +14,7 @@ from swarm_agent.raft import RaftNode
 log = logging.getLogger(__name__)
 
 RETRY_S = 0.05
+FAILED_START_RETRY_S = 1.0
 
 
 class LeaderRole:
@@ -71,7 +72,12 @@ class LeaderRole:
             return
         if raft.status().role == "leader":
             log.info("this manager is now the leader", extra={"node": self._node_id})
-            self.leadership = self._begin(raft)
+            try:
+                self.leadership = self._begin(raft)
+            except Exception:  # otherwise, Raft would keep a leader that does nothing
+                log.exception("cannot begin to lead: transferring the leadership to another manager")
+                await self._transfer(raft, FAILED_START_RETRY_S)
+                return
             self.leadership.task.add_done_callback(lambda task: self._handle_end(raft, task))
             self._notify()
 
@@ -89,7 +95,10 @@ class LeaderRole:
             self.leadership = None
             self._notify()
         await failed.stop()
+        await self._transfer(raft, RETRY_S)
+
+    async def _transfer(self, raft: RaftNode, pause_s: float) -> None:
         with contextlib.suppress(SwarmError):
             await raft.transfer()
-        await asyncio.sleep(RETRY_S)  # do not spin when leadership fails immediately
+        await asyncio.sleep(pause_s)  # do not spin when leadership fails immediately
         self.recheck()  # a manager that is still the leader, such as the only one, starts over

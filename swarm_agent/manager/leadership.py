@@ -1,9 +1,14 @@
-"""What a manager runs while it leads: the control loop, the dispatcher, the managers of roles, feature level and root certificate, and the doctor."""
+"""What a manager runs while it leads.
+
+The control loop, the dispatcher, and the managers of roles, feature level and root certificate are essential:
+if one fails, another manager should lead. All other features are optional, and are restarted after an error.
+"""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+import contextlib
+from collections.abc import Awaitable, Callable, Iterable
 
 from swarm_agent.autoscale.autoscaler import Autoscaler
 from swarm_agent.certificates.keeper import CertificateKeeper
@@ -12,7 +17,7 @@ from swarm_agent.control.loop import ControlLoop
 from swarm_agent.deployments.watcher import DeploymentWatcher
 from swarm_agent.dispatcher.dispatcher import Dispatcher
 from swarm_agent.images import findings as image_findings
-from swarm_agent.manager.doctor import Doctor
+from swarm_agent.manager.doctor import DOCTOR, Doctor
 from swarm_agent.manager.feature_level import FeatureLevelManager
 from swarm_agent.manager.reachability import ReachabilityMonitor
 from swarm_agent.manager.role_manager import RoleManager
@@ -22,6 +27,8 @@ from swarm_agent.notifications import outbox
 from swarm_agent.notifications.journals import ReplicatedJournal
 from swarm_agent.notifications.notifier import Notifier, NotifierContext
 from swarm_agent.objects.errors import NotLeading
+from swarm_agent.objects.findings import Finding
+from swarm_agent.process.supervision import LoopFunction, Supervisor
 from swarm_agent.raft import RaftNode
 from swarm_agent.rpc.messages import CommandReply, Order, UsageQuery
 from swarm_agent.store import ApplyResult, Group, Store
@@ -29,7 +36,7 @@ from swarm_agent.upstream.copier import UpstreamCopier
 
 
 class Leadership:
-    """Leadership in the Raft term in which it is created. ``task`` fails when one of its parts does."""
+    """Leadership in the Raft term in which it is created. ``task`` fails when an essential part does."""
 
     def __init__(
         self,
@@ -42,55 +49,70 @@ class Leadership:
         bits: Callable[[int], int],
         raft_port: int,
         notifier_context: NotifierContext,
-        certificates: CertificateKeeper,
+        create_keeper: Callable[[], CertificateKeeper],
         execute: Callable[[Order], Awaitable[CommandReply]],
-        upstream: UpstreamCopier,
+        create_copier: Callable[[], UpstreamCopier],
     ) -> None:
         """``own``: the id of the node this manager runs on; ``bits``: the source of randomness for join tokens."""
         self._raft, self._term = raft, raft.status().term
-        self.control = ControlLoop(store, propose, new_id, now)
-        self.dispatcher = Dispatcher(store, propose, new_id, self._confirm, own)
-        self.doctor = Doctor(store, lambda: self.control.controllers.usage, self.dispatcher, now)
-        self.roles = RoleManager(store, raft, propose)
-        self.root = RootRotation(store, propose, bits)
-        self.levels = FeatureLevelManager(store, raft, propose, self.dispatcher.levels)
-        self.dispatcher.on_level = self.levels.wake
-        self._reachability = ReachabilityMonitor(
-            store, raft.status, self.dispatcher.sessions, self.dispatcher.change_node, raft_port
-        )
-        self._state_backups = StateBackupScheduler(
-            store, propose, self.dispatcher.volumes, new_id, now, own=own
-        )
+        self._supervisor = Supervisor()
+        with contextlib.ExitStack() as parts:  # they watch the store until they are closed
+            self.control = parts.enter_context(contextlib.closing(ControlLoop(store, propose, new_id, now)))
+            self.dispatcher = Dispatcher(store, propose, new_id, self._confirm, own)
+            parts.callback(self.dispatcher.close)
+            self.doctor = Doctor(
+                store, lambda: self.control.controllers.usage, self.dispatcher, now, self._supervisor, own=own
+            )
+            parts.callback(self.doctor.close)
+            self.roles = parts.enter_context(contextlib.closing(RoleManager(store, raft, propose)))
+            self.root = parts.enter_context(contextlib.closing(RootRotation(store, propose, bits)))
+            self.levels = FeatureLevelManager(store, raft, propose, self.dispatcher.levels)
+            parts.callback(self.levels.close)
+            self._parts = parts.pop_all()
+        dispatcher = self.dispatcher
+        dispatcher.on_level = self.levels.wake
+        self._create_keeper, self._create_copier = create_keeper, create_copier
+        self._certificates: CertificateKeeper | None = None
+        self.upstream: UpstreamCopier | None = None
         journal = ReplicatedJournal(store, propose)
-        self._notifier = Notifier(notifier_context, journal, lambda: self.doctor.current)
         self.doctor.add_source(lambda: outbox.find_failures(journal.read()))
-        self._certificates = certificates
-        self.doctor.add_source(certificates.find_problems)
-        self._deployments = DeploymentWatcher(store, execute, now)
+        self.doctor.add_source(lambda: _find_problems(self._certificates))
         self.doctor.add_source(lambda: deployments.find_failures(store, now()))
         self.doctor.add_source(lambda: image_findings.find_problems(store))
-        self._autoscaler = Autoscaler(
-            store, propose, lambda: self.dispatcher.query_usage(UsageQuery()).nodes, now
-        )
-        self.upstream = upstream
-        self.doctor.add_source(upstream.find_problems)
-        self.task = asyncio.create_task(self._run(), name="leadership")
+        self.doctor.add_source(lambda: _find_problems(self.upstream))
+        # Each start constructs the feature, so that the supervisor covers its constructor, too.
+        optional: dict[str, LoopFunction] = {
+            DOCTOR: self.doctor.run,
+            "manager reachability": lambda: ReachabilityMonitor(
+                store, raft.status, dispatcher.sessions, dispatcher.change_node, raft_port
+            ).run(),
+            "state backups": lambda: StateBackupScheduler(
+                store, propose, dispatcher.volumes, new_id, now, own=own
+            ).run(),
+            "notifications": lambda: Notifier(notifier_context, journal, lambda: self.doctor.current).run(),
+            "route certificates": self._keep_certificates,
+            "autoscaling": lambda: Autoscaler(
+                store, propose, lambda: dispatcher.query_usage(UsageQuery()).nodes, now
+            ).run(),
+            "stack rollback": lambda: DeploymentWatcher(store, execute, now).run(),
+            "image copies": self._copy_images,
+        }
+        self.task = asyncio.create_task(self._run(optional), name="leadership")
 
-    async def _run(self) -> None:
+    async def _run(self, optional: dict[str, LoopFunction]) -> None:
         async with asyncio.TaskGroup() as group:
-            group.create_task(self.control.run())
-            group.create_task(self.dispatcher.run())
-            group.create_task(self.doctor.run())
-            group.create_task(self.roles.run())
-            group.create_task(self.root.run())
-            group.create_task(self.levels.run())
-            group.create_task(self._reachability.run())
-            group.create_task(self._state_backups.run())
-            group.create_task(self._notifier.run())
-            group.create_task(self._certificates.run())
-            group.create_task(self._autoscaler.run())
-            group.create_task(self._deployments.run())
-            group.create_task(self.upstream.run())
+            for essential in (self.control, self.dispatcher, self.roles, self.root, self.levels):
+                group.create_task(essential.run())
+            for feature, loop in optional.items():
+                group.create_task(self._supervisor.run(feature, loop))
+
+    async def _keep_certificates(self) -> None:
+        self._certificates = self._create_keeper()
+        await self._certificates.run()
+
+    async def _copy_images(self) -> None:
+        self.upstream = self._create_copier()
+        await self.upstream.run()
 
     async def _confirm(self) -> None:
         """Return once it is certain that this manager still led in this term after the call; raise NotLeading otherwise.
@@ -105,9 +127,8 @@ class Leadership:
     async def stop(self) -> None:
         self.task.cancel()
         await asyncio.gather(self.task, return_exceptions=True)
-        self.control.close()  # run() closes each part, too, but not if its task is cancelled before it begins
-        self.roles.close()
-        self.root.close()
-        self.levels.close()
-        self.doctor.close()
-        self.dispatcher.close()
+        self._parts.close()  # run() closes each part, too, but not if its task is cancelled before it begins
+
+
+def _find_problems(feature: CertificateKeeper | UpstreamCopier | None) -> Iterable[Finding]:
+    return feature.find_problems() if feature is not None else ()

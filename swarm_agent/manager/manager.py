@@ -55,6 +55,7 @@ from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import AnyRecord, Cluster, Node
 from swarm_agent.process import slowness
+from swarm_agent.process.supervision import Supervisor
 from swarm_agent.raft import (
     Disk,
     LoopHost,
@@ -154,7 +155,7 @@ class Manager:
         self.notifier_context = NotifierContext(
             self.store, settings.node_id, self.now, environment.transmit or transmit
         )
-        self._loss_reporter: asyncio.Task[None] | None = None
+        self.supervisor = Supervisor()
         self._listeners: list[Callable[[], None]] = []
         self._waiting: set[asyncio.Event] = set()
         self._serving = False
@@ -236,8 +237,8 @@ class Manager:
         ]
         self._retain()
         self._role.start(raft)
-        self.images.start()
-        self._loss_reporter = asyncio.create_task(self._report_leader_loss(), name="report leader loss")
+        self.images.start(self.supervisor)
+        self.supervisor.start("notifications without a leader", self._report_leader_loss)
         if bootstrap is not None:
             await self.wait_until(lambda: self.is_leader, 20.0, "to become leader of the new cluster")
             if self.store.cluster is None:
@@ -320,9 +321,7 @@ class Manager:
         """Transfer leadership if there is another manager, then close. The host's containers and networks are left alone."""
         await self._role.stop()
         await self.images.stop()
-        if self._loss_reporter is not None:
-            self._loss_reporter.cancel()
-            await asyncio.gather(self._loss_reporter, return_exceptions=True)
+        await self.supervisor.stop()
         for unwatch in self._unwatch:
             unwatch()
         self.logs.close()
@@ -391,9 +390,9 @@ class Manager:
             self.environment.certificates.bits,
             self.settings.raft_port,
             self.notifier_context,
-            CertificateKeeper(self.store, self.propose, keys, run),
+            lambda: CertificateKeeper(self.store, self.propose, keys, run),
             self._execute,
-            UpstreamCopier(self.store, self.images, self._execute, self.settings.engine_socket),
+            lambda: UpstreamCopier(self.store, self.images, self._execute, self.settings.engine_socket),
         )
 
     async def wait_until(self, condition: Callable[[], bool], seconds: float, what: str) -> None:

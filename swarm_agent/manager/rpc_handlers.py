@@ -179,7 +179,7 @@ class RpcHandlers:
 
     async def _await_copy(self, caller: Subject, query: ImageQuery) -> CopyStatus:
         upstream = self._manager.must_lead().upstream
-        if not catalog.may_read(self._manager.store, caller.node_id, query.reference):
+        if upstream is None or not catalog.may_read(self._manager.store, caller.node_id, query.reference):
             return CopyStatus()
         return await upstream.wait(query.reference)
 

@@ -6,15 +6,15 @@ import asyncio
 import contextlib
 import logging
 import random
-from collections.abc import Awaitable, Callable, Coroutine
-from typing import TYPE_CHECKING, Any
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING
 
 import msgspec
 
 from swarm_agent.agent.attached.attachment_client import AttachmentClient
 from swarm_agent.agent.attached.attachment_watcher import AttachmentWatcher
 from swarm_agent.agent.attached.attachments import Attachments
-from swarm_agent.agent.checks.self_check import SelfCheck
+from swarm_agent.agent.checks.self_check import SELF_CHECK, SelfCheck
 from swarm_agent.agent.conditions import LocalConditions
 from swarm_agent.agent.engine.engine_client import Engine
 from swarm_agent.agent.engine.engine_health import EngineHealth
@@ -56,6 +56,7 @@ from swarm_agent.objects.stored import conditions
 from swarm_agent.objects.stored.records import HostNet, Node, NodeDescription, TaskStatus
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.process import slowness, ticks
+from swarm_agent.process.supervision import FeatureFailure, LoopFunction, Supervisor
 from swarm_agent.reverse_proxy.controller import ReverseProxy
 from swarm_agent.rpc.messages import (
     COMPARE_ONLY,
@@ -121,8 +122,9 @@ class LocalMember:
         self.conditions = LocalConditions(self._tell)
         self._address = AddressTracker(node_files, config, environment, self.conditions, self._readdressed)
         self._told = NodeDescription()  # the description last sent to a manager
-        self._tasks: dict[asyncio.Task[None], None] = {}  # ordered, so that they are cancelled in order
         refusal = RefusalFile(node_files.state_dir, environment.write_state)
+        self._supervisor = Supervisor()
+        self._spawn = self._supervisor.spawn
         self.session = SessionAgent(
             self, lambda: self.identity, self._known_managers, self._hello, rng, environment.rpc, refusal
         )
@@ -136,7 +138,7 @@ class LocalMember:
         self._logs = LogSender(engine, self._readers)
         self.views = NetworkApplier(network, environment.echoes)
         self.proxy = ReverseProxy(environment.proxy_directory, self.views.ready, self.conditions.set)
-        self.views.on_change = self.proxy.take
+        self.views.on_change = self._supervisor.contain("reverse proxy")(self.proxy.take)
         self._handover = HandoverReporter(network, self.views, self._tell)
         attachment_client = AttachmentClient(
             node_files.membership.node_id, self.leader.attach, lambda: self.views.done
@@ -199,6 +201,8 @@ class LocalMember:
             self.managing.certificate.troubles,
             lambda: self.manager.state_digests if self.manager is not None else None,
             self.session.report_check,
+            self._supervisor,
+            self._list_failures,
         )
         self.session.build_check_report = self.checks.build_report
 
@@ -238,27 +242,31 @@ class LocalMember:
             else:
                 await self.managing.finish_demotion()
             await self._network.start()
-            await self.worker.start()
+            await self.worker.start(self._supervisor)
         except BaseException:
             await self.stop()
             raise
-        self._spawn(self.session.run(), "session")
-        self._spawn(self._address.run(), "address")
-        self._spawn(self.views.run(), "network")
-        self._spawn(self.views.keep(), "network check")
-        self._spawn(self.views.peer_monitor.run(self._environment.unanswered), "peer monitor")
-        self._spawn(self._keep_described(), "describe")
-        self._spawn(self._watch_trouble(), "trouble")
-        self._spawn(self._watch_volumes(), "volume events")
-        self._spawn(self._watch_ports(), "ports of the host")
-        self._spawn(self._handover.run(), "port handover")
-        self._spawn(self.managing.certificate.keep(), "certificate")
-        self._spawn(self.attachments.run(), "attachments")
-        self._spawn(self.usage.run(), "resource usage")
-        self._spawn(self.proxy.run(), "reverse proxy")
-        self._spawn(self.checks.run(), "self check")
-        self._spawn(self._node_images.run(), "image clean-up")
-        self._spawn(self.attachments.listen(), "events of attached containers")
+        loops: dict[str, LoopFunction] = {
+            "session": self.session.run,
+            "address tracking": self._address.run,
+            "network": self.views.run,
+            "network check": self.views.keep,
+            "peer monitor": lambda: self.views.peer_monitor.run(self._environment.unanswered),
+            "node description": self._keep_described,
+            "state directory check": self._watch_trouble,
+            "volume events": self._watch_volumes,
+            "host ports": self._watch_ports,
+            "port handover": self._handover.run,
+            "node certificate": self.managing.certificate.keep,
+            "attachments": self.attachments.run,
+            "resource usage": self.usage.run,
+            "reverse proxy": self.proxy.run,
+            SELF_CHECK: self.checks.run,
+            "image clean-up": self._node_images.run,
+            "attachment events": self.attachments.listen,
+        }
+        for feature, loop in loops.items():
+            self._supervisor.start(feature, loop)
         return became
 
     async def pause(self) -> None:
@@ -278,9 +286,7 @@ class LocalMember:
 
     async def stop(self) -> None:
         """Stop all parts. Containers and networks keep running."""
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await self._supervisor.stop()
         self._address.close()
         await self._volume_steps.close()
         await self.worker.stop()
@@ -296,15 +302,9 @@ class LocalMember:
             return False
         return True
 
-    def _spawn(self, work: Coroutine[Any, Any, None], name: str) -> None:
-        task = asyncio.create_task(work, name=name)
-        self._tasks[task] = None
-        task.add_done_callback(self._ended)
-
-    def _ended(self, task: asyncio.Task[None]) -> None:
-        self._tasks.pop(task, None)
-        if not task.cancelled() and task.exception() is not None:
-            log.error("%s failed", task.get_name(), exc_info=task.exception())
+    def _list_failures(self) -> list[FeatureFailure]:
+        own = self._supervisor.list_failures()
+        return own if self.manager is None else own + self.manager.supervisor.list_failures()
 
     # --- what managers are sent --------------------------------------------------------------------------------------
     def _known_managers(self) -> tuple[ManagerAddress, ...]:
@@ -494,7 +494,8 @@ class LocalMember:
         self.views.peer_monitor.set_silent(nodes)
 
     def assign_volume_steps(self, steps: tuple[VolumeStep, ...]) -> None:
-        self._volume_steps.assign(steps)
+        with self._supervisor.contain("volume steps"):
+            self._volume_steps.assign(steps)
 
     def _create_volume_executor(self) -> StepExecutor:
         from swarm_agent.volumes.executor import VolumeExecutor  # noqa: PLC0415 - most nodes never need it
@@ -510,7 +511,8 @@ class LocalMember:
         self._spawn(open_tunnel(self._config.engine_socket, self._readers, wanted), "tunnel")
 
     def examination_wanted(self, wanted: ExaminationWanted, outdated: tuple[str, ...]) -> None:
-        self.checks.compare(wanted, outdated)
+        with self._supervisor.contain(SELF_CHECK):
+            self.checks.compare(wanted, outdated)
         if wanted.request_id != COMPARE_ONLY:
             self._spawn(self._examine(wanted), "examination")
 
@@ -571,9 +573,7 @@ class LocalMember:
                     if self.manager is not None:
                         await self.leader.ask("Leave", Leave(), LEAVE_TIMEOUT_S)
                     await self.session.leave()
-        for task in self._tasks:
-            if task.get_name() != "session":
-                task.cancel()
+        self._supervisor.cancel(besides="session")
         await removing
         await self._leave_network()
         await self.stop()

@@ -16,6 +16,7 @@ from swarm_agent.notifications.sender import Transmission, Transmit
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.findings import FindingSet
 from swarm_agent.objects.stored.notification_records import HEARTBEAT, NotificationJournal, Notifications
+from swarm_agent.process import supervision
 from swarm_agent.store import Store
 
 log = logging.getLogger(__name__)
@@ -144,10 +145,9 @@ class Notifier:
 
 @contextlib.contextmanager
 def _log_errors(what: str) -> Iterator[None]:
-    """The next period tries again. No error here may end the manager's other work."""
-    try:
-        yield
-    except SwarmError as error:
-        log.info("%s: %s", what, error)
-    except Exception:
-        log.exception(what)
+    """The next period tries again. An error with one receiver must not affect the others."""
+    with supervision.contain():
+        try:
+            yield
+        except SwarmError as error:
+            log.info("%s: %s", what, error)

@@ -91,7 +91,7 @@ class Supervisor:
 
     def start(self, feature: str, loop: LoopFunction) -> None:
         """Run ``loop`` in the background until ``stop``."""
-        self.spawn(self.run(feature, loop), f"supervisor of {feature}")
+        self.spawn(self.run(feature, loop), feature)
 
     def spawn(self, work: Coroutine[Any, Any, None], name: str) -> None:
         """Run ``work`` once in the background, at most until ``stop``. Its error is only logged."""
@@ -104,9 +104,13 @@ class Supervisor:
         if not task.cancelled() and task.exception() is not None:
             log.error("%s failed", task.get_name(), exc_info=task.exception())
 
-    async def stop(self) -> None:
+    def cancel(self, *, besides: str = "") -> None:
         for task in self._tasks:
-            task.cancel()
+            if task.get_name() != besides:
+                task.cancel()
+
+    async def stop(self) -> None:
+        self.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     @contextlib.contextmanager

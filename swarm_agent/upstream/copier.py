@@ -21,7 +21,7 @@ from swarm_agent.objects.errors import SwarmError, Unavailable
 from swarm_agent.objects.findings import INFO
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.records import Cluster, Login, Node, Service
-from swarm_agent.process import slowness
+from swarm_agent.process import slowness, supervision
 from swarm_agent.rpc.messages import CommandReply, CopyStatus, Order
 from swarm_agent.store import Change, Store
 from swarm_agent.upstream import selection, skopeo
@@ -73,7 +73,8 @@ class UpstreamCopier:
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def run(self) -> None:
-        unwatch = self._store.watch(self._on_commit, Cluster, Service, Login, Node, StoredImage)
+        kinds = (Cluster, Service, Login, Node, StoredImage)
+        unwatch = self._store.watch(supervision.guard(self._on_commit), *kinds)
         try:
             if (scratch := self._images.disk.folder / SCRATCH).exists():  # left by a crash
                 with contextlib.suppress(SwarmError):
@@ -141,7 +142,7 @@ class UpstreamCopier:
         except Exception as err:  # not even a bug may keep nodes waiting
             expected = isinstance(err, SwarmError | OSError)
             log.warning("cannot keep a copy of %s: %s", name, err, exc_info=not expected)
-            copy.error = str(err) or type(err).__name__
+            copy.error = (str(err) if expected else "") or supervision.describe_error(err)
             copy.retry_at = self._clock() + min(MAX_RETRY_S, FIRST_RETRY_S * 2 ** min(copy.failures, 10))
             copy.failures += 1
         finally:

@@ -12,7 +12,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-import logging
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Protocol
 
@@ -30,10 +29,10 @@ from swarm_agent.objects.examination import Examination, PortReport, Trouble, ab
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.process import slowness, ticks
+from swarm_agent.process.supervision import FeatureFailure, Supervisor
 from swarm_agent.rpc.messages import ExaminationWanted
 
-log = logging.getLogger(__name__)
-
+SELF_CHECK = "node checks"  # the name of this feature
 ROUND_S = 10.0
 LOCAL_EVERY = 3
 CHECK_TIMEOUT_S = 8.0
@@ -99,6 +98,8 @@ class SelfCheck:
         certificate: Callable[[], Sequence[Trouble]],
         digests: Callable[[], Digests | None],
         changed: Callable[[], None],
+        supervisor: Supervisor,
+        list_failures: Callable[[], Iterable[FeatureFailure]],
     ) -> None:
         self._environment = environment
         self._network = network
@@ -107,6 +108,7 @@ class SelfCheck:
         self._certificate = certificate
         self._digests = digests
         self._changed = changed
+        self._supervisor, self._list_failures = supervisor, list_failures
         self._paths = PathCheck(environment.echoes)
         self._ports = PortCheck(
             worker.runners.values(), environment.sockets, environment.connect, environment.now
@@ -128,10 +130,8 @@ class SelfCheck:
     async def run(self) -> None:
         for number in itertools.count():
             await asyncio.sleep(ticks.compute_delay(ROUND_S))
-            try:
+            with self._supervisor.contain(SELF_CHECK):  # the report then includes this failure
                 await self._run_round(local=number % LOCAL_EVERY == 0)
-            except Exception:  # a bug in one round must not end the checks
-                log.exception("internal error while checking this node")
             if number:
                 self._publish()
 
@@ -157,7 +157,9 @@ class SelfCheck:
         return [Trouble(code="RESOLVER_UNREACHABLE", entry="DNS servers", what=what)] if what else []
 
     def _list_troubles(self) -> tuple[Trouble, ...]:
-        return abridged(itertools.chain(self._differences, *(check.troubles for check in self._checks)))
+        failed = (Trouble(code="FEATURE_FAILED", entry=f.feature, what=f.text) for f in self._list_failures())
+        found = (check.troubles for check in self._checks)
+        return abridged(itertools.chain(self._differences, failed, *found))
 
     def _publish(self) -> None:
         index, state = self._state
@@ -194,7 +196,7 @@ class SelfCheck:
         paths, port, _ = await asyncio.gather(
             self._paths.measure(self._views.told),
             self._report_port(wanted.port),
-            asyncio.gather(*(check.run(thorough=True) for check in self._checks)),
+            asyncio.gather(*map(self._check_thoroughly, self._checks)),
         )
         clock, state = self._environment.now(), ""
         if (digests := self._digests()) is not None:
@@ -203,6 +205,10 @@ class SelfCheck:
                     state = await digests.at(wanted.request_id)
         self._resend_at = 0.0  # the leader replaces the last report by this result
         return Examination(clock=clock, troubles=self._list_troubles(), paths=paths, state=state, port=port)
+
+    async def _check_thoroughly(self, check: _Confirmed) -> None:
+        with self._supervisor.contain(SELF_CHECK):  # without a response, the node would count as silent
+            await check.run(thorough=True)
 
     async def _report_port(self, port: PortKey | None) -> PortReport | None:
         if port is None or self._views.done is None:

@@ -36,6 +36,7 @@ from swarm_agent.objects.examination import Repairs, Trouble
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import Node, Task, TaskStatus
 from swarm_agent.process import slowness, ticks
+from swarm_agent.process.supervision import Supervisor
 from swarm_agent.rpc.messages import Piece
 
 log = logging.getLogger(__name__)
@@ -111,26 +112,25 @@ class Worker:
         self._began = now()
         self._leaving = False  # accept no more assignments
         self.emptied = False  # ``remove_all`` has left no container
-        self._sweeping: asyncio.Task[None] | None = None
-        self._events: asyncio.Task[None] | None = None
-        self._cut_off: asyncio.Task[None] | None = None
-        self._leasing: asyncio.Task[None] | None = None
-        self._checking: asyncio.Task[None] | None = None
+        self._loops: list[asyncio.Task[None]] = []
 
-    async def start(self) -> None:
-        self._events = asyncio.create_task(self._listen(), name="engine events")
-        self._cut_off = asyncio.create_task(self._listen_for_networks(), name="network events")
+    async def start(self, supervisor: Supervisor | None = None) -> None:
+        supervisor = supervisor or Supervisor()
         self._shared.network.tell(self._network_told)
-        self._leasing = asyncio.create_task(self.lease.run(), name="lease")
-        self._sweeping = asyncio.create_task(self._sweep(), name="strays")
-        self._checking = asyncio.create_task(self.health.run(), name="engine health")
+        loops = {
+            "container events": self._listen,
+            "network events": self._listen_for_networks,
+            "lease": self.lease.run,
+            "stray containers": self._sweep,
+            "engine health": self.health.run,
+        }
+        self._loops = [asyncio.create_task(supervisor.run(*one), name=one[0]) for one in loops.items()]
 
     async def stop(self) -> None:
         """Stop controlling the containers, and leave them running."""
-        for task in (self._events, self._cut_off, self._leasing, self._sweeping, self._checking):
-            if task is not None:
-                task.cancel()
-                await asyncio.gather(task, return_exceptions=True)
+        for task in self._loops:
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
         self._again.clear()
         ending = list(self._closing.values())
         for task in ending:

@@ -42,6 +42,13 @@ NODE_CODES: Final[dict[str, Code]] = {
         "on {node}: systemctl status swarm-agent; journalctl -u swarm-agent",
         examined=True,
     ),
+    "FEATURE_FAILED": Code(
+        WARNING,
+        "A feature of the agent had an internal error, and is retried",
+        "this feature may not work until it recovers; the rest of the agent continues",
+        "on {node}: journalctl -u swarm-agent shows the traceback; please report this bug",
+        examined=True,
+    ),
     "NODE_FULL": Code(
         CRITICAL,
         "It cannot write its state and accepts no tasks",

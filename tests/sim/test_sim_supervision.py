@@ -1,0 +1,164 @@
+"""An error in a feature ends neither the leadership nor the agent, and is a finding until it stops."""
+
+import asyncio
+import inspect
+
+import pytest
+
+from swarm_agent.manager import leadership
+from swarm_agent.process.supervision import Supervisor
+from tests.lib.sim_receivers import SimReceivers
+from tests.sim.test_sim_findings import await_codes, get_doctor, play
+
+PASSWORD = "pw-7f3a91c2"
+ESSENTIAL = {"ControlLoop", "Dispatcher", "RoleManager", "RootRotation", "FeatureLevelManager"}
+OPTIONAL = [
+    kind
+    for name, kind in vars(leadership).items()
+    if inspect.isclass(kind) and hasattr(kind, "run") and name not in {*ESSENTIAL, "Supervisor"}
+]
+
+
+def fail(*_args, **_kwargs):
+    raise ValueError(PASSWORD)
+
+
+async def list_failed(cluster, path="/swarm-agent/findings"):
+    found = (await cluster.api("GET", path))["Findings"]
+    assert PASSWORD not in str(found)
+    return {one["Entry"]: one for one in found if one["Code"] == "FEATURE_FAILED"}
+
+
+def test_each_loop_is_restarted_and_reported(monkeypatch):
+    triggers, run = {}, Supervisor.run
+
+    def run_until_triggered(self, feature, loop):
+        async def attempt():
+            trigger = triggers[feature] = asyncio.Event()
+            async with asyncio.TaskGroup() as group:
+                group.create_task(loop())
+                await trigger.wait()
+                fail()
+
+        return run(self, feature, attempt)
+
+    monkeypatch.setattr(Supervisor, "run", run_until_triggered)
+
+    async def story(cluster):
+        await cluster.start(1, 0)
+        await cluster.create("web", 1)
+        await cluster.until_running("web", 1)
+        term, (task,) = cluster.leader().manager.leadership, cluster.running("web")
+        assert {"autoscaling", "stored images", "reverse proxy", "lease"} < triggers.keys()
+        for feature, trigger in list(triggers.items()):
+            trigger.set()
+            await asyncio.sleep(3)
+            assert triggers[feature] is not trigger, f"{feature} was not restarted"
+            found = (await list_failed(cluster, "/swarm-agent/doctor"))[feature]
+            assert found["What"].startswith(f"internal error in {feature}: ValueError")
+            assert found["Node"] == "m1"
+        await await_codes(cluster, seconds=90)
+        await cluster.scale("web", 2)
+        await cluster.until_running("web", 2)
+        assert task.id in {one.id for one in cluster.running("web")}
+        assert cluster.leader().manager.leadership is term
+
+    play(story)
+
+
+def test_only_essential_loops_are_unsupervised(monkeypatch):
+    started, create_task = set(), asyncio.TaskGroup.create_task
+
+    def record(self, work, **more):
+        if asyncio.current_task().get_name() == "leadership":
+            started.add(work.__qualname__.partition(".")[0])
+        return create_task(self, work, **more)
+
+    monkeypatch.setattr(asyncio.TaskGroup, "create_task", record)
+
+    async def story(cluster):
+        await cluster.start(1, 0)
+        await asyncio.sleep(5)
+        assert started == {*ESSENTIAL, "Supervisor"}
+        running = cluster["m1"].daemon.member._supervisor._tasks
+        assert {task.get_coro().__qualname__ for task in running} == {"Supervisor.run"}
+
+    play(story)
+
+
+@pytest.mark.parametrize("method", ["__init__", "run", "_on_commit"])
+def test_swarm_works_while_all_optional_features_fail(monkeypatch, method):
+    broken = [kind for kind in OPTIONAL if hasattr(kind, method)]
+    if method != "run":  # the doctor outlives its loop, because it has the nodes' reports
+        broken.remove(leadership.Doctor)
+    repaired = []
+
+    def break_until_repaired(original):
+        def call(*args, **kwargs):
+            return original(*args, **kwargs) if repaired else fail()
+
+        return call
+
+    for kind in broken:
+        monkeypatch.setattr(kind, method, break_until_repaired(getattr(kind, method)))
+
+    async def story(cluster):
+        await cluster.start(1, 0)
+        term = cluster.leader().manager.leadership
+        await cluster.create("web", 1)
+        await cluster.until_running("web", 1)
+        await asyncio.sleep(5)
+        assert (
+            len(await list_failed(cluster)) == get_doctor(cluster).counts()["FEATURE_FAILED"] == len(broken)
+        )
+        repaired.append(True)
+        await await_codes(cluster, seconds=90)
+        assert cluster.leader().manager.leadership is term
+
+    play(story)
+
+
+@pytest.mark.parametrize("method", ["_evaluate", "_mark_changes"])
+def test_failure_of_the_doctor_is_notified(monkeypatch, method):
+    async def story(cluster):
+        await cluster.start(1, 0)
+        await cluster.until("level 7", lambda: "" if cluster.store.feature_level >= 7 else "lower")
+        receivers = SimReceivers(cluster)
+        await receivers.add("ops")
+        monkeypatch.setattr(leadership.Doctor, method, fail)
+        await cluster.create("web", 1)
+        assert list(await list_failed(cluster)) == ["findings"]
+        message = await receivers.wait_for("Warning: m1: internal error in findings")
+        assert PASSWORD not in message.body
+
+    play(story)
+
+
+def test_failures_on_a_worker_are_reported_unasked_and_keep_its_session(monkeypatch):
+    monkeypatch.setattr("swarm_agent.reverse_proxy.controller.ReverseProxy.take", fail)
+    monkeypatch.setattr("swarm_agent.agent.checks.self_check.SelfCheck._run_round", fail)
+
+    async def story(cluster):
+        await cluster.start(1, 1)
+        sessions = cluster.leader().manager.leadership.dispatcher.sessions
+        session = sessions[cluster["w1"].node_id]
+        await cluster.create("web", 2)
+        await cluster.until_running("web", 2)
+        await asyncio.sleep(30)
+        found = {one.entry for one in get_doctor(cluster).current.findings if one.node == "w1"}
+        assert found == {"reverse proxy", "node checks"}
+        assert sessions[cluster["w1"].node_id] is session
+
+    play(story)
+
+
+def test_leadership_that_cannot_be_constructed_is_tried_again(monkeypatch):
+    monkeypatch.setattr(leadership.Doctor, "__init__", fail)
+
+    async def story(cluster):
+        asyncio.get_running_loop().call_later(3, monkeypatch.undo)
+        await cluster.start(1, 0)
+        await cluster.create("web", 1)
+        await cluster.until_running("web", 1)
+
+    play(story)

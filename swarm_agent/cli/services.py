@@ -15,6 +15,7 @@ from swarm_agent.cli.progress import left_on, progress, told, wait_for_services,
 from swarm_agent.cli.tasks import find_tasks
 from swarm_agent.cli.terminal import escape_controls, print_table
 from swarm_agent.cli.watching import add_wait, patience
+from swarm_agent.objects.spec import hidden_values
 from swarm_agent.objects.text_files import decode_text
 
 Json = dict[str, Any]
@@ -39,13 +40,12 @@ def plan(path: str, arguments: argparse.Namespace) -> None:
     _change(spec, arguments)
     answer = call(path, "POST", "/swarm-agent/plan", spec)
     if arguments.json:
-        print(json.dumps(answer, indent=2))
+        print(json.dumps(answer if arguments.show_values else hide_in_change(answer), indent=2))
         return
     words = {"create": "would be created", "update": "would be updated", "none": "would not change"}
     counts = ", ".join(f"{n} {action}" for action, n in sorted(answer["Tasks"].items())) or "no tasks"
     print(f"{spec['Name']} {words[answer['Action']]}: {counts}")
-    for change in answer["Changes"]:
-        print(f"  {change['Path']}: {_shown(change['Before'])} -> {_shown(change['After'])}")
+    print_fields(answer, show_values=arguments.show_values)
     for step in answer["Placement"]:
         if step["Action"] == "keep" and not step.get("Reasons"):
             continue
@@ -85,6 +85,47 @@ def _change(spec: Json, arguments: argparse.Namespace) -> None:
     labels.update(line.partition("=")[::2] for line in arguments.label_add)
     for key in arguments.label_rm:
         labels.pop(key, None)
+
+
+def hide_in_change(change: Json) -> Json:
+    """Hide the values of an object's changed fields. The client does this, so any agent version will do."""
+    fields = change.get("Changes")
+    return {**change, "Changes": hidden_values.hide_fields(fields)} if fields else change
+
+
+def print_fields(change: Json, *, show_values: bool) -> None:
+    """Print one line for each changed field of an object, and for each changed variable."""
+    for field in change.get("Changes") or ():
+        path, before, after = field["Path"], field["Before"], field["After"]
+        if hidden_values.is_environment(path):
+            lines = _format_variables(path, before or [], after or [], show_values=show_values)
+        else:
+            if not show_values:
+                before, after = hidden_values.hide_change(path, before, after)
+            lines = [f"{path}: {_shown(before)} -> {_shown(after)}"]
+        for line in lines:
+            print(f"  {line}")
+
+
+def _format_variables(path: str, before: list[str], after: list[str], *, show_values: bool) -> list[str]:
+    lines = []
+    for name, old, new in hidden_values.compare_variables(before, after):
+        if show_values:
+            change = f"{_shown(old)} -> {_shown(new)}"
+        elif old is None and new is None:
+            change = "changed"
+        else:
+            change = "added" if old is None else "removed" if new is None else "changed"
+        lines.append(escape_controls(f"{path}.{name}: {change}"))
+    return lines or [f"{path}: the same variables in another order"]
+
+
+def add_show_values(command: argparse.ArgumentParser) -> None:
+    command.add_argument(
+        "--show-values",
+        action="store_true",
+        help="show the values of changed variables, commands and driver options, which may be secret",
+    )
 
 
 def _shown(value: Any) -> str:
@@ -285,6 +326,7 @@ def register(commands: Any) -> None:
                 metavar=metavar,
                 help=f"{text}; may be repeated",
             )
+    add_show_values(command)
     _json(command)
     command = add_command(commands, "why", "explain why a service is not in its desired state", why)
     _service(command)

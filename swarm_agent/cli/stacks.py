@@ -15,6 +15,7 @@ from swarm_agent.cli.client import Failed, add_command, call, fetch
 from swarm_agent.cli.docker_logins import find_logins
 from swarm_agent.cli.images.stack_builds import add_build_options, build_images
 from swarm_agent.cli.progress import wait_for_deployment, wait_for_rollback, wait_for_services
+from swarm_agent.cli.services import add_show_values, hide_in_change, print_fields
 from swarm_agent.cli.terminal import print_table
 from swarm_agent.cli.watching import TIMEOUT_S
 from swarm_agent.compose.budget import ExpansionBudget, ProjectTooLarge
@@ -129,9 +130,11 @@ def plan(path: str, arguments: argparse.Namespace) -> None:
     project = _project(path, arguments)
     answer = call(path, "POST", _target(project["Name"], "plan"), _body(project, arguments))
     if arguments.json:
+        if not arguments.show_values:
+            answer["Changes"] = [hide_in_change(change) for change in answer["Changes"]]
         print(json.dumps(answer, indent=2))
         return
-    _show(answer, would=True)
+    _show(answer, would=True, show_values=arguments.show_values)
 
 
 def deploy(path: str, arguments: argparse.Namespace) -> None:
@@ -143,7 +146,7 @@ def deploy(path: str, arguments: argparse.Namespace) -> None:
     if arguments.rollback_on_failure and call(path, "GET", "/info")["Swarm"].get("FeatureLevel", 1) < 8:
         raise Failed("--rollback-on-failure needs feature level 8: upgrade all managers")
     answer = call(path, "POST", _target(name, "deploy"), body)
-    _show(answer, would=False)
+    _show(answer, would=False, show_values=arguments.show_values)
     if not arguments.detach and arguments.rollback_on_failure and answer["Deployment"]:
         wait_for_deployment(lambda: call(path, "GET", _target(name)), answer["Deployment"], arguments.timeout)
     elif not arguments.detach:
@@ -161,7 +164,7 @@ def rollback(path: str, arguments: argparse.Namespace) -> None:
     name, target = arguments.stack, _target(arguments.stack, "rollback")
     planned = call(path, "POST", target, {"To": arguments.to or 0, "DryRun": True})
     print(f"rollback of stack {name} to deployment {planned['To']}:")
-    _show(planned, would=True)
+    _show(planned, would=True, show_values=arguments.show_values)
     if arguments.dry_run or not planned["Changes"]:
         return
     if not arguments.yes and sys.stdin.isatty() and not _confirm("roll back? [y/N] "):
@@ -199,7 +202,7 @@ def _body(project: Json, arguments: argparse.Namespace) -> Json:
     return {"Spec": project["Spec"], "RegistryAuth": project["RegistryAuth"], "Prune": arguments.prune}
 
 
-def _show(answer: Json, *, would: bool) -> None:
+def _show(answer: Json, *, would: bool, show_values: bool = False) -> None:
     for warning in answer["Warnings"]:
         print(f"warning: {warning}", file=sys.stderr)
     if not answer["Changes"]:
@@ -209,18 +212,13 @@ def _show(answer: Json, *, would: bool) -> None:
         said = f"would be {done[change['Action']]}" if would else done[change["Action"]]
         tasks = ", ".join(f"{n} {action}" for action, n in sorted((change.get("Tasks") or {}).items()))
         print(f"{change['Kind']} {change['Name']} {said}{': ' if tasks else ''}{tasks}")
-        for field in change.get("Changes") or ():
-            print(f"  {field['Path']}: {_shown(field['Before'])} -> {_shown(field['After'])}")
+        print_fields(change, show_values=show_values)
         for step in change.get("Placement") or ():
             if step["Action"] != "keep":
                 where = " -> ".join(filter(None, (step.get("From"), step.get("To")))) or "-"
                 print(f"  .{step.get('Slot', step.get('Node'))}  {step['Action']}  {where}")
                 for reason in step.get("Reasons") or ():
                     print(f"    {reason['Code']}: {reason['Text']}")
-
-
-def _shown(value: Any) -> str:
-    return "-" if value is None else value if isinstance(value, str) else json.dumps(value)
 
 
 # --- the rest --------------------------------------------------------------------------------------------------------------
@@ -233,8 +231,7 @@ def diff(path: str, arguments: argparse.Namespace) -> None:
         )
     for entry in answer["Drift"]:
         print(f"{entry['Service']}{' ' if entry.get('Says') else ''}{entry.get('Says', '')}")
-        for field in entry.get("Changes") or ():
-            print(f"  {field['Path']}: {_shown(field['Before'])} -> {_shown(field['After'])}")
+        print_fields(entry, show_values=arguments.show_values)
     if not answer["Drift"]:
         print(f"{arguments.stack} is as it was deployed")
 
@@ -280,7 +277,10 @@ def register(commands: Any) -> None:
         ("export", "export a running stack as a Compose file", export),
         ("rm", "remove a stack with its services, networks, secrets and configs; volumes stay", remove),
     ):
-        add_command(verbs, name, text, run).add_argument("stack", metavar="STACK", help="name of the stack")
+        command = add_command(verbs, name, text, run)
+        command.add_argument("stack", metavar="STACK", help="name of the stack")
+        if run is diff:
+            add_show_values(command)
 
 
 def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
@@ -326,6 +326,7 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
         "--with-registry-auth", action="store_true", help="send registry credentials to the nodes"
     )
     add_build_options(command)
+    add_show_values(command)
     if waits:
         command.add_argument(
             "--rollback-on-failure",
@@ -346,6 +347,7 @@ def _add_rollback(command: argparse.ArgumentParser) -> None:
         help="the deployment to restore (default: the previous one)",
     )
     command.add_argument("--dry-run", action="store_true", help="show the plan, and change nothing")
+    add_show_values(command)
     command.add_argument(
         "-y", "--yes", action="store_true", help="on a terminal, do not ask for confirmation"
     )

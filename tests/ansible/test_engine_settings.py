@@ -163,3 +163,12 @@ def test_unlisted_settings_are_restored_except_for_storage(tmp_path, run, capsys
 
     path.write_text(json.dumps({**expected, "debug": True}))  # the user's own setting from now on
     assert not run(**fewer)["changed"]
+
+
+def test_diff_has_no_passwords(tmp_path, run):
+    proxies, options = {"http-proxy": "http://ci:pw-7f3a@proxy:3128"}, {"splunk-token": "pw-7f3a"}
+    (tmp_path / "docker").mkdir()
+    (tmp_path / "docker/daemon.json").write_text(json.dumps({"proxies": proxies, "log-opts": options}))
+    (diff,) = run(settings={"live-restore": True})["diff"]
+    assert json.loads(diff["after"])["proxies"] == {"http-proxy": "http://***@proxy:3128"}
+    assert "pw-7f3a" not in str(diff)

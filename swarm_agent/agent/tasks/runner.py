@@ -16,6 +16,7 @@ from swarm_agent.network.host.engine_networks import CannotMake
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import SwarmError, Unavailable
 from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.spec.hidden_values import hide_in_error
 from swarm_agent.objects.stored.records import NODE_FAULT, UNFIT, Task, TaskStatus
 
 log = logging.getLogger(__name__)
@@ -286,7 +287,7 @@ class Runner:
             self.status,
             state=state,
             message=message,
-            err=err,
+            err=hide_in_error(err),
             timestamp=now,
             container=container or self.status.container,
             ports=self.controller.ports,
@@ -305,7 +306,7 @@ class Runner:
         if self.desired >= TaskState.SHUTDOWN:
             self._move(TaskState.SHUTDOWN, "shutdown", err)
             return
-        log.info("%s: %s", self.task.name, err, extra={"task": self.task.id})
+        log.info("%s: %s", self.task.name, hide_in_error(err), extra={"task": self.task.id})
         self._move(after_error(self.status.state), message or self.status.message, err)
 
     def _well(self, trouble: str) -> None:
@@ -314,6 +315,7 @@ class Runner:
 
     def _note(self, err: str) -> None:
         """Report trouble that may pass as the task's error, without changing its state."""
+        err = hide_in_error(err)
         if self.status.err != err:
             self.status = msgspec.structs.replace(self.status, err=err, timestamp=self._now())
             self._report(self.task.id, self.status)

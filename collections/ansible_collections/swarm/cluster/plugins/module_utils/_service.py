@@ -174,7 +174,7 @@ def _env_file(path, option):
 def _pair(line, path):
     name, equals, value = text(line, path).partition("=")
     if not equals or not name:
-        raise Invalid(path, "%r is not NAME=VALUE" % line)
+        raise Invalid(path, "is not NAME=VALUE")  # without the text, which may be a password
     return name, value
 
 
@@ -329,7 +329,7 @@ def _health_test(test):
         words = test.split(",")  # as Ansible converts a list option
         return words if words[0] in ("NONE", "CMD", "CMD-SHELL") else ["CMD-SHELL", test]
     if not isinstance(test, list) or (test and test[0] not in ("NONE", "CMD", "CMD-SHELL")):
-        raise Invalid("healthcheck.test", "must be a string, or a list that begins with CMD, CMD-SHELL or NONE, not %r" % (test,))
+        raise Invalid("healthcheck.test", "must be a string, or a list that begins with CMD, CMD-SHELL or NONE")
     return [text(word, "healthcheck.test") for word in test]
 
 

@@ -7,6 +7,7 @@ import base64
 import json
 import os
 
+from ansible_collections.swarm.cluster.plugins.module_utils import _hidden_values
 from ansible_collections.swarm.cluster.plugins.module_utils._logins import find_logins
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, warn_if_unquoted
 
@@ -32,7 +33,7 @@ def read(client, compose, environment, with_logins=False, folder="", build="", *
             path = "%s/compose[%d]" % (folder, number)
             contents[path] = base64.b64encode(json.dumps(item).encode()).decode()
         else:
-            raise Invalid("compose[%d]" % number, "must be the path of a file or a mapping, not %r" % (item,))
+            raise Invalid("compose[%d]" % number, "must be the path of a file or a mapping, not of type %s" % type(item).__name__)
         files.append(path)
     body = dict(more, Files=files, Contents=contents, Environment=environment)
     warnings = []
@@ -73,14 +74,27 @@ def _content(path):
         raise Invalid("compose", "cannot read %s: %s" % (path, error.strerror)) from error
 
 
-def halves(changes, hide_values=False):
+def list_variables(changes):
+    """The names of the changed variables, by service."""
+    return {
+        change["Name"]: [name for name, _old, _new in _hidden_values.compare_variables(field["Before"], field["After"])]
+        for change in changes
+        for field in change.get("Changes") or ()
+        if _hidden_values.is_environment(field["Path"])
+    }
+
+
+def halves(changes, show_values=False, has_secrets=False):
     """The changes that the API reports as the two halves of a diff: by kind and name, the fields that differ."""
     before, after = {}, {}
     for change in changes:
         key = "%s %s" % (change["Kind"], change["Name"])
         fields = change.get("Changes") or ()
-        if hide_values:  # Ansible masks only a secret's current value, not the one that it replaces
-            fields = [dict(field, Before="(old value)", After="(new value)") for field in fields]
+        if has_secrets or not show_values:
+            fields = _hidden_values.hide_fields(fields)
+        if has_secrets:  # any field may have one, and Ansible masks only its current value, not the one that it replaces
+            hidden = {"Before": _hidden_values.OLD, "After": _hidden_values.NEW}
+            fields = [field if _hidden_values.is_environment(field["Path"]) else dict(field, **hidden) for field in fields]
         if change["Action"] != "create":
             before[key] = {field["Path"]: field["Before"] for field in fields}
         if change["Action"] != "remove":

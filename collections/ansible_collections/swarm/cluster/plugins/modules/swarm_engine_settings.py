@@ -113,10 +113,11 @@ settings:
 
 import json
 import os
+import re
 import tempfile
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _process
+from ansible_collections.swarm.cluster.plugins.module_utils import _hidden_values, _process
 
 # Reverting one of these would hide the host's images, containers and volumes.
 STORAGE_KEYS = ("data-root", "graph", "storage-driver", "storage-opts", "userns-remap")
@@ -220,9 +221,17 @@ class SettingsModule:
             "settings": keys,
             "ours": sorted(key for key, note in noted["settings"].items() if key in after and after[key] == note["set"]),
             "diff": [
-                {"before_header": path, "after_header": path, "before": was or "", "after": content or ""} for path, was, content in self.changes
+                {"before_header": path, "after_header": path, "before": self.show(path, was), "after": self.show(path, content)}
+                for path, was, content in self.changes
             ],
         }
+
+    def show(self, path, text):
+        """A file's text for the diff, without the passwords of proxies and the tokens of log drivers."""
+        if path != self.settings_path:
+            return text or ""
+        text = re.sub(r'("[^"]*(?:token|password|secret|key)"\s*:\s*)"(?:[^"\\]|\\.)*"', r'\1"%s"' % _hidden_values.HIDDEN, text or "")
+        return _hidden_values.hide_credentials(text)
 
     def text(self, settings, record):
         """The new text of the settings file: the original text if the settings are the original ones, None if there was no file."""

@@ -80,8 +80,8 @@ stderr:
   type: str
 """
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _swarmctl
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import text_map
 
 COMMAND_TIMEOUT_S = 24 * 3600
@@ -111,7 +111,7 @@ def main():
         chdir={"type": "str"},
         stdin={"type": "str"},
     )
-    module = AnsibleModule(argument_spec=spec)
+    module = PrivateOptionsModule(["env", "stdin"], argument_spec=spec)
     _outcome.finish(module, "swarm_exec " + module.params["task"], lambda: run(module))
 
 

@@ -69,6 +69,12 @@ options:
     description: Replace all tasks even if nothing else changes.
     type: bool
     default: false
+  show_values:
+    description:
+      - Show the values of variables, commands and driver options in the diff and in RV(service). They may be secret.
+    type: bool
+    default: false
+    version_added: 0.8.0
   wait:
     description:
       - Wait until the service has converged or, with O(state=absent), its tasks have stopped.
@@ -125,7 +131,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 service:
-  description: The service as the API returns it, after the change; empty when it is absent.
+  description: The service as the API returns it, after the change; empty when it is absent. Values that may be secret need O(show_values).
   returned: success
   type: dict
   sample: {"ID": "k55byvyv9qp3vxxh3m1tlyhdz", "Spec": {"Name": "web"}}
@@ -135,6 +141,13 @@ changes:
   type: list
   elements: str
   sample: ["TaskTemplate.ContainerSpec.Image", "Mode.Replicated.Replicas"]
+changed_variables:
+  description: The names of the environment variables that were added, changed or removed, or would be.
+  returned: success, when O(state=present)
+  type: list
+  elements: str
+  sample: ["LOG_LEVEL"]
+  version_added: 0.8.0
 awaited:
   description: The condition that was still pending at the timeout.
   returned: on timeout
@@ -158,11 +171,13 @@ import random
 import time
 from urllib.parse import quote
 
-from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _converge, _deprecated, _outcome, _service, _service_options
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _converge, _deprecated, _hidden_values, _outcome, _service, _service_options
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
+
+PRIVATE_OPTIONS = ("env", "command", "args", "healthcheck", "labels", "container_labels", "logging", "log_driver", "mounts", "networks")
 
 
 class ServiceModule:
@@ -185,7 +200,16 @@ class ServiceModule:
             raise Invalid("resolve_image", "must be always, changed or never")
         _service.assignments(self.params, _ANY_IDS)  # refuse invalid values before calling the API
         _client.require_manager(self.client)
-        return _client.undisturbed(self.absent if self.params["state"] == "absent" else self.present)
+        result = _client.undisturbed(self.absent if self.params["state"] == "absent" else self.present)
+        return result if self.params["show_values"] else dict(result, service=_hidden_values.hide_values(result["service"]))
+
+    def describe_change(self, before, after):
+        """The result's keys for two specifications, or for their changed parts."""
+        variables = [((one.get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Env") for one in (before, after)]
+        if not self.params["show_values"]:
+            before, after = _hidden_values.hide_change("", before, after)
+        names = [name for name, _old, _new in _hidden_values.compare_variables(*variables)]
+        return {"diff": {"before": before, "after": after}, "changed_variables": names}
 
     # -- absent
 
@@ -224,7 +248,7 @@ class ServiceModule:
         if self.params["resume"]:  # an earlier run has changed it, and this one goes on waiting
             if set(self.params["resume"]) != {"id", "stale"}:
                 raise Invalid("resume", "is not what an earlier run has returned")
-            return self.settle(self.params["resume"]["id"], {"changed": False, "changes": []}, self.params["resume"]["stale"])
+            return self.settle(self.params["resume"]["id"], {"changed": False, "changes": [], "changed_variables": []}, self.params["resume"]["stale"])
         service = self.find()
         if service is None:
             return self.create()
@@ -255,7 +279,7 @@ class ServiceModule:
         result = {
             "changed": bool(changed),
             "changes": [".".join(a.path) for a in changed],
-            "diff": _compare.diff(before, after, changed),
+            **self.describe_change(**_compare.diff(before, after, changed)),
             "service": dict(service, Spec=after),
         }
         if not changed and self.params["registry_auth"] and self.replace_credentials(service["ID"]):
@@ -282,7 +306,7 @@ class ServiceModule:
         result = {
             "changed": True,
             "changes": sorted({".".join(a.path) for a in wanted}),
-            "diff": {"before": _compare.readable("", replaces or {}), "after": _compare.readable("", spec)},
+            **self.describe_change(_compare.readable("", replaces or {}), _compare.readable("", spec)),
             "service": {"Spec": spec},
         }
         if replaces:
@@ -426,11 +450,12 @@ def main():
             },
         },
         force_update={"type": "bool", "default": False},
+        show_values={"type": "bool", "default": False},
         wait={"type": "bool", "default": True},
         wait_timeout={"type": "int", "default": 300},
         resume={"type": "dict"},
     )
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = PrivateOptionsModule(PRIVATE_OPTIONS, argument_spec=spec, supports_check_mode=True)
     _outcome.finish(module, "swarm_service " + module.params["name"], ServiceModule(module).run, assignments_of(module.params["mode"]))
 
 

@@ -87,6 +87,13 @@ options:
       - They override the task's C(environment), which C(sudo) writes to the host's journal and C(-vvv) prints.
       - The diff then names the changed fields without their values.
     type: dict
+  show_values:
+    description:
+      - Show the values of variables, commands and driver options in the diff. They may be secret.
+      - With O(secret_variables), the diff shows no values in any case.
+    type: bool
+    default: false
+    version_added: 0.8.0
   profiles:
     description:
       - Profiles whose services are included.
@@ -180,6 +187,12 @@ changes:
   type: list
   elements: str
   sample: ["create service shop_web", "update service shop_db"]
+changed_variables:
+  description: The names of the environment variables that were added, changed or removed, by updated service.
+  returned: success, after a deployment or rollback
+  type: dict
+  sample: {"shop_web": ["LOG_LEVEL"]}
+  version_added: 0.8.0
 awaited:
   description: The condition that was still pending at the timeout.
   returned: on timeout
@@ -203,10 +216,10 @@ import os
 import time
 from urllib.parse import quote
 
-from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.common.parameters import remove_values
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _stack
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
 ROLLBACK_LEVEL = 8
@@ -295,7 +308,8 @@ class StackModule:
             "changed": bool(answer["Changes"]),
             "changes": ["%s %s %s" % (c["Action"], c["Kind"], c["Name"]) for c in answer["Changes"]],
             "services": [],
-            "diff": _stack.halves(answer["Changes"], hide_values=bool(self.params["secret_variables"])),
+            "diff": _stack.halves(answer["Changes"], self.params["show_values"], has_secrets=bool(self.params["secret_variables"])),
+            "changed_variables": _stack.list_variables(answer["Changes"]),
         }
         if not self.module.check_mode:
             changed = {change["Name"] for change in answer["Changes"] if change["Kind"] == "service"}
@@ -360,6 +374,7 @@ def build_argument_spec():
         rollback_on_failure={"type": "bool", "default": False},
         compose={"type": "list", "elements": "raw"},
         secret_variables={"type": "dict", "no_log": True},
+        show_values={"type": "bool", "default": False},
         project_dir={"type": "str"},
         build={"type": "bool", "default": False},
         engine={"type": "str"},
@@ -377,7 +392,7 @@ def build_argument_spec():
 
 def main():
     required = [("state", "present", ("compose",)), ("state", "rolled_back", ("deployment",))]
-    module = AnsibleModule(argument_spec=build_argument_spec(), supports_check_mode=True, required_if=required)
+    module = PrivateOptionsModule(["compose"], argument_spec=build_argument_spec(), supports_check_mode=True, required_if=required)
     _outcome.finish(module, "swarm_stack " + module.params["name"], StackModule(module).run)
 
 

@@ -20,6 +20,12 @@ options:
     description:
       - Name of the stack. All stacks, if omitted.
     type: str
+  show_values:
+    description:
+      - Show the values of variables, commands and driver options in the drift. They may be secret.
+    type: bool
+    default: false
+    version_added: 0.8.0
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -51,17 +57,21 @@ stacks:
 from urllib.parse import quote
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _hidden_values, _outcome
 
 
 def main():
-    module = AnsibleModule(argument_spec=dict(_client.ARGUMENTS, name={"type": "str"}), supports_check_mode=True)
+    spec = dict(_client.ARGUMENTS, name={"type": "str"}, show_values={"type": "bool", "default": False})
+    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
 
     def run():
         client = _client.Client.of(module)
         _client.require_manager(client)
         names = [stack["Name"] for stack in client.get("/swarm-agent/stacks") if module.params["name"] in (None, stack["Name"])]
         found = [client.get("/swarm-agent/stacks/" + quote(name, safe="")) for name in names]
+        for entry in (entry for stack in found for entry in stack["Drift"]):
+            if "Changes" in entry and not module.params["show_values"]:
+                entry["Changes"] = _hidden_values.hide_fields(entry["Changes"])
         return {"changed": False, "exists": bool(found), "stacks": found}
 
     _outcome.finish(module, "swarm_stack_info", run)

@@ -128,6 +128,11 @@ class Request:
         self.check_body(self._whole)
         return self._whole
 
+    async def parse_body(self, parse: Callable[[bytes], T]) -> T:
+        """Apply a pure function to the body, in a thread if the body is large."""
+        body = await self.body()
+        return parse(body) if len(body) <= CHUNK else await asyncio.to_thread(parse, body)
+
     async def body_pieces(self) -> AsyncIterator[bytes]:
         """The body as it arrives, or at once if :meth:`body` was called before."""
         if self._whole is not None:

@@ -6,7 +6,7 @@ A new field of a spec needs a row here. Until it has one, restricted stacks cann
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from swarm_agent.objects.labels import encryption
@@ -87,9 +87,11 @@ def _check_volume(scope: Scope, source: str) -> Iterator[str]:
         yield "the only template that a volume's name may have is {{.Task.Slot}}, at most twice"
     else:
         # The engine uses an existing volume as it is, and driver options can make it any host path.
-        pattern = re.compile("[0-9a-z]+".join(map(re.escape, parts)))
+        matches: Callable[[str], object] = source.__eq__  # compiling takes long for thousands of mounts
+        if len(parts) > 1:
+            matches = re.compile("[0-9a-z]+".join(map(re.escape, parts))).fullmatch
         for node in scope.view.nodes.all():
-            for name in filter(pattern.fullmatch, node.description.volume_details or ()):
+            for name in filter(matches, node.description.volume_details or ()):
                 details = find_details(node, name)
                 if details is not None and details.digest and name not in scope.allowed.volumes:
                     host = node.description.hostname

@@ -62,12 +62,11 @@ async def parse_create(backend: Backend, request: Request) -> CreateService:
 
 async def parse_update(backend: Backend, request: Request, wanted: str) -> UpdateService | RollBackService:
     version = version_of(request, "service")
-    raw = parse_json(await request.body())
     rollback = request.query.get("rollback", "")
     if rollback not in ("", "none", "previous"):
         raise HttpError(500, f"unrecognized rollback option {rollback}")
     if rollback == "previous":
-        normalise(raw, ServiceSpec)  # like Docker, check the body but do not use it
+        await request.parse_body(_decode_spec)  # like Docker, check the body but do not use it
         return RollBackService(wanted, version)
     source = request.query.get("registryAuthFrom", "")
     if source not in ("", "spec", "previous-spec"):
@@ -81,6 +80,10 @@ async def parse_remove(backend: Backend, request: Request, wanted: str) -> Remov
     return RemoveService(wanted)
 
 
+def _decode_spec(body: bytes) -> ServiceSpec:
+    return normalise(parse_json(body), ServiceSpec)
+
+
 async def parse_spec(backend: Backend, request: Request) -> ServiceSpec:
     """The body as a spec that means the same on every node. Networks in Docker's old field (``Networks`` instead of ``TaskTemplate.Networks``) are
     used if the new one is empty.
@@ -88,7 +91,7 @@ async def parse_spec(backend: Backend, request: Request) -> ServiceSpec:
     Raises:
         HttpError: 403 for a network that only this host has.
     """
-    spec = versions.service_of(normalise(parse_json(await request.body()), ServiceSpec), request.api_version)
+    spec = versions.service_of(await request.parse_body(_decode_spec), request.api_version)
     template = spec.task_template
     attachments = template.networks or spec.networks or ()
     if not attachments:

@@ -189,14 +189,20 @@ async def parse_deploy(backend: Backend, request: Request, wanted: str) -> Apply
 
 async def _parse(backend: Backend, request: Request, name: str) -> ApplyStack:
     """``{"Spec": ..., "RegistryAuth": {...}, "Prune": true}``, the first two as ``/swarm-agent/compose`` returned them."""
-    raw = parse_json(await request.body())
+    command = await request.parse_body(lambda body: _decode(body, name))
+    if command.rollback_on_failure:
+        _require_rollbacks(backend)
+    return command
+
+
+def _decode(body: bytes, name: str) -> ApplyStack:
+    raw = parse_json(body)
     if not isinstance(raw, dict) or not isinstance(raw.get("Spec"), dict):
         raise HttpError(400, 'the body must be {"Spec": ...} with the spec of a stack')
     auth = raw.get("RegistryAuth") or {}
     if not isinstance(auth, dict) or not all(isinstance(value, str) for value in auth.values()):
         raise HttpError(400, "RegistryAuth must have a text for each service")
-    if guarded := bool(raw.get("RollbackOnFailure")):
-        _require_rollbacks(backend)
+    guarded = bool(raw.get("RollbackOnFailure"))
     spec = normalise(raw["Spec"], StackSpec)
     return ApplyStack(name, spec, bool(raw.get("Prune")), auth, rollback_on_failure=guarded)
 

@@ -1,6 +1,7 @@
 """Large requests of viewers and deployers are refused before anything validates them."""
 
 import json
+import threading
 from urllib.parse import quote
 
 import pytest
@@ -8,8 +9,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from swarm_agent.access.request_limits import has_more_values
+from swarm_agent.api.docker import services
+from swarm_agent.api.extensions import stacks
 from swarm_agent.objects import limits
 from swarm_agent.objects.spec import validate
+from swarm_agent.objects.spec.normalise import normalise
 from tests.unit.access.identity_bed import encode
 from tests.unit.policy.test_writes import DEPLOY, STACK_LABEL, build_service, build_stack, run
 
@@ -90,3 +94,22 @@ def test_values_are_counted_whatever_the_strings_contain(value):
     document, count = json.dumps([value]).encode(), count_values(value)
     assert has_more_values(document, count - 1)
     assert not has_more_values(document, count)
+
+
+@pytest.mark.parametrize(("module", "target"), [(services, CREATE), (stacks, DEPLOY)])
+def test_large_spec_is_converted_off_the_event_loop(tmp_path, monkeypatch, module, target):
+    threads = []
+
+    def record_thread(*arguments):
+        threads.append(threading.current_thread())
+        return normalise(*arguments)
+
+    async def story(swarm):
+        await swarm.deploy("admin")
+        monkeypatch.setattr(module, "normalise", record_thread)
+        service = build_service(Args=["x" * 100_000])
+        await swarm.post("admin", target, service if target == CREATE else build_stack(service))
+        assert threads
+        assert threading.current_thread() not in threads
+
+    run(tmp_path, story)

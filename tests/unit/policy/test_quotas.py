@@ -1,13 +1,18 @@
 """The quotas for what stacks share besides memory and CPUs."""
 
+import asyncio
+import re
+
 import pytest
 
+from swarm_agent import cli
 from swarm_agent.objects import features
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.policy_records import CertificateOrder, PolicySpec, StackPolicy
 from swarm_agent.policy import quota
 from swarm_agent.policy.certificate_orders import PERIOD, charge_order
 from swarm_agent.policy.lookup import get_policy
+from tests.ansible.in_process import Modules
 from tests.unit.api.backend_double import replace
 from tests.unit.policy.test_writes import DEPLOY, POLICIES, build_service, build_stack, run
 
@@ -91,3 +96,16 @@ def test_order_counts_for_a_week_and_includes_its_retries():
         assert refusal
     policy, refusal = charge_order(policy, "a", PERIOD + 1, is_retry=True)
     assert (len(policy.orders), refusal) == (2, "")
+
+
+def test_module_and_swarmctl_set_and_show_the_quotas(tmp_path, capsys):
+    async def story(swarm):
+        policies = {"shop": {"max_routes": 4, "max_certificates": 7}}
+        for changed in (True, False):
+            result = await Modules(swarm.home, capsys).run("swarm_settings", stack_policies=policies)
+            assert result["changed"] is changed, result
+        await asyncio.to_thread(cli.main, ["--socket", swarm.home.path, "policy", "ls"])
+        head, row = (re.split(" {2,}", line) for line in capsys.readouterr().out.splitlines())
+        assert list(zip(head, row, strict=True))[-2:] == [("ROUTES", "0 of 4"), ("CERTIFICATES", "0 of 7")]
+
+    run(tmp_path, story)

@@ -44,7 +44,7 @@ async def is_host_stopping() -> bool:
 
 
 async def control_unit(verb: str, unit: str) -> None:
-    """Ask systemd to start or stop a unit, without waiting for the unit. Raises OSError."""
+    """Ask systemd to start, reload or stop a unit, without waiting for the unit. Raises OSError."""
     if "NOTIFY_SOCKET" not in os.environ:
         return
     try:

@@ -6,6 +6,7 @@ maps, a certificate list and the servers, which its runtime socket can change.
 
 from __future__ import annotations
 
+import hashlib
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from pathlib import Path
@@ -47,6 +48,14 @@ _CONFIG = """\
 # Written by swarm-agent, which replaces this file with every change.
 global
     stats socket {directory}/{socket} mode 600 level admin
+    description {fingerprint}
+    # A message's headers must fit into one buffer, and a busy connection has several buffers.
+    tune.bufsize 65536
+    tune.http.maxhdr 256
+    maxconn 8192
+.if version_atleast(3.1)
+    tune.lua.bool-sample-conversion normal
+.endif
     lua-load {directory}/{hold_script}
     # After a reload, the old process gets no more changes.
     hard-stop-after 30s
@@ -60,6 +69,10 @@ defaults
     retries 4
     option redispatch 1
     option tcpka
+    # A held request is dropped if its client has given up.
+    option abortonclose
+    # After a reload, a connection is closed with a response, so that its next request cannot be lost.
+    option idle-close-on-response
     timeout connect 1s
     timeout http-request 30s
     timeout http-keep-alive 2m
@@ -70,17 +83,13 @@ defaults
 
 frontend http
 {http_binds}
-    http-request set-var(txn.host) {host}
-    http-request set-var(txn.thumbprint) var(txn.host),map_str({directory}/{hosts})
+{common_rules}
     http-request {not_found} unless {{ var(txn.thumbprint) -m found }}
-    acl challenge path_reg ^/[.]well-known/acme-challenge/[A-Za-z0-9_-]+$
-    http-request return status 200 content-type text/plain \
-lf-string "%[path,field(4,/)].%[var(txn.thumbprint)]" if challenge !{{ var(txn.thumbprint) -m str -- - }}
     http-request redirect code 308 location https://%[var(txn.host)]%[pathq]
 
 frontend https
 {https_binds}
-    http-request set-var(txn.host) {host}
+{common_rules}
     http-request set-var-fmt(txn.key) %[var(txn.host)]%[path]/
     http-request set-var(txn.backend) var(txn.key),map_beg({directory}/{routes}),field(1,:)
     http-request {not_found} if !{{ var(txn.backend) -m found }} || {{ var(txn.host) -m sub / }}
@@ -95,6 +104,15 @@ frontend https
     use_backend %[var(txn.backend)]
 
 """
+
+# Both ports respond to challenges, because a CA follows the redirect of a CDN or load balancer.
+_COMMON_RULES = """\
+    http-request set-var(txn.host) req.fhdr(host),field(1,:),rtrim(.),lower
+    http-request set-var(txn.thumbprint) var(txn.host),map_str({directory}/{hosts})
+    acl challenge path_reg ^/[.]well-known/acme-challenge/[A-Za-z0-9_-]+$
+    acl has_account var(txn.thumbprint) -m len gt 1
+    http-request return status 200 content-type text/plain hdr cache-control no-store \
+lf-string "%[path,field(4,/)].%[var(txn.thumbprint)]" if challenge has_account"""
 
 _HOLD_SCRIPT = """\
 -- Written by swarm-agent. Holds a request until its route has a server, or the route's limit has passed.
@@ -117,6 +135,12 @@ end)
 """
 
 
+FINGERPRINT: Final = hashlib.sha256(
+    f"{_CONFIG}{_COMMON_RULES}{_HOLD_SCRIPT}{len(BACKENDS)}".encode()
+).hexdigest()[:16]
+"""Identifies what only a reload can change. HAProxy reports it as its description."""
+
+
 def render_config(directory: Path, listeners: ProxyListeners, servers: Mapping[ServerKey, str]) -> str:
     """``servers``: the address and port of each ready task."""
 
@@ -134,11 +158,11 @@ def render_config(directory: Path, listeners: ProxyListeners, servers: Mapping[S
         directory=directory,
         socket=SOCKET,
         hold_script=HOLD_SCRIPT,
-        hosts=HOSTS,
+        fingerprint=FINGERPRINT,
         routes=ROUTES,
         http_binds=bind(listeners.http_port),
         https_binds=bind(listeners.https_port, tls),
-        host="req.fhdr(host),field(1,:),rtrim(.),lower",
+        common_rules=_COMMON_RULES.format(directory=directory, hosts=HOSTS),
         not_found='return status 404 content-type text/plain string "no route for this host and path\\n"',
     ) + "".join(f"backend {backend}\n{lines.get(backend, '')}" for backend in BACKENDS)
 

@@ -1,6 +1,7 @@
 """Runs the reverse proxy of this host for as long as the leader's view has a part for it.
 
-Until the first view arrives, HAProxy is left as it is. Stopping the agent does not touch it either.
+Until the first view arrives, HAProxy is left as it is. Stopping the agent does not touch it either. It is
+reloaded only if it runs with the configuration of another release.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ log = logging.getLogger(__name__)
 UNIT = "swarm-agent-proxy.service"
 CHECK_INTERVAL_S = 1.0
 RETRY_S = 0.1  # until a failure has lasted long enough to be reported
+RELOAD_S = 30.0  # until a reload counts as failed, and is repeated
 
 
 class ReverseProxy:
@@ -54,6 +56,8 @@ class ReverseProxy:
         self._has_view = False
         self._started = False  # this agent has asked systemd to start the unit
         self._sample_at = 0.0
+        self._reloaded_at: float | None = None  # while HAProxy is outdated
+        self._reload_error = ""
         self.meter = TrafficMeter()
 
     def take(self, view: NetworkView, peers: UnreachablePeers) -> None:
@@ -78,6 +82,7 @@ class ReverseProxy:
     async def remove(self) -> None:
         """Stop HAProxy and delete its files, with the private keys."""
         self.meter, self._started = TrafficMeter(), False
+        self._reloaded_at, self._reload_error = None, ""
         self._set_condition(PROXY_FAILING, "")
         if not (self._directory / CONFIG).exists():
             return
@@ -107,7 +112,7 @@ class ReverseProxy:
                     log.exception("internal error while updating the reverse proxy")
             else:
                 working_at = clock()
-                self._set_condition(PROXY_FAILING, min(driver.rejected.values(), default=""))
+                self._set_condition(PROXY_FAILING, min(driver.rejected.values(), default=self._reload_error))
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(delay):
                     await self._changed.wait()
@@ -128,7 +133,24 @@ class ReverseProxy:
             statistics = await driver.api.send(STATISTICS_COMMAND, "# pxname,")
             self.meter.record(statistics, driver.pid, driver.backends, now)
             self._sample_at = now + SAMPLE_INTERVAL_S
+        if not driver.is_outdated:
+            self._reloaded_at, self._reload_error = None, ""
+        elif not unfinished:  # the files are complete
+            await self._reload(now)
         return unfinished
+
+    async def _reload(self, now: float) -> None:
+        """The new process takes over the listening sockets. If it cannot start, the old one keeps serving."""
+        if self._reloaded_at is not None:
+            if now - self._reloaded_at < RELOAD_S:
+                return
+            self._reload_error = f"HAProxy has not loaded its new configuration: see journalctl -u {UNIT}"
+        self._reloaded_at = now
+        log.info("reloading HAProxy, because its configuration is from another release")
+        try:
+            await service_manager.control_unit("reload", UNIT)
+        except OSError as err:
+            log.error("cannot reload HAProxy: %s", err)
 
 
 def _choose_listeners() -> ProxyListeners:

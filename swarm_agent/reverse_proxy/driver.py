@@ -33,6 +33,7 @@ class ProxyDriver:
         self._listeners = listeners
         self._mirror = ProxyMirror(directory)
         self.pid = ""  # of the process that the following fields describe; "": they are in doubt
+        self.is_outdated = False  # it was started with another release's configuration
         self.backends: dict[str, str] = {}  # by service id
         self._maps: dict[str, list[str]] = {}
         self._served: set[str] = set()  # host names in the certificate list
@@ -66,6 +67,7 @@ class ProxyDriver:
     async def _read_state(self) -> None:
         """Certificates are all sent again, because HAProxy does not reveal their keys."""
         await self.api.abort_transaction()
+        self.is_outdated = await self.api.read_description() != files.FINGERPRINT
         self._maps = {files.ROUTES: await self.api.read_map(self._directory / files.ROUTES)}
         self.backends = files.parse_backends(self._maps[files.ROUTES])
         self._served = await self.api.list_certificates(self._directory / files.CERTIFICATE_LIST)

@@ -16,7 +16,7 @@ from swarm_agent.process import slowness
 from swarm_agent.reverse_proxy.configuration import SERVER_OPTIONS, ServerKey
 
 TIMEOUT_S = 3.0
-MAX_PAYLOAD = 15_000  # bytes; with its command, it must fit into one buffer of 16 KiB
+MAX_PAYLOAD = 15_000  # bytes; with its command, it must fit into one buffer, which has 16 KiB by default
 _MAP_LINES = MAX_PAYLOAD // 512  # a line has a host name, a path and about 45 more characters
 
 
@@ -64,6 +64,11 @@ class RuntimeApi:
     async def read_pid(self) -> str:
         response = await self.send("show info", r".*\nPid: ")
         return response.partition("\nPid: ")[2].split()[0]
+
+    async def read_description(self) -> str:
+        """Return the one in the configuration that the process has loaded; "" if that has none."""
+        response = await self.send("show info", r".*\nPid: ")
+        return response.partition("\ndescription: ")[2].partition("\n")[0]
 
     async def list_servers(self) -> dict[ServerKey, LiveServer]:
         response = await self.send("show servers state", r"1\n#")

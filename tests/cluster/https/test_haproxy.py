@@ -23,10 +23,10 @@ from swarm_agent.network.model.proxy_view import HostCertificate, ProxyRoute, Pr
 from swarm_agent.objects.labels.http_routes import MAX_ROUTES
 from swarm_agent.objects.samples import NodeSample, UsageSample
 from swarm_agent.observe import metrics, usage_metrics
-from swarm_agent.reverse_proxy import controller
+from swarm_agent.reverse_proxy import configuration, controller
 from swarm_agent.reverse_proxy.configuration import ProxyListeners
 from swarm_agent.reverse_proxy.runtime_api import RuntimeApi
-from tests.cluster.https.haproxy import build_command
+from tests.cluster.https.haproxy import build_command, find_program
 from tests.cluster.network.lab import run, until
 
 pytestmark = pytest.mark.part("cluster-https")
@@ -51,12 +51,15 @@ class Task(http.server.ThreadingHTTPServer):
 
             def do_POST(self):
                 size = len(self.rfile.read(int(self.headers["Content-Length"])))
+                task.paths.append(self.path)
                 if self.path == "/slow":
                     task.busy.set()
                     task.release.wait(60)
                 body = json.dumps({"task": name, "size": size, "headers": self.headers.items()}).encode()
                 self.send_response(500 if self.path == "/fail" else 200)
                 self.send_header("Content-Length", len(body))
+                for cookie in self.headers.get_all("Cookie", ()):
+                    self.send_header("Set-Cookie", cookie)
                 self.end_headers()
                 self.wfile.write(body)
 
@@ -65,7 +68,7 @@ class Task(http.server.ThreadingHTTPServer):
 
         super().__init__(("127.0.0.1", 0), Handler)
         self.name, self.busy, self.release = name, threading.Event(), threading.Event()
-        self.connections = []
+        self.connections, self.paths = [], []
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
     def handle_error(self, *_):
@@ -130,6 +133,14 @@ class ProxyHost:
             plain.request("GET", path, headers={"Host": host})
             response = plain.getresponse()
             return response.status, response.getheader("Location") or response.read().decode()
+
+    def build_curl(self, protocol, path="/"):
+        port = self.listeners.https_port
+        options = f"-ks --noproxy * --http{protocol} --resolve {HOST}:{port}:127.0.0.1"
+        return ["curl", *options.split(), f"https://{HOST}:{port}{path}"]
+
+    def count_requests(self):
+        return self.ask("send", "show sess", "").count("fe=https")
 
     def wait_for(self, *tasks, **request):
         def is_served():
@@ -208,6 +219,43 @@ def test_requests_are_routed_by_host_and_longest_path(host, tasks):
     assert host.get_plain("/a?b=c", f"{HOST}:80") == (308, f"https://{HOST}/a?b=c")
     host.take(build_view(a.target()))
     until(lambda: host.get_plain(f"{challenge}token")[0] == 308, "no response without an ACME account")
+
+
+def test_challenge_is_answered_over_https_too(host, tasks):
+    path = "/.well-known/acme-challenge/token"
+    host.take(build_view(tasks[0].target()))
+    host.wait_for("a", path=path)
+    routes = (ProxyRoute("web", "web", (HOST,), "/api", 600 * SECOND),)
+    host.take(build_view(routes=routes, thumbprint="thumb"))
+    host.wait_for(404)
+    until(lambda: host.get_plain(path)[0] == 200, "the thumbprint")
+    assert [run(*host.build_curl(protocol, path)) for protocol in ("1.1", "2")] == ["token.thumb"] * 2
+    assert host.post(path, "other.test") == {"task": 404}
+
+
+@pytest.mark.parametrize("protocol", ["1.1", "2"])
+def test_large_and_many_headers_pass_in_both_directions(host, tasks, protocol, monkeypatch):
+    def send(headers):
+        options = [f"-H{header}" for header in headers]
+        output = run(*host.build_curl(protocol), "-dx", "-o/dev/null", "-D-", *options, check=False)
+        return "".join(output.split()[1:2]), output
+
+    monkeypatch.setattr(http.client, "_MAXHEADERS", 1000)
+    host.take(build_view(tasks[0].target()))
+    host.wait_for("a")
+    cookie = "x" * 60_000
+    status, response = send([f"Cookie: {cookie}"])
+    assert (status, cookie in response) == ("200", True)
+    status, response = send(f"Cookie: c{number}=1" for number in range(240))
+    assert (status, "c239=1" in response) == ("200", True)
+    assert send(f"X-{number}: 1" for number in range(240))[0] == "200"
+    assert send(f"X-{number}: {'x' * 35_000}" for number in range(2))[0] in ("400", "431", "")
+
+
+def test_configuration_causes_no_warning(host):
+    host.take(build_view())
+    host.wait_for(503)
+    assert "[WARNING]" not in run("sh", "-c", f"{find_program()} -c -f {host.directory}/haproxy.cfg 2>&1")
 
 
 def test_client_cannot_forge_its_address(host, tasks):
@@ -296,6 +344,82 @@ def test_held_request_waits_for_its_own_service_only(host, tasks, pool):
     held = hold()
     host.take(build_view(b.target("other"), routes=(ProxyRoute("other", "other", ("other.test",)),)))
     assert held.result(60) == {"task": 503}
+
+
+@pytest.mark.parametrize("protocol", ["1.1", "2"])
+def test_held_request_is_dropped_when_its_client_gives_up(host, tasks, pool, protocol):
+    host.take(build_view(hold=600 * SECOND))
+    until((host.directory / "certificates" / HOST).exists, "the certificate")
+    with subprocess.Popen([*host.build_curl(protocol, "/abandoned"), "-dx"]) as client:
+        until(lambda: host.count_requests() == 1, "the first request")
+        waiting = pool.submit(host.post, "/waiting")
+        until(lambda: host.count_requests() == 2, "the second request")
+        client.kill()
+    host.take(build_view(tasks[0].target(), hold=600 * SECOND))
+    assert waiting.result(60)["task"] == "a"
+    until(lambda: not host.count_requests(), "the end of both requests")
+    assert tasks[0].paths == ["/waiting"]
+
+
+@pytest.fixture
+def outdated(host, tasks, monkeypatch):
+    """Leaves HAProxy running with other buffers and no fingerprint. Returns the view and the reloads."""
+
+    async def control_unit(verb, _):
+        if verb == "reload":
+            reloads.append(verb)
+            os.kill(master, signal.SIGUSR2)
+
+    view, reloads = build_view(tasks[0].target()), []
+    with monkeypatch.context() as patch:
+        older = configuration._CONFIG.replace("description", "#").replace("tune.bufsize", "#")
+        patch.setattr(configuration, "_CONFIG", older)
+        host.take(view)
+        host.wait_for("a")
+        host.stop_agent()
+    status = Path(f"/proc/{host.ask('read_pid')}/status").read_text()
+    master = int(status.partition("PPid:")[2].split()[0])
+    monkeypatch.setattr(controller.service_manager, "control_unit", control_unit)
+    return view, reloads
+
+
+def test_upgraded_agent_reloads_once_and_loses_no_request(host, tasks, pool, outdated):
+    def load():
+        return {host.post()["task"] for _ in iter(done.is_set, True)}
+
+    (view, reloads), done, large = outdated, threading.Event(), {"Cookie": "x" * 17_000}
+    assert "task" not in run(*host.build_curl("1.1"), "-dx", f"-HCookie: {large['Cookie']}", check=False)
+    slow, clients = pool.submit(host.post, "/slow"), [pool.submit(load) for _ in range(2)]
+    try:
+        with host.connect() as idle:
+            assert tasks[0].busy.wait(60)
+            assert host.post(connection=idle)["task"] == "a"
+            host.start_agent()
+            host.take(view)
+            host.wait_for("a", headers=large)
+            assert host.post(connection=idle)["task"] == "a"
+    finally:
+        done.set()
+        tasks[0].release.set()
+    assert (slow.result()["task"], [client.result() for client in clients]) == ("a", [{"a"}] * 2)
+    host.stop_agent()
+    host.start_agent()
+    host.take(build_view(tasks[1].target()))
+    host.wait_for("b")
+    assert (len(reloads), host.condition) == (1, "")
+
+
+def test_failed_reload_is_reported_and_the_old_process_keeps_serving(host, tasks, outdated, monkeypatch):
+    monkeypatch.setattr(controller, "RELOAD_S", 1)
+    with monkeypatch.context() as patch:
+        patch.setattr(configuration, "_CONFIG", configuration._CONFIG.replace("tcpka", "unknown"))
+        host.start_agent()
+        host.take(build_view(tasks[1].target()))
+        until(lambda: "has not loaded its new configuration" in host.condition, "the condition", 60)
+        host.wait_for("b")
+    host.take(outdated[0])
+    until(lambda: not host.condition, "the condition to clear", 60)
+    host.wait_for("a", headers={"Cookie": "x" * 17_000})
 
 
 def test_haproxy_restarts_from_its_files_without_the_agent(host, tasks):

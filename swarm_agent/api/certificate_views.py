@@ -95,7 +95,7 @@ def describe_certificates(store: Store, now: int) -> CertificatesView:
 def describe_certificate(store: Store, host: str, now: int) -> SiteCertificateView:
     record, source = store.certificates.get(host) or SiteCertificate(id=host), select_source(store, host, now)
     assert source is not None
-    current, issuance = record.current, record.issuance
+    current, issuance = record.for_clients, record.issuance
     state: CertificateState
     if current is None:
         state = "failed" if issuance.error else "pending"

@@ -25,6 +25,7 @@ class CheckNames(_Job, frozen=True):
     proxies: dict[str, str]
     thumbprint: str
     port: int = 80
+    https_port: int = 443
 
 
 class PlaceOrder(_Job, frozen=True):
@@ -55,6 +56,7 @@ class NameCheck(msgspec.Struct, frozen=True):
 
     verdict: Literal["passed", "unconfirmed", "failed"]
     detail: str = ""  # also of a passed check, if one of several addresses does not respond
+    needs_tls: bool = False  # a redirect to HTTPS fails, as it does for a name without a certificate
 
 
 class RenewalWindow(msgspec.Struct, frozen=True):

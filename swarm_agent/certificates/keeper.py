@@ -29,6 +29,7 @@ from swarm_agent.objects.findings import Finding
 from swarm_agent.objects.labels import http_routes
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.certificate_records import (
+    INTERIM,
     ISSUERS_ID,
     AcmeAccount,
     CertificateIssuers,
@@ -208,17 +209,23 @@ class CertificateKeeper:
             return replace(record, issuance=Issuance(), check_error="", check_failing_since=0)
         if action is CertificateAction.RECORD_ERROR:
             return outcomes.record_source_error(record, source, self._now())
+        if action is CertificateAction.SIGN_INTERIM:
+            log.info("%s gets an interim certificate, because challenges are redirected to HTTPS", record.id)
+            bundle = bundles.read_bundle(await self._sign(record.id), INTERIM)
+            return replace(record, current=bundle.certificate)
         record = replace(record, check_error="", check_failing_since=0)
         if action is CertificateAction.READ_SECRET:
             content = self._store.contents.get(source.detail)
             edit = self._accept(record.id, source, content.data if content else b"", f"secret {source.name}")
             return edit(record)
+        return self._accept(record.id, source, await self._sign(record.id), "the private CA's result")(record)
+
+    async def _sign(self, host: str) -> bytes:
         while (root := (issuers := self._get_issuers()).private) is None:
             assert self._store.cluster is not None
             root = private_ca.create_root(self._store.cluster.id, self._keys)
             await self._propose((_put(replace(issuers, private=root)),))
-        pem = private_ca.issue(root, record.id, self._keys)
-        return self._accept(record.id, source, pem, "the private CA's result")(record)
+        return private_ca.issue(root, host, self._keys)
 
     def _accept(self, host: str, source: CertificateSource, pem: bytes, subject: str) -> _Edit:
         """Return the edit that stores the certificate, or else what is wrong with it."""
@@ -251,7 +258,7 @@ class CertificateKeeper:
     def _rank_order(self, host: str) -> tuple[int, bool]:
         """Names that keep failing come last, and renewals before new names."""
         record = self._store.certificates.get(host)
-        return (record.issuance.failures, record.current is None) if record is not None else (0, True)
+        return (record.issuance.failures, record.for_clients is None) if record is not None else (0, True)
 
     async def _run_step(self, action: CertificateAction, hosts: list[str]) -> None:
         """The names may have waited for long, so the step is decided again."""

@@ -8,14 +8,19 @@ applies gives the verdict:
 3. One of its addresses gives the right response: passed.
 4. A proxy host gives it: unconfirmed. Many routers do not forward their public address from the inside.
 5. Nothing responds: failed.
+
+A redirect to the same URL with HTTPS is followed, as CDNs send it. Others are not, so that no outside server
+can direct the leader's requests.
 """
 
 from __future__ import annotations
 
+import contextlib
 import http.client
 import ipaddress
 import secrets
 import socket
+import ssl
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping
@@ -26,11 +31,13 @@ from swarm_agent.certificates.jobs import CheckNames, NameCheck
 TIMEOUT_S = 40.0
 PROBE_TIMEOUT_S = 3.0
 MAX_ADDRESSES = 5  # of a name, and of proxy hosts
+_REDIRECTS = (301, 302, 307, 308)  # those that a CA may follow
 
 
 class ProbeResult(NamedTuple):
     responded: bool
     error: str = ""
+    needs_tls: bool = False
 
 
 def judge(
@@ -47,7 +54,7 @@ def judge(
     address, probe = max(failed, key=lambda pair: pair[1].responded)
     detail = f"{host} resolves to {address}, which {probe.error}"
     if probe.responded:
-        return NameCheck("failed", detail)
+        return NameCheck("failed", detail, any(one.needs_tls for one in addresses.values()))
     if len(failed) < len(addresses):
         return NameCheck("passed", detail)
     if any(probe.responded for probe in proxies.values()):
@@ -66,7 +73,8 @@ def check_names(
     results = {host: NameCheck("failed", f"the lookup or the request for {host} hangs") for host in job.hosts}
 
     def check(host: str) -> None:
-        proxies = {name: _probe(job, host, at) for name, at in list(job.proxies.items())[:MAX_ADDRESSES]}
+        first = list(job.proxies.items())[:MAX_ADDRESSES]
+        proxies = {name: _probe(job, host, at, follow=False) for name, at in first}
         try:
             addresses, dns_error = sorted(set(lookup(host)))[:MAX_ADDRESSES], ""
         except OSError as error:
@@ -82,21 +90,47 @@ def check_names(
     return dict(results)
 
 
-def _probe(job: CheckNames, host: str, address: str) -> ProbeResult:
+def _probe(job: CheckNames, host: str, address: str, *, follow: bool = True) -> ProbeResult:
     if ipaddress.ip_address(address).is_link_local:  # no CA reaches it, and it may be a metadata service
         return ProbeResult(True, "is a link-local address")
     token = secrets.token_urlsafe(32)
-    connection = http.client.HTTPConnection(address, job.port, timeout=PROBE_TIMEOUT_S)
+    path, expected = f"/.well-known/acme-challenge/{token}", f"{token}.{job.thumbprint}".encode()
+    port, prefix = job.port, ""
     try:
-        connection.request("GET", f"/.well-known/acme-challenge/{token}", headers={"Host": host})
-        with connection.getresponse() as response:
-            if response.status == 200 and response.read(200).strip() == f"{token}.{job.thumbprint}".encode():
-                return ProbeResult(True)
-            return ProbeResult(True, f"gives another response than this swarm's (HTTP {response.status})")
+        status, location, body = _fetch(host, address, port, path)
+        if (
+            follow
+            and status in _REDIRECTS
+            and location in (f"https://{host}{path}", f"https://{host}:443{path}")
+        ):
+            port, prefix = job.https_port, "redirects to HTTPS and then "
+            status, location, body = _fetch(host, address, port, path, tls=True)
     except OSError as error:
-        cause = (error.strerror or ("timeout" if isinstance(error, TimeoutError) else "closed")).lower()
-        return ProbeResult(False, f"does not respond on port {job.port} ({cause})")
+        error_text = f"{prefix}does not respond on port {port} ({_name_cause(error)})"
+        return ProbeResult(bool(prefix), error_text, needs_tls=bool(prefix))
     except http.client.HTTPException:
-        return ProbeResult(True, f"does not serve HTTP on port {job.port}")
-    finally:
-        connection.close()
+        return ProbeResult(True, f"{prefix}does not serve HTTP on port {port}")
+    if (status, body) == (200, expected):
+        return ProbeResult(True)
+    error_text = f"{prefix}gives another response than this swarm's (HTTP {status})"
+    return ProbeResult(True, error_text, needs_tls=bool(prefix) and status >= 500)  # a CDN's own error
+
+
+def _fetch(host: str, address: str, port: int, path: str, *, tls: bool = False) -> tuple[int, str, bytes]:
+    """Return the status, the location and the start of the body. Like a CA, it accepts any certificate."""
+    with contextlib.closing(http.client.HTTPConnection(address, port, timeout=PROBE_TIMEOUT_S)) as connection:
+        connection.connect()
+        if tls:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+            connection.sock = context.wrap_socket(connection.sock, server_hostname=host)
+        connection.request("GET", path, headers={"Host": host, "User-Agent": "swarm-agent"})
+        with connection.getresponse() as response:
+            body = response.read(200).strip() if response.status == 200 else b""
+            return response.status, response.getheader("Location", ""), body
+
+
+def _name_cause(error: OSError) -> str:
+    if isinstance(error, ssl.SSLError):
+        return "the TLS handshake failed"
+    return (error.strerror or ("timeout" if isinstance(error, TimeoutError) else "closed")).lower()

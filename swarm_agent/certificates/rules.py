@@ -7,7 +7,8 @@
 4. After a failure, the name waits for its back-off and for the CA's Retry-After.
 5. A secret is read, and the private CA signs, without the network.
 6. An order that exists is finished.
-7. A new order needs a proxy host that is up, and a recent check of the name.
+7. A new order needs a proxy host that is up, and a recent check of the name. If the check fails at a
+   redirect to HTTPS, a name without a certificate gets an interim one, so that the handshake succeeds.
 8. While the check fails, an order is placed only after ten minutes and then at most hourly, because the
    leader may see another DNS or network than the CA does.
 9. No request goes to the CA while the account is paused.
@@ -46,6 +47,7 @@ class CertificateAction(enum.Enum):
     CLEAR_ERRORS = enum.auto()
     READ_SECRET = enum.auto()
     SIGN = enum.auto()
+    SIGN_INTERIM = enum.auto()
     CHECK = enum.auto()
     FINISH_ORDER = enum.auto()
     PLACE_ORDER = enum.auto()
@@ -162,6 +164,8 @@ def _obtain(state: NameState, source: CertificateSource, now: int) -> Certificat
     check_at = _compute_check_time(state, CHECK_VALID)
     if state.check is None or check_at <= now:
         return CertificateStep(CertificateAction.CHECK)
+    if state.check.needs_tls and record.current is None:
+        return CertificateStep(CertificateAction.SIGN_INTERIM)
     if state.check.verdict == "failed" and not record.check_unreliable:
         if record.check_failing_since <= now + CLOCK_SKEW:
             start = max(start, record.check_failing_since + FIRST_UNCHECKED_ORDER)

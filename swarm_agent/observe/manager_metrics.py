@@ -91,8 +91,8 @@ def collect_backups(store: Store) -> list[Family]:
 def collect_certificates(store: Store) -> Family:
     times = {host: 0 for host in store.services.keys("http-host") if host != ANY_HOST}
     for record in store.certificates.all():
-        if record.id in times and record.current is not None:
-            times[record.id] = record.current.not_after // 10**9
+        if record.id in times and record.for_clients is not None:
+            times[record.id] = record.for_clients.not_after // 10**9
     return metrics.ROUTE_CERTIFICATE_EXPIRY.sample_by("host", times)
 
 

@@ -131,7 +131,8 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "A host name with an ACME certificate does not lead to the proxy hosts",
         "clients may reach another server, and the CA may be unable to validate the name",
-        "point all address records of {name} to the proxy hosts, and open port 80 there",
+        "point all address records of {name} to the proxy hosts, and open port 80 there; "
+        "a CDN in front of them must pass /.well-known/acme-challenge/ on",
     ),
     "ROUTE_CERTIFICATE_FAILED": Code(
         WARNING,

@@ -65,7 +65,7 @@ def find_unavailable(view: View, service: Service, others: Iterable[Finding]) ->
 
 
 def list_problems(record: SiteCertificate, now: int) -> Iterator[NameProblem]:
-    host, current = record.id, record.current
+    host, current = record.id, record.for_clients
     unserved = current is None or current.not_after <= now
     if record.check_error and not record.check_unreliable and now - record.check_failing_since >= CHECK_GRACE:
         yield NameProblem("ROUTE_DNS_MISMATCH", record.check_error, False)

@@ -9,6 +9,8 @@ import msgspec
 from swarm_agent.objects.base import Record
 
 ISSUERS_ID: Final = "issuers"
+INTERIM: Final = "interim"
+"""The source of a certificate that only lets an ACME CA validate a new name over HTTPS."""
 
 
 class _Part(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
@@ -49,7 +51,7 @@ class CertificateIssuers(Record, frozen=True, kw_only=True, tag="certificateissu
 
 
 class IssuedCertificate(_Part, frozen=True, kw_only=True):
-    source: str  # "private", "acme:DIRECTORY" or "secret:CONTENT_ID"
+    source: str  # "private", "acme:DIRECTORY", "secret:CONTENT_ID" or INTERIM
     chain: bytes  # PEM without blank lines, leaf first
     key: bytes  # PEM
     issuer: str  # for people
@@ -86,3 +88,8 @@ class SiteCertificate(Record, frozen=True, kw_only=True, tag="sitecertificate"):
     check_error: str = ""  # why a challenge would fail, as seen from the leader
     check_failing_since: int = 0
     check_unreliable: bool = False  # the CA validated the name although the leader could not
+
+    @property
+    def for_clients(self) -> IssuedCertificate | None:
+        """The current certificate, unless it is an interim one, which clients do not trust."""
+        return self.current if self.current is not None and self.current.source != INTERIM else None

@@ -6,6 +6,7 @@ import datetime
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.api.certificate_views import describe_certificate
 from swarm_agent.certificates import jobs, settings
 from swarm_agent.certificates.keeper import CertificateKeeper
 from swarm_agent.objects.errors import Unavailable
@@ -64,6 +65,35 @@ def test_commit_that_fails_after_its_effect_costs_no_second_order():
         await asyncio.sleep(100)
         assert [swarm.store.certificates.get("shop.example.com").current.chain] == list(acme.issued.values())
         assert len(acme.orders) == 1
+
+    play(story)
+
+
+def test_new_name_behind_a_redirect_gets_an_interim_certificate():
+    async def story(swarm, acme):
+        host, other = "shop.example.com", "other.example.com"
+        acme.checks = {
+            host: jobs.NameCheck("failed", "no TLS", True),
+            other: jobs.NameCheck("failed", "parked"),
+        }
+        acme.failures[jobs.FinishOrder] = jobs.JobResult(error="not validated")
+        swarm.deploy("web", host, other)
+        await asyncio.sleep(5)
+        records = swarm.store.certificates
+        interim = records.get(host).current
+        assert (interim.source, records.get(other).current, acme.orders) == ("interim", None, [])
+        assert describe_certificate(swarm.store, host, acme.source.now()).state == "pending"
+        acme.checks.clear()
+        await asyncio.sleep(30)
+        assert [one.severity for one in swarm.keeper.find_problems()] == ["critical"]
+        assert (records.get(host).current, describe_certificate(swarm.store, host, 0).state) == (
+            interim,
+            "failed",
+        )
+        acme.failures.clear()
+        await asyncio.sleep(100)
+        record = records.get(host)
+        assert (record.current.chain in acme.issued.values(), record.check_unreliable) == (True, False)
 
     play(story)
 

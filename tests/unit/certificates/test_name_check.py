@@ -1,8 +1,11 @@
 import socket
+import ssl
 import threading
 
 import pytest
 
+from swarm_agent.ca import ca
+from swarm_agent.certificates import private_ca
 from swarm_agent.certificates.jobs import CheckNames
 from swarm_agent.certificates.name_check import check_names
 from tests.lib.pebble import QuietServer
@@ -43,6 +46,40 @@ def check(port, lookup, proxy=OURS, **more):
 def test_verdict(port, proxy, addresses, verdict, detail):
     result = check(port, lambda _: addresses, proxy)
     assert (result.verdict, bool(result.detail)) == (verdict, bool(detail))
+    assert detail in result.detail
+
+
+@pytest.mark.parametrize(
+    ("redirect", "status", "detail", "needs_tls"),
+    [
+        ((301, f"https://{HOST}"), 200, "", False),
+        ((308, f"https://{HOST}:443"), 200, "", False),
+        ((301, f"https://{HOST}"), 404, "redirects to HTTPS and then gives another response", False),
+        ((301, f"https://{HOST}"), 525, "(HTTP 525)", True),
+        ((301, f"https://{HOST}"), None, "(the TLS handshake failed)", True),
+        ((301, "https://other.example.com"), 200, "(HTTP 301)", False),
+        ((303, f"https://{HOST}"), 200, "(HTTP 303)", False),
+    ],
+)
+def test_redirect_to_https_is_followed(tmp_path, redirect, status, detail, needs_tls):
+    """Without a status, the handshake is refused."""
+
+    def respond(handler):
+        return status, {}, f"{handler.path.rpartition('/')[2]}.thumb".encode()
+
+    pem, context = tmp_path / "pem", ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    pem.write_bytes(private_ca.issue(private_ca.create_root("test", ca.SYSTEM), HOST, ca.SYSTEM))
+    context.load_cert_chain(pem)
+    context.sni_callback = lambda _, name, __: (
+        None if status and name == HOST else ssl.ALERT_DESCRIPTION_UNRECOGNIZED_NAME
+    )
+    with (
+        QuietServer((OURS, 0), lambda it: (redirect[0], {"Location": redirect[1] + it.path}, b"")) as front,
+        QuietServer((OURS, 0), respond, context) as secure,
+    ):
+        job = CheckNames((HOST,), {}, "thumb", front.server_port, secure.server_port)
+        result = check_names(job, lambda _: [OURS])[HOST]
+    assert (result.verdict, result.needs_tls) == ("failed" if detail else "passed", needs_tls)
     assert detail in result.detail
 
 

@@ -108,7 +108,7 @@ def pack(client: _client.Client, job: Json) -> Json:
     with open(os.open(job["file"], os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
         if os.geteuid() == 0:
             os.fchown(file.fileno(), folder.st_uid, -1)
-        for digest, _, offset, length in job["ranges"]:
+        for digest, _size, offset, length in job["ranges"]:
             end = file.tell() + length
             try:
                 for start in range(offset, offset + length, PIECE):

@@ -14,8 +14,9 @@ from pathlib import Path
 
 from devtools.hosts.engine import Engine
 from devtools.hosts.packages import CACHE, list_sources
+from devtools.hosts.releases import find_own_engine
 from devtools.hosts.shell import Failure, run, say
-from devtools.hosts.variants import VARIANTS, apply
+from devtools.hosts.variants import VARIANTS, apply, describe_own_engine
 
 HERE = Path(__file__).parent
 ROOTFS = HERE / "rootfs"
@@ -143,5 +144,8 @@ def ensure(engine: Engine, kind: Kind = USUAL) -> str:
         )
     tag = kind.tag
     for name in kind.variants:
-        tag = apply(engine, tag, name)
+        tag = apply(engine, tag, name, VARIANTS[name])
+    own = find_own_engine()
+    if own and not kind.bare and not any(VARIANTS[name].suite for name in kind.variants):
+        tag = apply(engine, tag, "own-engine", describe_own_engine(own))
     return tag

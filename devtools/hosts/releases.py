@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import functools
+import hashlib
 import os
+import re
 import shutil
 import tempfile
 from pathlib import Path
@@ -20,10 +23,52 @@ _PROGRAMS = (
     "usr/bin/containerd",
     "usr/bin/containerd-shim-runc-v2",
 )
+OWN_ENGINE_REPLACES = "28"
+# Docker's static release has these; `docker`, `ctr` and `docker-init` are used too if they are there.
+_OWN_PROGRAMS = ("dockerd", "docker-proxy", "containerd", "containerd-shim-runc-v2", "runc")
+_OWN_OPTIONAL = ("docker", "ctr", "docker-init")
+_IN_SBIN = ("dockerd", "docker-proxy", "runc")
 _CLI = "docker-cli-29.5.2-h280c20c_0"
 _CLI_SHA256 = "6b952a650bc9e75b03146765cad68dae96c2adc05b29485ce677bdf430826c86"
 _COMPOSE = "docker-compose-5.5.1-hfc2019e_0"
 _COMPOSE_SHA256 = "3e0d851dd1a79de75ae7b07d4821179dac2724d870a76b207a6832670bec1bc0"
+
+
+def find_own_engine() -> Path | None:
+    """Return the directory of engine programs that ``SWARM_TEST_ENGINE`` names, if it names no release."""
+    wanted = os.environ.get("SWARM_TEST_ENGINE") or SYSTEM_ENGINE
+    if wanted in ENGINES:
+        return None
+    directory = Path(wanted)
+    if not directory.is_absolute() or not directory.is_dir():
+        raise Failure(
+            f"SWARM_TEST_ENGINE={wanted} is neither one of {', '.join(ENGINES)} "
+            "nor the absolute path of a directory with an engine's programs"
+        )
+    if missing := [name for name in _OWN_PROGRAMS if not os.access(directory / name, os.X_OK)]:
+        raise Failure(f"SWARM_TEST_ENGINE={wanted} lacks the programs {', '.join(missing)}")
+    return directory
+
+
+def get_default_engine() -> str:
+    """Return the release for hosts whose test names none."""
+    return OWN_ENGINE_REPLACES if find_own_engine() else os.environ.get("SWARM_TEST_ENGINE") or SYSTEM_ENGINE
+
+
+def copy_own_engine(directory: Path) -> Path:
+    """Return a file tree with the directory's programs where Debian has them."""
+    programs = [directory / name for name in (*_OWN_PROGRAMS, *_OWN_OPTIONAL) if (directory / name).exists()]
+    identity = [(str(path), path.stat().st_size, path.stat().st_mtime_ns) for path in programs]
+
+    def build(root: Path) -> None:
+        for program in programs:
+            target = root / ("usr/sbin" if program.name in _IN_SBIN else "usr/bin")
+            target.mkdir(parents=True, exist_ok=True)
+            shutil.copy(program, target)
+        if not (directory / "docker").exists():
+            shutil.copy(fetch_cli(), root / "usr/bin")
+
+    return build_once(f"releases/own-{hashlib.sha256(repr(identity).encode()).hexdigest()[:16]}", build)
 
 
 def fetch_engine(release: str) -> Path:
@@ -49,8 +94,19 @@ def build_search_path(release: str) -> str:
     """Return a PATH on which ``dockerd`` and the programs it starts are those of this release."""
     if release == SYSTEM_ENGINE:
         return os.environ["PATH"]
-    root = fetch_engine(release)
+    own = find_own_engine() if release == OWN_ENGINE_REPLACES else None
+    root = copy_own_engine(own) if own else fetch_engine(release)
     return f"{root}/usr/sbin:{root}/usr/bin:{os.environ['PATH']}"
+
+
+@functools.cache
+def read_major_version(search_path: str) -> int:
+    """Return the major version of the ``dockerd`` on a PATH."""
+    version = run([shutil.which("dockerd", path=search_path) or "dockerd", "--version"]).stdout
+    found = re.match(r"Docker version v?(\d+)\.", version)
+    if found is None:
+        raise Failure(f"dockerd --version printed no release: {version.strip()}")
+    return int(found[1])
 
 
 def fetch_cli() -> Path:

@@ -307,7 +307,8 @@ def swarm_lab(
     """Hosts with engine, netd and agent running, in no swarm yet. ``checked``: see ``SwarmHost``. ``measured``: log little, as in production.
 
     ``engines``: the engine release by host number, from ``releases.ENGINES``. The default is a mix, except in
-    measured labs, whose figures must be comparable. ``SWARM_TEST_ENGINE`` replaces the default for all hosts.
+    measured labs, whose figures must be comparable. ``SWARM_TEST_ENGINE`` replaces the default for all hosts;
+    if it names a directory, that engine also replaces release 28.
     Without ``agents``, hosts run only an engine, ready for Docker's swarm mode.
     """
     if engines is None:

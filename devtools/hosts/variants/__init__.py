@@ -100,9 +100,12 @@ def _hash(*parts: str) -> str:
     return hashlib.sha256("\n".join(parts).encode()).hexdigest()[:16]
 
 
-def apply(engine: Engine, base: str, name: str) -> str:
-    """Return the tag of the image ``base`` with the variant ``name`` on top, building it if it is missing."""
-    variant = VARIANTS[name]
+def describe_own_engine(directory: Path) -> Variant:
+    return Variant(_RESET_CONTAINERD, partial(releases.copy_own_engine, directory))
+
+
+def apply(engine: Engine, base: str, name: str, variant: Variant) -> str:
+    """Return the tag of the image ``base`` with a variant on top, building it if it is missing."""
     tree = variant.fetch() if variant.fetch else None
     tag = f"swarm-demo-host:{name}-{_hash(base, variant.script, str(tree))}"
     if engine.docker("images", "--quiet", tag):

@@ -59,7 +59,6 @@ RESOLV_CONFS = {
 """What hosts have in ``/etc/resolv.conf``; those of the lab differ, as the hosts of a cluster may."""
 _USUAL = ("plain", "ndots:0", "ndots:5", "edns0")
 IMAGE = "swnet-task"
-ENGINE_ROOT = os.environ.get("SWNET_ENGINE_ROOT", "")
 
 
 def until(condition: Callable[[], Any], what: str, seconds: float = 20.0) -> Any:
@@ -221,10 +220,9 @@ class Host:
         self.engine_socket = str(folder / "docker.sock")
         self.state = folder / "net"
         self._logs: list[Any] = []
-        self._rooted = False
         self.engine_options: dict[str, Any] = {}  # beside those that all engines of the lab have
-        self.containerd_store = False
-        self.engine_release = os.environ.get("SWARM_TEST_ENGINE", releases.SYSTEM_ENGINE)
+        self.containerd_store: bool | None = None  # None: the release's default
+        self.engine_release = releases.get_default_engine()
         self.engine_environment: dict[str, str] = {}
         self.daemon_path = os.environ["PATH"]
         self.engine: subprocess.Popen[str] | None = None
@@ -263,21 +261,18 @@ class Host:
 
     # --- the engine
 
+    @property
+    def engine_major(self) -> int:
+        return releases.read_major_version(releases.build_search_path(self.engine_release))
+
     def start_engine(self, *, live_restore: bool = True) -> None:
+        if self.containerd_store is None:
+            self.containerd_store = self.engine_major >= 29
         config = self.folder / "daemon.json"
         resources = {"node-generic-resources": ["gpu=one", "gpu=two", "disk=3"]}
         store = {"features": {"containerd-snapshotter": True}} if self.containerd_store else {}
         config.write_text(json.dumps(resources | store | self.engine_options))
-        if (
-            ENGINE_ROOT and not self._rooted
-        ):  # an engine of another release, from a root file system of its own
-            self._rooted = True
-            self.space.run("mount", "--bind", ENGINE_ROOT, ENGINE_ROOT)
-            for name in ("proc", "sys", "dev", "run", "tmp"):
-                self.space.run("mount", "--rbind", f"/{name}", f"{ENGINE_ROOT}/{name}")
-            self.space.run("mount", "--bind", "/run/swnet-resolv.conf", f"{ENGINE_ROOT}/etc/resolv.conf")
         self.engine = self.spawn(
-            *(["chroot", ENGINE_ROOT] if ENGINE_ROOT else []),
             "dockerd", "--config-file", str(config), "--data-root", str(self.folder / "docker"),
             "--exec-root", "/run/docker", "--pidfile", "/run/docker.pid", "-H", f"unix://{self.engine_socket}",
             *(["--live-restore"] if live_restore else []), "--bip", "172.30.0.1/24",

@@ -2,7 +2,7 @@
 
 import pytest
 
-from devtools.hosts import packages
+from devtools.hosts import packages, releases
 from devtools.hosts.controller import Terminal, extract_commands
 from devtools.hosts.image import Kind
 from devtools.hosts.shell import Failure
@@ -69,3 +69,27 @@ def test_terminal_keeps_its_own_state_and_inherits_none(tmp_path, monkeypatch):
     assert terminal.run("echo $PYTHONPATH $KEPT; pwd -P") == f"yes\n{tmp_path}/clone\n"
     with pytest.raises(Failure, match="exited with 1"):
         terminal.run("false\ntrue")
+
+
+def write_programs(directory, *names):
+    directory.mkdir(exist_ok=True)
+    for name in names:
+        (directory / name).write_text("#!/bin/sh\necho Docker version 29.7.2, build 0\n")
+        (directory / name).chmod(0o755)
+
+
+def test_directory_of_programs_is_the_default_engine(tmp_path, monkeypatch):
+    monkeypatch.setattr(packages, "CACHE", tmp_path / "cache")
+    monkeypatch.setenv("SWARM_TEST_ENGINE", str(tmp_path / "docker"))
+    write_programs(tmp_path / "docker", "dockerd", "docker", "docker-proxy", "containerd")
+    with pytest.raises(Failure, match="lacks the programs containerd-shim-runc-v2, runc"):
+        releases.get_default_engine()
+    write_programs(tmp_path / "docker", "containerd-shim-runc-v2", "runc")
+    assert releases.read_major_version(releases.build_search_path(releases.get_default_engine())) == 29
+
+
+@pytest.mark.parametrize("value", ["29", ".", "/nonexistent"])
+def test_unknown_engine_is_rejected(value, monkeypatch):
+    monkeypatch.setenv("SWARM_TEST_ENGINE", value)
+    with pytest.raises(Failure, match=r"neither one of 20\.10, 26, 28 nor the absolute path"):
+        releases.get_default_engine()

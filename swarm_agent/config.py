@@ -28,6 +28,7 @@ AUDIT_FOLDER = "audit"  # in the state directory
 IMAGE_FOLDER = "images"  # likewise: the blobs of the images that a manager stores
 LEADER_LOSS_FILE = "leader-loss.json"  # likewise: what a manager has reported without a leader
 PULLED_IMAGES_FILE = "pulled-images.json"  # likewise: the images that the agent may remove
+SAVED_ENDPOINTS_FILE = "saved-endpoints.json"  # likewise: the networks of containers outside services
 DEFAULT_PATH = Path("/etc/swarm-agent/agent.toml")
 
 

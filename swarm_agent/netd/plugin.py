@@ -157,6 +157,8 @@ class Plugin:
             raise PluginError(
                 f"address {address} {NOT_RESERVED}: start it through swarm-agent's socket, which reserves one"
             )
+        # Fail before Join: Engine 29 removes a network from the container's settings if that call fails.
+        veth.check_namespace(network)
         self._journal.put(request["EndpointID"], entry)
         return {"Interface": {} if given else {"MacAddress": mac}}
 

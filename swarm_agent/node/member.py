@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from swarm_agent.agent.attached.attachment_client import AttachmentClient
-from swarm_agent.agent.attached.attachment_watcher import AttachmentWatcher
-from swarm_agent.agent.attached.attachments import Attachments
+from swarm_agent.agent.attached.attachment_watcher import create_watcher
 from swarm_agent.agent.checks.self_check import SELF_CHECK, SelfCheck
 from swarm_agent.agent.conditions import LocalConditions
 from swarm_agent.agent.engine.engine_client import Engine
@@ -140,10 +139,10 @@ class LocalMember:
         self.proxy = ReverseProxy(environment.proxy_directory, self.views.ready, self.conditions.set)
         self.views.on_change = self._supervisor.contain("reverse proxy")(self.proxy.take)
         self._handover = HandoverReporter(network, self.views, self._tell)
-        attachment_client = AttachmentClient(
-            node_files.membership.node_id, self.leader.attach, lambda: self.views.done
+        client = AttachmentClient(node_files.membership.node_id, self.leader.attach, lambda: self.views.done)
+        self.attachments = create_watcher(
+            client, engine, network, node_files.state_dir, environment.write_state
         )
-        self.attachments = AttachmentWatcher(Attachments(attachment_client, engine, network), engine)
         self._node_images = NodeImages(self, engine, config, environment, self.leader)
         self._images = self._node_images.images
         thaw_abandoned(config.state_dir)

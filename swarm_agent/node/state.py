@@ -17,7 +17,7 @@ from swarm_agent.ca.identity_files import NodeIdentity, remove_identity, save_id
 from swarm_agent.ca.join_server import ManagerAddress
 from swarm_agent.ca.key_file import Entropy, KeyFile, remove_keys
 from swarm_agent.config import AUDIT_FOLDER as AUDIT
-from swarm_agent.config import LEADER_LOSS_FILE, PULLED_IMAGES_FILE
+from swarm_agent.config import LEADER_LOSS_FILE, PULLED_IMAGES_FILE, SAVED_ENDPOINTS_FILE
 from swarm_agent.files.durable_files import remove_written
 from swarm_agent.node.address_hints import AddressHints
 from swarm_agent.node.description_cache import DESCRIPTION
@@ -136,6 +136,7 @@ def forget(state_dir: Path) -> None:
     remove_written(state_dir / LEADER_LOSS_FILE)
     remove_written(state_dir / STOPPED_TASKS)
     remove_written(state_dir / PULLED_IMAGES_FILE)
+    remove_written(state_dir / SAVED_ENDPOINTS_FILE)
     remove_written(state_dir / DESCRIPTION)
     remove_written(state_dir / REFUSAL_FILE)
     remove_identity(state_dir)

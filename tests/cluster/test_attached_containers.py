@@ -346,6 +346,27 @@ def test_container_survives_an_engine_restart(lab, host):
     await_port(lab, 8080, "kept")
 
 
+def test_container_keeps_its_networks_when_its_start_fails(lab, host):
+    start(host, "holder", "--network=front", "-p8080:7000")
+    options = (
+        "--name=second",
+        "--stop-signal=KILL",
+        "--network=front",
+        "--network-alias=nick",
+        f"--ip={FIXED}",
+    )
+    host.swarm("create", *options, "-p8080:7000", *SERVE)
+    for _ in range(2):
+        status, response = host.call_api("POST", "/containers/second/start")
+        assert status == 500, response
+        assert "port is already allocated" in str(response)
+    host.swarm("rm", "--force", "holder")
+    host.swarm("start", "second")
+    assert address(host, "second", "front") == FIXED
+    assert host.resolve("second", "nick") == [FIXED]
+    await_port(lab, 8080, "second")
+
+
 def test_restart_policies_apply_after_a_reboot(lab, host):
     start(host, "kept", "--network=front", "--restart=always", "-p8080:7000")
     start(host, "ended", "--network=front", f"--ip={FIXED}")

@@ -47,14 +47,18 @@ class EndpointRequest(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class AttachedContainer:
-    """The engine's inspect response. ``by_node_address``: the ids of this node's attachments."""
+    """The engine's inspect response. ``by_node_address``: the ids of this node's attachments.
 
-    def __init__(self, shown: Json, by_node_address: Mapping[str, str]) -> None:
+    ``lost``: the endpoints that the engine removed when a start failed. They still count as the container's.
+    """
+
+    def __init__(self, shown: Json, by_node_address: Mapping[str, str], lost: Mapping[str, Json]) -> None:
         self.shown = shown
+        self.lost = lost
         self.id: str = shown["Id"]
         self.name: str = shown["Name"].lstrip("/")
         self.running: bool = shown["State"]["Running"] and not shown["State"].get("Restarting")
-        self.endpoints: dict[str, Json] = shown["NetworkSettings"].get("Networks") or {}
+        self.endpoints: dict[str, Json] = {**lost, **(shown["NetworkSettings"].get("Networks") or {})}
         self.requests = {name: one for name, e in self.endpoints.items() if (one := read_request(e))}
         self.network_ids = {id_ for name in self.endpoints if (id_ := parse_network_id(name))}
         gateway = find_endpoint(self.endpoints)

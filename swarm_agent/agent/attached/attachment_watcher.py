@@ -11,13 +11,18 @@ import math
 import re
 from collections.abc import Awaitable, Callable
 from functools import partial
+from pathlib import Path
 from typing import NamedTuple
 
 from swarm_agent.agent.attached.attached_container import AttachedContainer, Json, read_address
-from swarm_agent.agent.attached.attachment_client import APPLY_TIMEOUT_S, LeaderRefused
+from swarm_agent.agent.attached.attachment_client import APPLY_TIMEOUT_S, AttachmentClient, LeaderRefused
 from swarm_agent.agent.attached.attachments import ENGINE_28, Attachments, tolerate_failure
+from swarm_agent.agent.attached.saved_endpoints import SavedEndpoints
 from swarm_agent.agent.engine.engine_client import Engine, EngineError, json_lines
+from swarm_agent.config import SAVED_ENDPOINTS_FILE
+from swarm_agent.files.state_writer import StateWriter
 from swarm_agent.network.host.engine_networks import BESIDE, GATEWAY, parse_network_id
+from swarm_agent.network.model.contract import NodeNetwork
 from swarm_agent.network.model.gateway_networks import LEGACY, SHARED
 from swarm_agent.network.state_files import NOT_RESERVED, NOT_YET
 from swarm_agent.objects.errors import SwarmError
@@ -127,14 +132,17 @@ class AttachmentWatcher:
 
     async def _find_owners(self) -> dict[str, Json]:
         """The entries of the engine's container list by attachment id."""
-        everything = await self._engine.call("GET", "/containers/json", query={"all": "1"})
+        saved = self.attachments.saved.container_ids
+        everything = await self._engine.call("GET", "/containers/json", query={"all": "1"}) or ()
+        await self.attachments.saved.drop_containers(saved - {listed["Id"] for listed in everything})
         addresses = {e.address for held in self._client.held.values() for e in held.values() if e}
         known, owners = {}, {}
         # Copies made at the engine's socket share an attachment; a running one wins.
-        for listed in sorted(everything or (), key=lambda one: one["State"] in ("running", "paused")):
+        for listed in sorted(everything, key=lambda one: one["State"] in ("running", "paused")):
             endpoints = (listed.get("NetworkSettings") or {}).get("Networks") or {}
             own = {read_address(e) or e.get("IPAddress") for n, e in endpoints.items() if parse_network_id(n)}
-            if not own or (_TASK_LABEL in (listed.get("Labels") or {}) and not own & addresses):
+            is_task = _TASK_LABEL in (listed.get("Labels") or {}) and not own & addresses
+            if listed["Id"] not in saved and (is_task or not own):
                 continue
             summary = _summarise(listed)
             before, id_ = self._owners.get(listed["Id"], (None, ""))
@@ -214,10 +222,16 @@ class AttachmentWatcher:
         if SHARED not in container.endpoints:
             endpoint = {"IPAMConfig": old["IPAMConfig"], "DriverOpts": {**options, GATEWAY: "last"}}
             await self.attachments.add_endpoint(container.id, SHARED, endpoint)
-        body = {"Container": container.id, "Force": True}
-        await self._engine.call("POST", f"/networks/{LEGACY}/disconnect", body=body)
+        await self.attachments.remove_endpoint(container.id, LEGACY)
         log.info("moved container %s from network %s to %s", container.name, LEGACY, SHARED)
         return True
+
+
+def create_watcher(
+    client: AttachmentClient, engine: Engine, network: NodeNetwork, state_dir: Path, write: StateWriter
+) -> AttachmentWatcher:
+    saved = SavedEndpoints(state_dir / SAVED_ENDPOINTS_FILE, write)
+    return AttachmentWatcher(Attachments(client, engine, network, saved), engine)
 
 
 def _summarise(listed: Json) -> object:

@@ -24,6 +24,7 @@ from swarm_agent.agent.attached.attached_container import (
     read_address,
 )
 from swarm_agent.agent.attached.attachment_client import AttachmentClient, LeaderRefused
+from swarm_agent.agent.attached.saved_endpoints import SavedEndpoints
 from swarm_agent.agent.engine.engine_client import Engine, EngineError
 from swarm_agent.network.host.engine_networks import late, name_of, parse_network_id
 from swarm_agent.network.model.contract import AttachRequest, NodeNetwork, Overlay
@@ -54,8 +55,11 @@ async def tolerate_failure(timeout_s: float | None = None) -> AsyncIterator[None
 class Attachments:
     """Methods that take an ``AttachedContainer`` expect one from :meth:`lock`."""
 
-    def __init__(self, client: AttachmentClient, engine: Engine, network: NodeNetwork) -> None:
+    def __init__(
+        self, client: AttachmentClient, engine: Engine, network: NodeNetwork, saved: SavedEndpoints
+    ) -> None:
         self.client = client
+        self.saved = saved
         self.pending: set[str] = set()  # attachments that the engine may not show yet
         self._engine = engine
         self._network = network
@@ -64,13 +68,29 @@ class Attachments:
 
     async def inspect(self, wanted: str) -> AttachedContainer:
         shown = await self._engine.call("GET", f"/containers/{quote(wanted, safe='')}/json")
-        return AttachedContainer(shown, self.client.by_node_address)
+        return AttachedContainer(shown, self.client.by_node_address, self.saved.find_lost(shown))
+
+    async def _inspect_and_repair(self, container_id: str) -> AttachedContainer:
+        """Connect the endpoints that a failed start has removed, and save the present ones."""
+        container = await self.inspect(container_id)
+        for name, endpoint in container.lost.items():
+            try:
+                await self.add_endpoint(container.id, name, endpoint)
+            except EngineError as err:
+                if "marked for removal" not in str(err):  # as after a failed `docker run --rm`
+                    raise
+                return container
+            log.info("reconnected container %s to %s after its failed start", container.name, name)
+        if container.lost:
+            container = await self.inspect(container_id)
+        await self.saved.save(container)
+        return container
 
     @contextlib.asynccontextmanager
     async def lock(self, container_id: str) -> AsyncIterator[AttachedContainer]:
         """Yields the container's current state, and excludes other changes of its attachment."""
         async with self._locks.setdefault(container_id, asyncio.Lock()):
-            container = await self.inspect(container_id)
+            container = await self._inspect_and_repair(container_id)
             with self._protect(container.attachment):
                 yield container
 
@@ -126,10 +146,10 @@ class Attachments:
     async def disconnect(self, container: AttachedContainer, name: str, *, force: bool) -> None:
         """``name``: the engine's name of the network."""
         others = [one for one in container.endpoints if one != name and parse_network_id(one)]
-        await self._disconnect(container.id, name, force=force)
+        await self.remove_endpoint(container.id, name, force=force)
         needed = bool(others) if container.legacy else container.on_node_network or any(map(id_in, others))
         for gateway in () if needed else filter(is_gateway, container.endpoints):
-            await self._disconnect(container.id, gateway, force=force)
+            await self.remove_endpoint(container.id, gateway, force=force)
         await self.report(container.id, container.attachment)
 
     async def _reserve(self, id_: str, name: str, wanted: Sequence[WantedNetwork]) -> Attachment:
@@ -179,7 +199,7 @@ class Attachments:
         async with tolerate_failure():
             container = None
             try:
-                container = await self.inspect(container_id)
+                container = await self._inspect_and_repair(container_id)
             except EngineError as err:
                 if err.status != 404:
                     raise
@@ -267,7 +287,7 @@ class Attachments:
         endpoints = await self._build_endpoints(record, requests, container.on_node_network)
         await self._configure(container, endpoints)
         for name in container.requests.keys() - endpoints.keys():
-            await self._disconnect(container.id, name)
+            await self.remove_endpoint(container.id, name)
 
     async def _configure(self, container: AttachedContainer, endpoints: Mapping[str, Json]) -> None:
         reuses_names = container.running and (await self._engine.versions()).newest < ENGINE_28
@@ -275,7 +295,7 @@ class Attachments:
             if name in container.endpoints:
                 if read_address(container.endpoints[name]) == read_address(endpoint):
                     continue
-                await self._disconnect(container.id, name)
+                await self.remove_endpoint(container.id, name)
             await self.add_endpoint(container.id, name, late(name, endpoint) if reuses_names else endpoint)
 
     async def _refresh_network_ids(self, container: AttachedContainer) -> None:
@@ -290,7 +310,8 @@ class Attachments:
         body = {"Container": container_id, "EndpointConfig": endpoint}
         await self._engine.call("POST", f"/networks/{name}/connect", body=body)
 
-    async def _disconnect(self, container_id: str, name: str, *, force: bool = True) -> None:
+    async def remove_endpoint(self, container_id: str, name: str, *, force: bool = True) -> None:
+        await self.saved.drop_endpoint(container_id, name)
         body = {"Container": container_id, "Force": force}
         await self._engine.call("POST", f"/networks/{name}/disconnect", body=body)
 

@@ -45,13 +45,18 @@ def container_name(endpoint: str) -> str:
     return _CONTAINER + endpoint[:11]
 
 
-def join(network: NetworkEntry, endpoint: EndpointEntry) -> str:
-    """Create the pair and attach its port to the bridge; returns the name of the container's end."""
-    port, inner = port_name(endpoint.endpoint), container_name(endpoint.endpoint)
+def check_namespace(network: NetworkEntry) -> None:
+    """Raise NoNetwork if the network's namespace is missing, as after a boot."""
     if not namespaces.usable(network.netns):
         raise NoNetwork(
             f"network {network.network} {NOT_YET} (no namespace {network.netns}): check that swarm-agent is running"
         )
+
+
+def join(network: NetworkEntry, endpoint: EndpointEntry) -> str:
+    """Create the pair and attach its port to the bridge; returns the name of the container's end."""
+    port, inner = port_name(endpoint.endpoint), container_name(endpoint.endpoint)
+    check_namespace(network)
     with namespaces.entered(network.netns):
         inside = Netlink()
     with inside, Netlink() as host:

@@ -9,8 +9,7 @@ import pytest
 
 from swarm_agent.agent.attached import attachment_watcher
 from swarm_agent.agent.attached.attachment_client import AttachmentClient, LeaderRefused
-from swarm_agent.agent.attached.attachment_watcher import AttachmentWatcher
-from swarm_agent.agent.attached.attachments import Attachments
+from swarm_agent.agent.attached.attachment_watcher import create_watcher
 from swarm_agent.api.leader.execute import serve
 from swarm_agent.objects import features
 from swarm_agent.objects.commands import AttachContainer, WantedNetwork
@@ -18,6 +17,7 @@ from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.spec.specs import PortConfig
 from swarm_agent.rpc.messages import Order
 from tests.lib.fake_network import FakeNodeNetwork
+from tests.lib.inline_writes import write_inline
 from tests.lib.whole_view import WholeView
 from tests.unit.api.backend_double import NODE_ID, play, replace
 
@@ -27,7 +27,8 @@ RUN = {"Image": "a", "HostConfig": {"NetworkMode": "open"}, "Labels": {"x": "y"}
 class Attaching:
     """A leader that allocates at once, and an engine with at most one container, c1."""
 
-    def __init__(self, home, level):
+    def __init__(self, home, level, state_dir):
+        self.state_dir = state_dir
         self.home, self.backend = home, home.backend
         self.network = FakeNodeNetwork()
         self.created = []
@@ -41,9 +42,7 @@ class Attaching:
         self.backend.settle()
         self.backend.network_view = self.view
         self.client = AttachmentClient(NODE_ID, self.ask, self.view)
-        engine = self.backend.engine
-        self.watcher = AttachmentWatcher(Attachments(self.client, engine, self.network), engine)
-        self.backend.attachments = self.watcher
+        self.restart_agent()
         home.engine.answers |= {
             "/info": lambda call: call.whole(b'{"DockerRootDir":"/data"}'),
             "/containers/create": self._create,
@@ -51,6 +50,30 @@ class Attaching:
             "/containers/c1/json": lambda call: call.whole(json.dumps(self._show()).encode()),
             "/containers/c1/start": lambda call: self._set_running(call, True),
             "/containers/c1/stop": lambda call: self._set_running(call, False),
+        }
+
+    def restart_agent(self):
+        self.watcher = create_watcher(
+            self.client, self.backend.engine, self.network, self.state_dir, write_inline
+        )
+        self.backend.attachments = self.watcher
+
+    def fail_start(self, error):
+        """Like Engine 29, remove the network whose join failed."""
+        (name,) = self.endpoints
+        self.endpoints, self.state = {}, {"Running": False, "Error": error}
+
+        async def connect(call):
+            self.endpoints[name] = json.loads(await call.body())["EndpointConfig"]
+            await call.whole(b"")
+
+        async def disconnect(call):
+            del self.endpoints[name]
+            await call.whole(b"")
+
+        self.home.engine.answers |= {
+            f"/networks/{name}/connect": connect,
+            f"/networks/{name}/disconnect": disconnect,
         }
 
     async def _create(self, call):
@@ -125,7 +148,7 @@ class Attaching:
 
 def story(folder, scenario, level=features.LEVEL_4):
     async def play_it(home):
-        attaching = Attaching(home, level)
+        attaching = Attaching(home, level, folder / "state")
         await attaching.network.start()
         await attaching.make("open", "10.7.0.0/24")
         await scenario(attaching)
@@ -291,6 +314,56 @@ def test_broken_container_does_not_block_the_restart_of_another(tmp_path):
         a.home.engine.answers["/containers/broken/json"] = lambda call: call.whole(b"{}", "500 Error")
         await a.watcher.reconcile()
         assert a.state["Running"]
+
+    story(tmp_path, scenario)
+
+
+def test_network_that_the_engine_removed_at_a_boot_is_connected_again(tmp_path):
+    async def scenario(a):
+        await a.create({"RestartPolicy": {"Name": "always"}}, {"Aliases": ["nick"], "Links": ["db:sql"]})
+        await a.call("start")
+        endpoints, published = dict(a.endpoints), a.view().endpoints
+        a.fail_start("network open does not exist on this host yet")
+        a.restart_agent()
+        await a.watcher.reconcile()
+        assert (a.state["Running"], a.endpoints, a.view().endpoints) == (True, endpoints, published)
+
+    story(tmp_path, scenario)
+
+
+def test_start_after_a_failed_start_has_the_network(tmp_path):
+    async def scenario(a):
+        await a.create({}, {"Aliases": ["nick"]})
+        endpoints = dict(a.endpoints)
+        a.fail_start("port is already allocated")
+        await a.call("start")
+        assert a.endpoints == endpoints
+        assert "nick" in a.view().endpoints[0].aliases
+
+    story(tmp_path, scenario)
+
+
+def test_network_disconnected_after_a_failed_start_stays_disconnected(tmp_path):
+    async def scenario(a):
+        await a.create()
+        a.fail_start("port is already allocated")
+        assert (await a.home.ask("POST", "/networks/open/disconnect", {"Container": "c1"}))[0] == 200
+        a.restart_agent()
+        await a.watcher.reconcile()
+        await a.call("start")
+        assert (a.endpoints, a.rows) == ({}, [])
+
+    story(tmp_path, scenario)
+
+
+def test_endpoints_of_a_removed_container_are_forgotten(tmp_path):
+    async def scenario(a):
+        await a.create()
+        assert a.watcher.attachments.saved.container_ids == {"c1"}
+        a.created.clear()
+        await a.watcher.reconcile()
+        a.restart_agent()
+        assert a.watcher.attachments.saved.container_ids == set()
 
     story(tmp_path, scenario)
 

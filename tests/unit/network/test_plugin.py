@@ -59,6 +59,12 @@ def endpoint(**interface: str) -> dict[str, Any]:
     return {"NetworkID": "abc", "EndpointID": "ep1", "Interface": interface}
 
 
+@pytest.fixture
+def existing_namespace(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("swarm_agent.network.kernel.namespaces.usable", lambda name: True)
+
+
+@pytest.mark.usefixtures("existing_namespace")
 def test_an_endpoint_gets_the_mac_of_its_address(journal: StateFiles) -> None:
     journal.put("abc", EngineNetworkEntry("abc", "app"))
     answer = call(journal, "/NetworkDriver.CreateEndpoint", endpoint(Address="10.0.9.11/24"))
@@ -80,7 +86,11 @@ def test_a_network_that_is_not_here_is_named(journal: StateFiles) -> None:
         in call(journal, "/NetworkDriver.CreateEndpoint", endpoint(Address="10.0.9.11/24"))["Err"]
     )
     journal.put("abc", EngineNetworkEntry("abc", "app"))
-    call(journal, "/NetworkDriver.CreateEndpoint", endpoint(Address="10.0.9.11/24"))
+    refused = call(journal, "/NetworkDriver.CreateEndpoint", endpoint(Address="10.0.9.11/24"))
+    assert (
+        "(no namespace ov-none-such)" in refused["Err"]
+    )  # before Join, whose failure costs Engine 29 the network
+    journal.put("ep1", EndpointEntry("ep1", "app", "10.0.9.11", "02:42:0a:00:09:0b"))
     assert (
         "check that swarm-agent is running"
         in call(journal, "/NetworkDriver.Join", {"NetworkID": "abc", "EndpointID": "ep1"})["Err"]
@@ -101,6 +111,7 @@ def test_a_network_that_is_not_here_is_named(journal: StateFiles) -> None:
         ((("10.0.9.0/24", "fd01::/64"), ("10.1.0.0/29", "fd01::/64")), "10.1.0.3", ["10.0.9.0/24"]),
     ],
 )  # fmt: skip
+@pytest.mark.usefixtures("existing_namespace")
 def test_a_container_reaches_the_other_subnets_on_its_link(
     journal: StateFiles,
     monkeypatch: pytest.MonkeyPatch,

@@ -215,7 +215,8 @@ class Migration:
         self._restore_copy()
         self.last_good.restore()
         for table in LATER_TABLES:
-            _commands.run(["nft", f"delete table {table}"])
+            # The final listing keeps an old nft from reading, and crashing on, a newer one's sets.
+            _commands.run(["nft", f"delete table {table}; list table ip swarm"])
 
     def start(self) -> None:
         systemctl("daemon-reload")

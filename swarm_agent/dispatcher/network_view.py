@@ -28,6 +28,7 @@ from swarm_agent.network.model.contract import (
     TaskAddress,
     VirtualIP,
 )
+from swarm_agent.network.model.reserved import describe_pools
 from swarm_agent.network.model.view_parts import INGRESS, PROXY, SWARM, Own, SentPart, network_part, node_part
 from swarm_agent.objects import features
 from swarm_agent.objects.labels import encryption
@@ -184,6 +185,7 @@ class ClusterNetworkState:
             for service_id in services:
                 part.load(f"ports/{service_id}", host_ports(self._store, node_id, service_id))
             part.load("own", self._own(node_id))
+            part.load("routed", view_fields.list_routed(self._store.nodes.get(node_id)) or None)
             self._used[node_id] = used
         return part
 
@@ -383,6 +385,7 @@ class ClusterNetworkState:
         own = self._by_node.get(node_id)
         if own is not None:
             self._put(own, "own", self._own(node_id))
+            self._put(own, "routed", view_fields.list_routed(self._store.nodes.get(node_id)) or None)
         renamed = (
             old is None
             or new is None
@@ -396,6 +399,10 @@ class ClusterNetworkState:
         cluster = self._store.cluster
         self._put(self._swarm, "underlay", cluster.underlay if cluster is not None else None)
         self._put(self._swarm, "encrypted", encryption.of_node_network(self._store.networks.all(), cluster))
+        pools = None
+        if cluster is not None and cluster.feature_level >= features.LEVEL_10:
+            pools = describe_pools(cluster, self._store.networks.all())
+        self._put(self._swarm, "pools", pools)
 
     def _derive_node(self, node_id: str, old: Node | None, new: Node | None) -> None:
         """Derive the entries about a node that all members receive."""

@@ -71,7 +71,20 @@ def select_of_node(node: Node) -> tuple[object, ...]:
     kept_ = (away, away and node.status.fenced, away and node.status.message == SILENT)
     about = node.description
     reached = (node.data_addr, addresses((node,)), about.mtu, about.ipv6, about.tunnel_key, about.tunnel_port)
-    return (node.number, reached, kept_, node.spec.availability == "drain", select_template_inputs(node))
+    return (
+        node.number,
+        reached,
+        kept_,
+        node.spec.availability == "drain",
+        select_template_inputs(node),
+        about.subnets,
+    )
+
+
+def list_routed(node: Node | None) -> tuple[str, ...]:
+    """The IPv4 subnets to which a node has routes of its own."""
+    subnets = node.description.subnets if node is not None else ()
+    return tuple(one.subnet for one in subnets if ":" not in one.subnet)
 
 
 def select_template_inputs(node: Node) -> tuple[object, ...]:

@@ -130,6 +130,7 @@ LEVELS: dict[int, Level] = {
             "a service's credentials for the registries of its earlier images",
             "quotas for process ids, networks, addresses, routes and certificates",
             "DNS names that resolve within a task's own stack first",
+            "rejection of packets that would leave a host for an address of the swarm's pools",
         )
     ),
 }

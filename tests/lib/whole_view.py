@@ -10,6 +10,7 @@ from swarm_agent.dispatcher.assignments import draining, kept
 from swarm_agent.dispatcher.hostnames import derive_hostnames
 from swarm_agent.dispatcher.view_fields import addresses
 from swarm_agent.network.model.contract import (
+    AddressPools,
     Endpoint,
     LocalNetwork,
     NetworkView,
@@ -21,6 +22,7 @@ from swarm_agent.network.model.contract import (
     VirtualIP,
 )
 from swarm_agent.network.model.proxy_view import HostCertificate, ProxyRoute, ProxyTarget, ProxyView
+from swarm_agent.network.model.reserved import describe_pools
 from swarm_agent.objects import features
 from swarm_agent.objects.labels import encryption
 from swarm_agent.objects.labels.http_routes import is_proxy
@@ -90,6 +92,10 @@ class WholeView:
             services=tuple(one for i in used for one in self._list_stack_services(i)),
             ports=self._ingress + self._host_ports(mine, attached),
             local=tuple(sorted(self._local(mine, attached), key=lambda known: known.task_id)),
+            pools=describe_pools(self._store.cluster, self._store.networks.all())
+            if self._store.cluster and self._store.feature_level >= features.LEVEL_10
+            else AddressPools(),
+            routed=tuple(one.subnet for one in node.description.subnets if ":" not in one.subnet),
             members=self._members,
             control_ports=self._control_ports,
             mtu=tunnel_mtu(n.description.mtu for n in self._store.nodes.all()),

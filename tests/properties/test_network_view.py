@@ -41,6 +41,7 @@ from swarm_agent.objects.stored.records import (
     AttachedNetwork,
     Attachment,
     Cluster,
+    HostSubnet,
     JoinTokens,
     Network,
     NetworkAddress,
@@ -90,6 +91,7 @@ def a_node(rng: random.Random, id_: str) -> Node:
         rpc_addr=rng.choice(("", "192.0.2.1:2378")),
         description=NodeDescription(
             addresses=rng.choice(((), ("203.0.113.1",))),
+            subnets=rng.choice(((), (HostSubnet(subnet="10.0.1.0/24"), HostSubnet(subnet="fd00::/64")))),
             mtu=rng.choice((0, 1400, 1500, 1500, 9000)),
             tunnel_key=rng.choice((b"", b"k" * 32)),
         ),

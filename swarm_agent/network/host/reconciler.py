@@ -92,6 +92,7 @@ from swarm_agent.network.model.plan import (
     in_order,
 )
 from swarm_agent.network.model.planner import PlanInputs, Planner
+from swarm_agent.network.model.reserved import PoolHistory
 from swarm_agent.network.state_files import (
     HOSTS,
     RESOLV,
@@ -138,7 +139,7 @@ class HostNetwork:
         self._guard = SourceGuard(wanted=source_guard)
         self._control_ports = control_ports
         self._links = HostLinks(forward_ipv6=forward_ipv6)
-        self._planner = Planner()
+        self._planner, self._pools = Planner(), PoolHistory()
         self._journal = journal or StateFiles()
         self._logged = LoggedFiles(self._journal)
         self._engine = EngineNetworks(engine, self._journal)
@@ -337,7 +338,7 @@ class HostNetwork:
             self._engine.set_plan(Plan())
             await self._engine.tidy()
             await self._run(self._leave)
-            self._current = Plan()
+            self._current, self._pools = Plan(), PoolHistory()
             self._looked = False
             self._attached.clear()
             self._failures = []
@@ -350,7 +351,7 @@ class HostNetwork:
         return await asyncio.get_running_loop().run_in_executor(self._worker, work)
 
     def _plan(self, view: NetworkView, bridges: tuple[str, ...]) -> Plan:
-        self._planner.take(view)
+        self._planner.take(self._pools.extend(view))
         self._ports.publish(self._planner.published, self._planner.handover_ports)
         inner = self._links.list_inner(self._s.host(), bridges, view.data_addr)
         left, kept = self._ports.look(), (dict(self._internal), dict(self._beside))

@@ -8,6 +8,9 @@ incoming packets, a tunnelled one with a member's source address that arrived fr
 
 The route back to a sender is checked in prerouting, after DNAT, because Linux before 5.19 allows that lookup
 in no other hook. There, a destination of the type ``unicast`` means that the packet will be forwarded.
+
+The table also rejects new connections that would leave the host for a reserved address of the swarm's pools.
+Replies and DNS queries always pass, so that a wrong guess cannot lock users out or take the resolver away.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ from collections.abc import Iterable
 
 from swarm_agent.network.kernel import unanswered
 from swarm_agent.network.model.plan import Guards
+from swarm_agent.objects import ipv6
 
 TABLE = "swarm_guard"
 _IP_IN_IP = "{ 4, 41, 47, 94, 137 }"  # IPv4, IPv6, GRE, IPIP, MPLS in IP
@@ -42,6 +46,7 @@ def table(guards: Guards) -> str:
     members = _set("members", "ipv4_addr", guards.members)
     control = _set("control", "inet_service", map(str, guards.ports))
     monitoring = incoming = outgoing = ""
+    ranges = f"elements = {{ {', '.join(guards.reserved)} }}; " if guards.reserved else ""
     if guards.nflog:
         monitoring = unanswered.CHAINS
         incoming, outgoing = unanswered.build_jumps(guards.vxlan_port, guards.wireguard_ports)
@@ -49,7 +54,20 @@ def table(guards: Guards) -> str:
   {inner}
   {members}
   {control}
+  set reserved {{ type ipv4_addr; flags interval; {ranges}}}
   {monitoring}
+  chain to_reserved {{
+    oifname @inner return
+    oifname "lo" return
+    ct status dnat return
+    meta l4proto {{ tcp, udp }} th dport 53 return
+    tcp flags & (syn | ack) != syn return comment "an older connection that is not tracked"
+    reject with icmpx type admin-prohibited
+  }}
+  chain new_connection {{
+    ip daddr @reserved goto to_reserved
+    ip6 daddr {ipv6.LOCAL} goto to_reserved
+  }}
   chain refuse {{ meta l4proto tcp reject with tcp reset; drop; }}
   chain reverse_path {{
     meta iifkind {{ {_KINDS} }} fib daddr type != unicast fib saddr . iif oif missing drop
@@ -76,11 +94,13 @@ def table(guards: Guards) -> str:
     udp dport {guards.vxlan_port} iifname @inner oifname != @inner drop
     udp dport {guards.vxlan_port} oifname != @inner goto relayed
     iifname @inner ip daddr @members goto to_member
+    iifname @inner ct state new jump new_connection
   }}
   chain output {{ type filter hook output priority -20; policy accept;
     udp dport {guards.vxlan_port} ct status dnat accept comment "to a container, by a port that is published"
     udp dport {guards.vxlan_port} meta skuid 0-4294967295 drop comment "the kernel's own tunnels have no user"
     {outgoing}
+    ct state new jump new_connection
   }}
 }}
 """

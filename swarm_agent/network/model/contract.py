@@ -29,6 +29,8 @@ contains it, so nodes of earlier releases accept such entries and never match th
 
 PortKey = tuple[str, int]
 """(protocol, number) of a port of the host."""
+Span = tuple[int, int]
+"""The first and last address of an IPv4 range."""
 
 
 # --- the contract with the agent and the dispatcher
@@ -130,6 +132,13 @@ class TaskAddress(Struct, frozen=True, array_like=True):
     stack: str = ""
 
 
+class AddressPools(Struct, frozen=True, array_like=True):
+    """The pools of overlays' subnets, and the part of them that is known to be the swarm's (``reserved``)."""
+
+    whole: tuple[Span, ...] = ()
+    reserved: tuple[Span, ...] = ()
+
+
 class NetworkView(Struct, frozen=True):
     """Everything a node needs to set up its network. ``peers`` may contain the node itself, which is ignored. ``mtu``: of the networks that are not
     encrypted.
@@ -156,6 +165,8 @@ class NetworkView(Struct, frozen=True):
     tunnel_key: bytes = b""
     proxy: ProxyView | None = None  # on proxy hosts
     services: tuple[StackService, ...] = ()
+    pools: AddressPools = AddressPools()  # from feature level 10
+    routed: tuple[str, ...] = ()  # IPv4 subnets to which this host has routes of its own
 
 
 class AttachRequest(Struct, frozen=True):

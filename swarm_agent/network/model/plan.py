@@ -29,6 +29,7 @@ from swarm_agent.network.model.contract import (
     netns_of,
 )
 from swarm_agent.network.model.names import collect_names
+from swarm_agent.network.model.reserved import list_reserved
 from swarm_agent.objects.ipv6 import NODE_SUBNET, SMALLEST_IPV6_MTU, Subnets6, ipv6_of
 from swarm_agent.objects.labels.handover import STANDBY, select_state
 from swarm_agent.objects.spec.local_networks import BRIDGE
@@ -189,6 +190,7 @@ class Guards(Struct, frozen=True):
     vxlan_port: int = VXLAN_PORT
     wireguard_ports: tuple[int, ...] = ()  # of the peers
     nflog: bool = True  # as in ``Kernel``
+    reserved: tuple[str, ...] = ()  # ranges of addresses that are not routed out of the host
 
 
 class Names(Struct, frozen=True):
@@ -415,13 +417,15 @@ def plan_task(
 
 def _guards(view: NetworkView, bridges: Iterable[str], ports: Iterable[int], kernel: Kernel) -> Guards:
     addresses = {view.data_addr, *(peer.data_addr for peer in view.peers), *view.members}
+    members = in_order({address for address in addresses if _is_ipv4(address)})
     return Guards(
         inner=tuple(sorted({HOST_LINK, *bridges})),
-        members=in_order({address for address in addresses if _is_ipv4(address)}),
+        members=members,
         ports=tuple(sorted({*ports, *view.control_ports})),
         vxlan_port=view.underlay.vxlan_port,
         wireguard_ports=tuple(sorted({p.tunnel_port for p in view.peers if 0 < p.tunnel_port < 1 << 16})),
         nflog=kernel.nflog,
+        reserved=list_reserved(view, members),
     )
 
 

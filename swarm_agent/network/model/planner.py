@@ -168,7 +168,12 @@ class Planner:
         old_view, old_inputs, old = last or (view, inputs, Plan())
         frame = old if last and (old_view, old_inputs) == (view, inputs) else plan(view, *inputs)
         same_networks = replace(
-            view, local=old_view.local, overlays=old_view.overlays, local_networks=old_view.local_networks
+            view,
+            local=old_view.local,
+            overlays=old_view.overlays,
+            local_networks=old_view.local_networks,
+            pools=old_view.pools,
+            routed=old_view.routed,
         )
         if same_networks != old_view or inputs.kernel != old_inputs.kernel:
             old = Plan()  # peers, addresses or the MTU concern every service

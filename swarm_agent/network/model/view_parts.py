@@ -25,6 +25,7 @@ import msgspec
 from msgspec import Raw, Struct
 
 from swarm_agent.network.model.contract import (
+    AddressPools,
     Endpoint,
     LocalNetwork,
     NetworkView,
@@ -79,6 +80,7 @@ ENTRIES: dict[str, Any] = {
     "control": int,  # SWARM, by port
     "mtu": int,  # SWARM
     "encrypted": bool,  # SWARM: whether the node network is
+    "pools": AddressPools,  # SWARM
     "published": Published,  # INGRESS, by service
     "backend": bool,  # INGRESS, by the service's number and the task's address: whether it is draining
     "route": ProxyRoute,  # PROXY, by service
@@ -91,6 +93,7 @@ ENTRIES: dict[str, Any] = {
     "vip": VirtualIP,  # of a network, by service
     "service": StackService,  # of a network, by service
     "own": Own,  # of a node
+    "routed": tuple[str, ...],  # of a node
     "local": TaskAddress,  # of a node, by task
     "ports": tuple[PublishedPort, ...],  # of a node, by service: what is published there alone
 }
@@ -339,6 +342,8 @@ class ReceivedView:
             services=_concatenate(networks, "service"),
             ports=ingress.ingress.freeze() + tuple(chain.from_iterable(mine.values("ports"))),
             local=mine.values("local"),
+            pools=next(iter(swarm.values("pools")), AddressPools()),
+            routed=next(iter(mine.values("routed")), ()),
             members=swarm.values("member"),
             control_ports=tuple(sorted(swarm.values("control"))),
             mtu=next(iter(swarm.values("mtu")), tunnel_mtu(())),

@@ -364,7 +364,8 @@ class Daemon:
             return None
         store = self.member.manager.store
         if self._events_of is not store:
-            self._events, self._events_of = ClusterEvents(store, self.now), store
+            with self.member.manager.supervisor.adopt("events"):
+                self._events, self._events_of = ClusterEvents(store, self.now), store
         return self._events
 
 

@@ -11,6 +11,7 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Config, Network, Node, Secret, Service, Task
 from swarm_agent.objects.volumes import VOLUME_MOVED
+from swarm_agent.process import supervision
 from swarm_agent.store import Change, Store
 
 Event = dict[str, Any]
@@ -58,7 +59,7 @@ class ClusterEvents:
         self._now = now
         self.past: deque[Event] = deque(maxlen=REMEMBERED)
         self.listeners: set[EventListener] = set()
-        self._unwatch = store.watch(self._on_commit, *_KINDS, Task)
+        self._unwatch = store.watch(supervision.guard(self._on_commit), *_KINDS, Task)
 
     def close(self) -> None:
         self._unwatch()

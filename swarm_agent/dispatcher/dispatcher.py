@@ -6,6 +6,7 @@ Created for each term of leadership. Heartbeats are kept in memory only; the res
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
@@ -105,6 +106,8 @@ class Dispatcher:
         self._identities = IdentityGuard(store, self.sessions, self._liveness, self.change_node)
         self.on_level: Callable[[], None] = lambda: None  # called when a node has reported its feature level
         self.on_check: Callable[[str, Examination], None] = lambda _node_id, _found: None
+        # Keeps an error of an optional feature from ending a session.
+        self.contain: Callable[[str], contextlib.AbstractContextManager[object]] = contextlib.nullcontext
         self._trust: Trust | None = None
         self._trust_changed()
         self._unwatch = store.watch(self._on_commit)
@@ -210,7 +213,8 @@ class Dispatcher:
                     session.description = description
                     await self.change_node(node_id, functools.partial(self._described, description))
                 case UsageReport(sample):
-                    self._usage.record(node_id, sample, asyncio.get_running_loop().time())
+                    with self.contain("usage history"):
+                        self._usage.record(node_id, sample, asyncio.get_running_loop().time())
                 case CheckReport(found):
                     if (node := self._store.nodes.get(node_id)) is not None:
                         self.on_check(node_id, claims.examination(found, by_manager=node.role == "manager"))

@@ -21,7 +21,7 @@ from swarm_agent.images.manifests import OciDescriptor, OciManifest
 from swarm_agent.images.sources import ImageSources, RemoteSource
 from swarm_agent.objects.errors import NotFound, PermissionDenied, SwarmError
 from swarm_agent.objects.stored.image_records import ImagePlatform, StoredImage
-from swarm_agent.process.supervision import Supervisor
+from swarm_agent.process.supervision import Supervisor, guard
 from swarm_agent.rpc.grpc import Method
 from swarm_agent.rpc.messages import BlobPiece, BlobRange, CopyBlobs, ImageQuery
 
@@ -57,7 +57,7 @@ class ImageService:
         self._blobs = BlobStore(disk, self._wake.set)
         self.copies = BlobCopies(context, self._blobs, self._activate)
         self._keeper = ImageKeeper(context, self._blobs, self.copies, self._wake)
-        self._unwatch = self._store.watch(self._keeper.on_commit, StoredImage)
+        self._unwatch = self._store.watch(guard(self._keeper.on_commit), StoredImage)
         self._active = False
         self._tasks: dict[str, asyncio.Task[None]] = {}  # the keeper, and early copies by digest
 

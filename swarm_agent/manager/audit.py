@@ -37,6 +37,7 @@ from swarm_agent.objects.stored.records import (
     VolumeClaim,
 )
 from swarm_agent.objects.stored.volume_records import ManagedVolume
+from swarm_agent.process import supervision
 from swarm_agent.store import Change, Store
 
 log = logging.getLogger(__name__)
@@ -102,7 +103,7 @@ class AuditLog:
         self._starting = True
         self._lost_from = 0  # index of the first entry that could not be written
         self._load()
-        store.watch(self._committed)
+        store.watch(supervision.guard(self._committed))
 
     def started(self) -> None:
         self._starting = False

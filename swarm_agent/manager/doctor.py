@@ -110,7 +110,7 @@ class Doctor:
         self._failing_since: dict[str, int] = {}  # by feature
         self.examined_at = 0.0  # of the last ``diagnose``, seconds since the epoch; 0: never
         self._unwatch = store.watch(self._on_commit)
-        dispatcher.on_check = lambda node_id, report: self._reports.record(node_id, report, self._clock())
+        dispatcher.on_check = self._on_check
 
     def add_source(self, source: Callable[[], Iterable[Finding]]) -> None:
         """Include the findings of another part of the leader. ``source`` is called often and must be cheap."""
@@ -191,6 +191,10 @@ class Doctor:
                 self._on_node(change.old, change.new, row.id)
             elif type(row) in (ManagedVolume, VolumeClaim, Cluster):
                 self._volumes_changed = True
+
+    def _on_check(self, node_id: str, report: Examination) -> None:
+        with self._supervisor.contain(DOCTOR):  # an error would end the node's session
+            self._reports.record(node_id, report, self._clock())
 
     def _on_node(self, old: Node | None, new: Node | None, node_id: str) -> None:
         self._all_dirty |= old is None or new is None or not same_for_tasks(old, new)

@@ -70,7 +70,7 @@ class Leadership:
             parts.callback(self.levels.close)
             self._parts = parts.pop_all()
         dispatcher = self.dispatcher
-        dispatcher.on_level = self.levels.wake
+        dispatcher.on_level, dispatcher.contain = self.levels.wake, self._supervisor.contain
         self._create_keeper, self._create_copier = create_keeper, create_copier
         self._certificates: CertificateKeeper | None = None
         self.upstream: UpstreamCopier | None = None

@@ -102,9 +102,13 @@ class Manager:
         self.environment = environment
         self._clock = ClusterClock(environment.now, environment.boottime)
         self.store = Store(settings.feature_level, settings.skipped)
-        self.state_digests = StateDigests(self.store)
-        self.audit = AuditLog(self.store, settings.raft_dir.parent)
-        self.past = Past(self.store)
+        self.supervisor = Supervisor()
+        with self.supervisor.adopt("state comparison"):
+            self.state_digests = StateDigests(self.store)
+        with self.supervisor.adopt("audit log"):
+            self.audit = AuditLog(self.store, settings.raft_dir.parent)
+        with self.supervisor.adopt("task history"):
+            self.past = Past(self.store)
         self.new_id = new_id
         self._identity = identity
         self._execute = execute
@@ -135,18 +139,19 @@ class Manager:
         self.examiner = Examiner()
         self._handlers = RpcHandlers(self, self._authority, execute)
         self.leader = LeaderClient(self, identity, execute)
-        self.images = ImageService(
-            ImageContext(
-                settings.node_id,
-                self.store,
-                self.now,
-                self.read_barrier,
-                lambda: self.is_leader,
-                self.leader.execute,
-                lambda addr, node_id: environment.rpc.client(addr, identity(), node_id),
-            ),
-            environment.image_disk(settings.raft_dir.parent / IMAGE_FOLDER),
-        )
+        with self.supervisor.adopt("stored images"):
+            self.images = ImageService(
+                ImageContext(
+                    settings.node_id,
+                    self.store,
+                    self.now,
+                    self.read_barrier,
+                    lambda: self.is_leader,
+                    self.leader.execute,
+                    lambda addr, node_id: environment.rpc.client(addr, identity(), node_id),
+                ),
+                environment.image_disk(settings.raft_dir.parent / IMAGE_FOLDER),
+            )
         methods = [*self._handlers.methods(), *self.images.list_methods()]
         self._rpc = environment.rpc.server(identity, self._handlers.allow, methods)
         self._join_server = JoinServer(identity, self, environment.join_transport)
@@ -155,7 +160,6 @@ class Manager:
         self.notifier_context = NotifierContext(
             self.store, settings.node_id, self.now, environment.transmit or transmit
         )
-        self.supervisor = Supervisor()
         self._listeners: list[Callable[[], None]] = []
         self._waiting: set[asyncio.Event] = set()
         self._serving = False

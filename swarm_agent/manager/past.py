@@ -14,6 +14,7 @@ from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.limits import PAST_CHANGES
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import Node, Task
+from swarm_agent.process import supervision
 from swarm_agent.store import Change, Store
 
 DAY: Final = 86_400 * SECOND
@@ -52,7 +53,7 @@ class Past:
         self._store = store
         self._changes: deque[PastChange] = deque()
         self.since = 0
-        store.watch(self._committed, Task, Node)
+        store.watch(supervision.guard(self._committed), Task, Node)
 
     def _committed(self, index: int, changes: Sequence[Change]) -> None:  # noqa: ARG002 - the watcher's signature
         now = self._store.now

@@ -7,6 +7,7 @@ from collections import OrderedDict
 from collections.abc import Sequence
 from typing import Final
 
+from swarm_agent.process import supervision
 from swarm_agent.store import Change, Store
 from swarm_agent.store.snapshots import SnapshotView
 
@@ -26,7 +27,7 @@ class StateDigests:
         self._polled_index = 0
         self._settled = (0, "")
         self._settled_due = 0.0
-        store.watch(self._committed)
+        store.watch(supervision.guard(self._committed))
 
     async def take_settled(self) -> tuple[int, str]:
         """Return the index and digest of the latest state that stayed the same between two calls.

@@ -46,7 +46,7 @@ class FeatureFailure(NamedTuple):
 class _Attempt(NamedTuple):
     supervisor: Supervisor
     feature: str
-    task: asyncio.Task[Any]
+    task: asyncio.Task[Any] | None  # of its loop
 
 
 _attempt: ContextVar[_Attempt | None] = ContextVar("supervised loop", default=None)
@@ -84,9 +84,7 @@ class Supervisor:
             )
 
     async def _run_once(self, feature: str, loop: LoopFunction) -> None:
-        task = asyncio.current_task()
-        assert task is not None
-        _attempt.set(_Attempt(self, feature, task))
+        _attempt.set(_Attempt(self, feature, asyncio.current_task()))
         await loop()
 
     def start(self, feature: str, loop: LoopFunction) -> None:
@@ -120,6 +118,15 @@ class Supervisor:
             yield
         except Exception as error:  # noqa: BLE001 - it is logged and becomes a finding
             self._record(feature, error)
+
+    @contextlib.contextmanager
+    def adopt(self, feature: str) -> Iterator[None]:
+        """Attribute what the block wraps in ``guard`` to ``feature``. It is for callbacks outside a loop."""
+        token = _attempt.set(_Attempt(self, feature, None))
+        try:
+            yield
+        finally:
+            _attempt.reset(token)
 
     def list_failures(self) -> list[FeatureFailure]:
         if not self._failures:
@@ -159,7 +166,8 @@ def guard(callback: Callable[_P, None]) -> Callable[_P, None]:
             try:
                 callback(*args, **kwargs)
             except Exception:
-                attempt.task.cancel()
+                if attempt.task is not None:
+                    attempt.task.cancel()
                 raise
 
     return call

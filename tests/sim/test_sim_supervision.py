@@ -9,6 +9,7 @@ from swarm_agent.manager import leadership
 from swarm_agent.process.supervision import Supervisor
 from tests.lib.sim_receivers import SimReceivers
 from tests.sim.test_sim_findings import await_codes, get_doctor, play
+from tests.sim.test_sim_usage import read_throttled
 
 PASSWORD = "pw-7f3a91c2"
 ESSENTIAL = {"ControlLoop", "Dispatcher", "RoleManager", "RootRotation", "FeatureLevelManager"}
@@ -148,6 +149,32 @@ def test_failures_on_a_worker_are_reported_unasked_and_keep_its_session(monkeypa
         found = {one.entry for one in get_doctor(cluster).current.findings if one.node == "w1"}
         assert found == {"reverse proxy", "node checks"}
         assert sessions[cluster["w1"].node_id] is session
+
+    play(story)
+
+
+def test_failing_observers_stop_neither_raft_nor_sessions(monkeypatch):
+    observers = {
+        "audit log": "manager.audit.AuditLog._committed",
+        "task history": "manager.past.Past._committed",
+        "state comparison": "manager.state_digests.StateDigests._committed",
+        "events": "api.cluster_events.ClusterEvents._on_commit",
+        "usage history": "dispatcher.usage_history.UsageHistory.record",
+    }
+    for method in observers.values():
+        monkeypatch.setattr(f"swarm_agent.{method}", fail)
+
+    async def story(cluster):
+        await cluster.start(1, 0)
+        cluster["m1"].daemon.cluster_events()
+        cluster["m1"].read_usage = read_throttled
+        sessions = cluster.leader().manager.leadership.dispatcher.sessions
+        before = dict(sessions)
+        await cluster.create("web", 1)
+        await cluster.until_running("web", 1)
+        await asyncio.sleep(30)
+        assert (await list_failed(cluster)).keys() == observers.keys()
+        assert sessions == before
 
     play(story)
 

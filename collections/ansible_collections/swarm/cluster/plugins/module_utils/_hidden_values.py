@@ -29,9 +29,8 @@ _URL_CREDENTIALS = re.compile(r"(?<=://)[^/\s]{1,500}@")
 _OPTION = re.compile(r"(pass(?:word|wd)?\d?|secret|token|key|signature|credential)=[^\s,&]+", re.IGNORECASE)
 _INVALID_VARIABLE = re.compile(r"(invalid environment variable).*", re.DOTALL)
 # The runtime quotes a whole command line that was given as the name of a program.
-_COMMAND_LINE = re.compile(
-    r'(exec: \\?"[^\s"]+ ).{1,5000}?(\\?": )(?:(?=executable file not found)|stat .{1,5000}?: (?=no such))'
-)
+_PROGRAM = re.compile(r'exec: \\?"[^\s"]+ ')
+_NOT_FOUND = re.compile(r": (?:executable file not found|no such file)")
 _AFTER_NAME = re.compile(r"[^\w.-].*", re.DOTALL)
 
 
@@ -41,7 +40,9 @@ def hide_credentials(text: str, marker: str = HIDDEN) -> str:
 
 def hide_in_error(text: str) -> str:
     """Hide what the engine's and the runtime's errors quote of a spec."""
-    text = _COMMAND_LINE.sub(rf"\1{HIDDEN}\2", text)
+    program = _PROGRAM.search(text)
+    if program and (cause := _NOT_FOUND.search(text, program.end())):
+        text = f'{text[: program.end()]}{HIDDEN}"{text[cause.start() :]}'
     return _INVALID_VARIABLE.sub(r"\1", hide_credentials(text))
 
 

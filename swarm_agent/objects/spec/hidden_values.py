@@ -125,5 +125,5 @@ def _hide_list(path: str, items: list[Any], others: list[Any], marker: str) -> l
 
 
 def _hide_variable(entry: str, marker: str) -> str:
-    name, equals, _ = entry.partition("=")
+    name, equals, _value = entry.partition("=")
     return f"{name}={marker}" if equals else _hide_after_name(entry)

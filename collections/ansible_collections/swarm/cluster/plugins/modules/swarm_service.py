@@ -171,7 +171,8 @@ import random
 import time
 from urllib.parse import quote
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _converge, _deprecated, _hidden_values, _outcome, _service, _service_options
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _converge, _deprecated, _hidden_values, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _service, _service_options
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule

@@ -196,7 +196,8 @@ class Nftables(Firewall):
         host.engine_options = {"iptables": False}
         programs = host.folder / "programs"
         programs.mkdir()
-        (programs / "conntrack").symlink_to(run("which", "conntrack").strip())
+        for name in ("conntrack", "nft"):
+            (programs / name).symlink_to(run("which", name).strip())
         host.daemon_path = str(programs)
 
     def complete(self, host: Host) -> None:

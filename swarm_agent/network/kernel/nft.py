@@ -3,7 +3,7 @@
 The text comes from ``rules`` and ``guards``. libnftables must not be loaded into a daemon: it aborts, exits or
 crashes on conditions that other programs cause.
 
-Before most changes, ``nft`` reads the sets of all tables, and releases before 1.1 crash on a set that a newer
+Before most changes, ``nft`` reads the sets of all tables, and old releases (1.0) crash on a set that a newer
 release wrote. If a transaction ends with ``list table``, they read only that table. After a crash, rules are
 therefore loaded in that form, with one transaction for each table.
 """

@@ -54,7 +54,7 @@
     - name: Keep the file if sshd did not respond
       ansible.builtin.fail:
         msg: "{{ inventory_hostname }}: sshd -T failed: {{ ansible_failed_result.msg }}"
-      when: ansible_failed_result.rc is not defined
+      when: ansible_failed_result.cmd is not defined
 
     - name: Remove the file that sshd does not apply
       swarm.cluster.swarm_files:

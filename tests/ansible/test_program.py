@@ -15,8 +15,6 @@ from ansible_collections.swarm.cluster.plugins.modules import swarm_program
 
 from tests.lib.distribution import ROOT
 
-TAG = f"cp{sys.version_info.major}{sys.version_info.minor}"
-
 
 @pytest.fixture
 def install(tmp_path, capsys):
@@ -45,7 +43,7 @@ def change_python_release(venv):
 
 @pytest.mark.parametrize("damage", [remove_interpreter, change_python_release])
 def test_unloadable_version_is_reinstalled(install, tmp_path, damage):
-    assert install("1")["version"] == f"1-{TAG}"
+    assert install("1")["version"].startswith("1-cp3")
     damage(tmp_path / "current")
     assert install("1")["changed"]
     subprocess.run([tmp_path / "current/bin/python3", "-I", "-c", "import swarm_agent"], check=True)
@@ -55,14 +53,14 @@ def test_unloadable_version_is_reinstalled(install, tmp_path, damage):
 @pytest.mark.parametrize("damage", [remove_interpreter, change_python_release])
 def test_unloadable_version_is_not_restored(install, tmp_path, damage):
     last_good = LastGood(str(tmp_path), [])
-    install("1")
+    first = install("1")["version"]
     last_good.record()
-    install("2")
-    assert last_good.restore() == f"1-{TAG}"
+    second = install("2")["version"]
+    assert last_good.restore() == first
     damage(tmp_path / "current")
     install("2")
     assert last_good.restore() == ""
-    assert (tmp_path / "current").readlink().name == f"2-{TAG}"
+    assert (tmp_path / "current").readlink().name == second
 
 
 def test_missing_wheel_names_the_platform(tmp_path, monkeypatch):

@@ -76,8 +76,15 @@ def pair(
         .not_valid_after(NOW + datetime.timedelta(days=1))
         .add_extension(x509.BasicConstraints(ca=issuer is None, path_length=None), critical=True)
         .add_extension(x509.SubjectAlternativeName([x509.DNSName("swarm")]), critical=False)
+        # From Python 3.13 on, a client requires the key identifiers and a CA's key usage.
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
     )
-    if issuer is not None:
+    if issuer is None:
+        signs_certificates = x509.KeyUsage(False, False, False, False, False, True, False, False, False)
+        builder = builder.add_extension(signs_certificates, critical=True)
+    else:
+        authority = x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer.key.public_key())
+        builder = builder.add_extension(authority, critical=False)
         builder = builder.add_extension(x509.ExtendedKeyUsage([usage]), critical=False)
     return Pair(key, builder.sign(issuer.key if issuer is not None else key, hashes.SHA256()))
 

@@ -76,7 +76,7 @@ def test_an_update_is_based_on_the_spec_that_was_read(tmp_path: Path) -> None:
     ("body", "status", "text"),
     [
         (b'"x"', 400, "json: cannot unmarshal string into Go value of type swarm.ServiceSpec"),
-        (b"[" * 5000, 400, "invalid JSON: exceeded max depth"),
+        pytest.param(b"[" * 100_000, 400, "invalid JSON: exceeded max depth", id="deep"),
         ({"Name": "a"}, 400, "mismatched Runtime and *Spec fields"),
         ({**SPEC, "Name": "a b"}, 400, "rpc error: code = InvalidArgument desc = name must be valid as a DNS name component"),
         (SPEC, 409, "rpc error: code = AlreadyExists desc = name conflicts with an existing object: service web already exists"),

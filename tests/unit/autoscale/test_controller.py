@@ -60,7 +60,7 @@ def test_ramp_is_followed_closely_in_one_direction():
     assert count_reversals(changes) == 0
     for now, count in changes:
         assert 0 <= count - (2 + now / 60) < 1
-    assert changes[-1][1] >= 32 / 1.1
+    assert changes[-1][1] >= (32 - SAMPLE_S / 60) / 1.1  # the last sample, less the tolerance
 
 
 def test_daily_wave_turns_twice_a_day():

@@ -184,6 +184,7 @@ def install(archive, directory, wanted, chosen, python_archive):
         for member in tar.getmembers():
             if not member.isfile() or os.path.basename(member.name) != member.name:
                 raise ValueError("the archive contains something other than wheels: %s" % member.name)
+        tar.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.12 warns without one
         tar.extractall(wheels)
     interpreter = chosen.path or _python.install_portable(python_archive, Path(final, "python"), _platforms.detect().ca_bundle)
     created = _commands.run([interpreter, "-m", "venv", "--without-pip", final], INSTALL_TIMEOUT_S, env=os.environ)

@@ -79,10 +79,11 @@ class Task(http.server.ThreadingHTTPServer):
 
 
 class ProxyHost:
-    def __init__(self, directory):
+    def __init__(self, directory, listeners=None):
         self.directory, self.condition = directory, ""
         with socket.create_server(("127.0.0.1", 0)) as one, socket.create_server(("127.0.0.1", 0)) as two:
-            self.listeners = ProxyListeners(("127.0.0.1",), one.getsockname()[1], two.getsockname()[1])
+            ports = one.getsockname()[1], two.getsockname()[1]
+        self.listeners = listeners or ProxyListeners(("127.0.0.1",), *ports)
         self.context = ssl.create_default_context()
         self.context.check_hostname, self.context.verify_mode = False, ssl.CERT_NONE
         self.start_agent()
@@ -96,16 +97,17 @@ class ProxyHost:
         )
         self._loop = asyncio.new_event_loop()
         self._task = self._loop.create_task(self.agent.run())
-        self._thread = threading.Thread(
-            target=self._loop.run_until_complete, args=(asyncio.wait([self._task]),)
-        )
+        self._thread = threading.Thread(target=self._run_loop)
         self._thread.start()
+
+    def _run_loop(self):
+        self._loop.run_until_complete(asyncio.wait([self._task]))
+        self._loop.run_until_complete(self._loop.shutdown_default_executor())
 
     def stop_agent(self):
         if not self._loop.is_closed():
             self._loop.call_soon_threadsafe(self._task.cancel)
             self._thread.join()
-            self._loop.run_until_complete(self._loop.shutdown_default_executor())
             self._loop.close()
 
     def take(self, view, peers=UnreachablePeers()):  # noqa: B008
@@ -156,15 +158,23 @@ class ProxyHost:
             return False
 
 
-@pytest.fixture
-def host():
+@contextlib.contextmanager
+def run_proxy_host(listeners=None):
     with tempfile.TemporaryDirectory() as name:  # the path of a socket must be short
         unit = subprocess.Popen(build_command(name), start_new_session=True)
-        proxy_host = ProxyHost(Path(name))
+        proxy_host = ProxyHost(Path(name), listeners)
+        try:
+            yield proxy_host
+        finally:
+            proxy_host.stop_agent()
+            os.killpg(unit.pid, signal.SIGKILL)
+            unit.wait()
+
+
+@pytest.fixture
+def host():
+    with run_proxy_host() as proxy_host:
         yield proxy_host
-        proxy_host.stop_agent()
-        os.killpg(unit.pid, signal.SIGKILL)
-        unit.wait()
 
 
 @pytest.fixture

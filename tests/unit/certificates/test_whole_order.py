@@ -13,7 +13,11 @@ from devtools.hosts.hosts import ROOT
 from swarm_agent.ca import ca
 from swarm_agent.certificates import jobs, outcomes, settings
 from swarm_agent.certificates.keeper import CertificateKeeper
-from swarm_agent.objects.stored.certificate_records import AcmeSettings
+from swarm_agent.certificates.sources import get_kind
+from swarm_agent.network.model.proxy_view import HostCertificate, ProxyRoute, ProxyView
+from swarm_agent.objects.stored.certificate_records import AcmeSettings, SiteCertificate
+from swarm_agent.reverse_proxy.configuration import ProxyListeners
+from tests.cluster.https.test_haproxy import run_proxy_host
 from tests.cluster.programs import require
 from tests.lib.pebble import Pebble, QuietServer
 from tests.unit.certificates.test_keeper import Swarm
@@ -23,12 +27,23 @@ HOST = "shop.example.com"
 
 
 def test_order_follows_dns_and_a_new_leader_finishes_the_renewal(tmp_path):
+    run_isolated(issue_and_renew, tmp_path)
+
+
+def test_first_certificate_is_issued_behind_a_redirect_to_https(tmp_path):
+    require("haproxy")
+    run_isolated(issue_behind_redirect, tmp_path)
+
+
+def run_isolated(story, tmp_path):
     require("pebble")
     (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.1\n")
-    script = 'ip link set lo up && mount --bind "$2/resolv.conf" /etc/resolv.conf && exec "$0" -m "$1" "$2"'
+    script = 'ip link set lo up && mount --bind "$2/resolv.conf" /etc/resolv.conf && exec "$0" -m "$@"'
     module = "tests.unit.certificates.test_whole_order"
     subprocess.run(
-        ["unshare", "-nm", "sh", "-c", script, sys.executable, module, tmp_path], cwd=ROOT, check=True
+        ["unshare", "-nm", "sh", "-c", script, sys.executable, module, tmp_path, story.__name__],
+        cwd=ROOT,
+        check=True,
     )
 
 
@@ -38,12 +53,42 @@ async def until(condition):
             await asyncio.sleep(0.05)
 
 
-async def issue_and_renew(pebble):
+def create_swarm(pebble):
     swarm = Swarm("127.0.0.1")
-    store, swarm.backend.now = swarm.store, time.time_ns
+    swarm.backend.now = time.time_ns
     wanted = AcmeSettings(directory=pebble.directory, trusted_roots=pebble.ca_cert)
     account = settings.configure(None, wanted, ca.SYSTEM, 0)
-    swarm.backend.put(replace(store.issuers, acme=account))
+    swarm.backend.put(replace(swarm.store.issuers, acme=account))
+    return swarm, swarm.store, account
+
+
+async def issue_behind_redirect(pebble):
+    """At the name's address, port 80 redirects and port 443 is HAProxy's."""
+    (swarm, store, account), sources = create_swarm(pebble), {}
+
+    def update_proxy(*_):
+        record = store.certificates.get(HOST)
+        served = ()
+        if record is not None and record.current is not None:
+            sources[get_kind(record.current.source)] = record.check_unreliable
+            served = (HostCertificate(HOST, record.current.pem),)
+        proxy.take(ProxyView((ProxyRoute("web", "web", (HOST,)),), (), served, account.thumbprint))
+
+    with (
+        QuietServer(("127.0.0.2", 80), lambda it: (301, {"Location": f"https://{HOST}{it.path}"}, b"")),
+        run_proxy_host(ProxyListeners(("127.0.0.2",), 8080, 443)) as proxy,
+    ):
+        store.watch(update_proxy, SiteCertificate)
+        pebble.set_addresses(HOST, "127.0.0.2")
+        swarm.deploy("web", HOST)
+        leader = asyncio.create_task(CertificateKeeper(store, swarm.propose, ca.SYSTEM, jobs.run_job).run())
+        await until(lambda: "acme" in sources)
+        leader.cancel()
+    assert (sources, pebble.front.count("order-plz")) == ({"interim": False, "acme": False}, 1)
+
+
+async def issue_and_renew(pebble):
+    swarm, store, account = create_swarm(pebble)
 
     def lead():
         return asyncio.create_task(CertificateKeeper(store, swarm.propose, ca.SYSTEM, jobs.run_job).run())
@@ -80,4 +125,4 @@ async def issue_and_renew(pebble):
 
 if __name__ == "__main__":
     with Pebble(Path(sys.argv[1]), dns_port=53, bad_nonces=0) as started:
-        asyncio.run(issue_and_renew(started))
+        asyncio.run(globals()[sys.argv[2]](started))

@@ -49,6 +49,10 @@ class Task(http.server.ThreadingHTTPServer):
                 task.connections.append(self)
                 super().handle()
 
+            def finish(self):
+                with self.rfile:  # it would stay open if an aborted connection fails the last write
+                    super().finish()
+
             def do_POST(self):
                 size = len(self.rfile.read(int(self.headers["Content-Length"])))
                 task.paths.append(self.path)

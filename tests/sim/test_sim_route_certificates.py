@@ -13,7 +13,8 @@ from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from tests.lib.sim_acme import SimAcme
 from tests.lib.sim_cluster import service_spec, simulation
-from tests.sim.test_sim_notifications import list_codes, replace_leader
+from tests.sim.test_sim_notifications import list_codes as list_all_codes
+from tests.sim.test_sim_notifications import replace_leader
 from tests.unit.certificates.test_bundles import ca, private_ca, split
 
 HOST = "shop.example.com"
@@ -38,6 +39,11 @@ def play(story, managers=1):
 async def deploy(cluster, name="web", hosts=HOST, replicas=1, **more):
     labels = {"hosts": hosts, "port": "8000", **more}
     await cluster.create(name, replicas, Labels={f"swarm-agent.http.{k}": v for k, v in labels.items()})
+
+
+async def list_codes(cluster):
+    """Simulated proxy hosts have no HAProxy, which is a finding of its own."""
+    return [code for code in await list_all_codes(cluster) if code != "PROXY_FAILING"]
 
 
 def get_current(cluster, host=HOST):

@@ -7,7 +7,7 @@ import pytest
 
 from swarm_agent.dispatcher import assignments
 from swarm_agent.dispatcher.assignments import SILENT
-from swarm_agent.dispatcher.network_view import _shown_of_node
+from swarm_agent.dispatcher.view_fields import select_of_node
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.spec.specs import NodeSpec, PortConfig, ServiceSpec
 from swarm_agent.objects.stored.records import (
@@ -113,8 +113,8 @@ def test_news_of_a_node_that_matter_to_the_network() -> None:
     ready, down = node("n1", 1), GONE
     fenced = node("n1", 1, NodeState.DOWN, SILENT, fenced=True)
     drained = msgspec.structs.replace(ready, spec=NodeSpec(availability="drain"))
-    assert len({_shown_of_node(row) for row in (ready, down, fenced, drained)}) == 4
-    assert _shown_of_node(ready) == _shown_of_node(node("n1", 1, NodeState.UNKNOWN, "leadership change"))
+    assert len({select_of_node(row) for row in (ready, down, fenced, drained)}) == 4
+    assert select_of_node(ready) == select_of_node(node("n1", 1, NodeState.UNKNOWN, "leadership change"))
 
 
 # --- a node that is back before the replacement runs --------------------------------------------------------------------

@@ -15,6 +15,7 @@ from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import Service, Task
+from swarm_agent.process.supervision import guard_request
 from swarm_agent.rpc.messages import LogPiece, TaskLog
 from swarm_agent.store import Change, Store
 
@@ -157,7 +158,7 @@ class LogReading:
         """The lines, in the order of each task's log. One of them says so if a node does not answer. Following ends when nothing can come any more:
         the task has ended, or the service was removed."""
         query = self._query
-        unwatch = self._store.watch(self._changed, Task, Service)
+        unwatch = self._store.watch(guard_request(self._changed), Task, Service)
         self._broker.readers.add(self.end)
         timer = None
         if query.follow and query.until:

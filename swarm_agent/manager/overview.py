@@ -20,6 +20,7 @@ from swarm_agent.objects.findings import Finding
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import TaskTemplate
 from swarm_agent.objects.stored.records import Node, Reason, Service, Task
+from swarm_agent.process.supervision import guard_request
 from swarm_agent.store import Change, Store
 
 CRASH_LOOP_FAILURES: Final = 2
@@ -134,7 +135,7 @@ def taken(
         for change in changes:
             usage.apply(change)
 
-    unwatch = store.watch(follow)
+    unwatch = store.watch(guard_request(follow))
     try:
         while not usage.complete:
             usage.book(_SLICE)

@@ -173,6 +173,24 @@ def guard(callback: Callable[_P, None]) -> Callable[_P, None]:
     return call
 
 
+def guard_request(callback: Callable[_P, None]) -> Callable[_P, None]:
+    """Like ``guard``, for a callback that lives as long as a request: its error aborts only that request."""
+    try:
+        request = asyncio.current_task()
+    except RuntimeError:  # without an event loop, nothing is committed meanwhile
+        return callback
+
+    def call(*args: _P.args, **kwargs: _P.kwargs) -> None:
+        try:
+            callback(*args, **kwargs)
+        except Exception:
+            log.exception("internal error in a request, which is aborted")
+            if request is not None:
+                request.cancel()
+
+    return call
+
+
 def describe_error(error: BaseException) -> str:
     """Return the type of an error and its place, such as "KeyError at autoscale/autoscaler.py:85"."""
     while isinstance(error, BaseExceptionGroup):

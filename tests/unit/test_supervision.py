@@ -78,3 +78,20 @@ def test_contained_error_is_listed_without_a_restart_and_without_its_text():
             raise KeyError
 
     virtual_loop.run(story())
+
+
+def test_error_in_a_requests_callback_aborts_only_that_request():
+    callbacks = []
+
+    async def request():
+        callbacks.append(supervision.guard_request(lambda: 1 / 0))
+        await asyncio.Event().wait()
+
+    async def story():
+        task = asyncio.create_task(request())
+        await asyncio.sleep(0)
+        callbacks[0]()
+        await asyncio.wait([task], timeout=1)
+        assert task.cancelled()
+
+    virtual_loop.run(story())

@@ -285,6 +285,8 @@ class CertificateKeeper:
         result = await self._run_job(jobs.CheckNames(tuple(hosts), self._proxies, account.thumbprint))
         now, crashed = self._now(), NameCheck("failed", f"the name could not be checked: {result.error}")
         checks = {host: result.checks.get(host, crashed) for host in hosts}
+        if self._store.feature_level < features.LEVEL_10:  # older managers would count an interim certificate
+            checks = {host: replace(check, needs_tls=False) for host, check in checks.items()}
         await self._update(
             {host: functools.partial(outcomes.record_check, check=checks[host], now=now) for host in hosts}
         )

@@ -131,6 +131,7 @@ LEVELS: dict[int, Level] = {
             "quotas for process ids, networks, addresses, routes and certificates",
             "DNS names that resolve within a task's own stack first",
             "rejection of packets that would leave a host for an address of the swarm's pools",
+            "interim certificates for names behind a redirect to HTTPS",
         )
     ),
 }

@@ -156,9 +156,15 @@ class Images:
             return image
         if local != image:
             report(f"using the previous task's image {_shorten(local)}: {_describe(error)}")
-        elif error.status == 504 or (named or {}).get("RepoDigests"):  # others never came from a registry
+        elif error.status == 504 or await self._is_from_registry(named or {}):
             report(f"using the local image: {_describe(error)}")
         return local
+
+    async def _is_from_registry(self, inspected: dict[str, Any]) -> bool:
+        """The containerd store gives built and loaded images a digest too, but names their origin from API 1.53."""
+        if "Descriptor" in inspected and (await self._engine.versions()).newest >= (1, 53):
+            return bool((inspected.get("Identity") or {}).get("Pull"))
+        return bool(inspected.get("RepoDigests"))
 
     async def _ensure_copy(self, image: str, report: Callable[[str], None]) -> str:
         """Return the local name of the managers' copy, or "" if the registry has to provide the image."""

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from swarm_agent.agent.engine.engine_client import EngineError
+from swarm_agent.agent.engine.engine_client import ApiVersions, EngineError
 from swarm_agent.agent.engine.images import PULL_SILENCE_S, Images
 from swarm_agent.objects.stored.records import Task
 from tests.lib.virtual_loop import run
@@ -267,3 +267,24 @@ def test_error_without_a_local_image_leads_with_its_cause(error, start):
         run(host.start(host.after_first_task(), CRASHED))
     assert str(raised.value).startswith(f"{start}: {error}")
     assert "No such image: web:1" in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("identity", "is_reported"),
+    [
+        (None, False),
+        ({"Build": [{"Ref": "x"}]}, False),
+        ({"Pull": [{"Repository": "example.com/web"}]}, True),
+    ],
+)
+def test_containerd_store_reports_a_failed_pull_only_for_a_pulled_image(identity, is_reported):
+    class Engine29(Host):
+        async def versions(self):
+            return ApiVersions((1, 55), (1, 40))
+
+        async def call(self, method, path):
+            return {**await super().call(method, path), "Descriptor": {}, "Identity": identity}
+
+    details = []
+    run(Images(Engine29("connection refused")).ensure("web:1", report=details.append))
+    assert any("using the local image" in detail for detail in details) == is_reported

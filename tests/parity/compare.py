@@ -12,6 +12,16 @@ _PATTERNS = [
     re.compile("\n".join(f"(?:{part})" for part in row)) for entry in ACCEPTED for row in entry["match"]
 ]
 
+# The recordings are from Debian's Engine 28. These differences come from a later engine, not from the swarm.
+_DROPPED_IN_29 = (
+    "Config/OnBuild|NetworkSettings/(Bridge|HairpinMode|EndpointID|MacAddress|Gateway|IPv6Gateway|IPAddress"
+    "|IPPrefixLen|(Global|LinkLocal)IPv6(Address|PrefixLen)|SecondaryIP(v6)?Addresses)"
+)
+_ENGINE_29 = re.compile(
+    rf'.*/inspect [^/]+/({_DROPPED_IN_29})\n(null|false|0|"")\nabsent'
+    r"|.*/Engine/Plugins/Log gcplogs\nabsent\ntrue"  # Debian builds without this driver
+)
+
 
 class Difference(NamedTuple):
     path: str  # scenario/observation/field/...
@@ -44,6 +54,10 @@ def is_accepted(difference):
     """Whether an entry covers the path and both values."""
     text = "\n".join(difference)
     return any(pattern.fullmatch(text) for pattern in _PATTERNS)
+
+
+def is_from_engine_29(difference):
+    return bool(_ENGINE_29.fullmatch("\n".join(difference)))
 
 
 def ends_sequence(path, docker):

@@ -5,7 +5,7 @@ from pathlib import Path
 import yaml
 
 from tests.parity import api_scenarios, container_scenarios
-from tests.parity.compare import find_unexplained
+from tests.parity.compare import find_unexplained, is_from_engine_29
 from tests.parity.sequences import run_batch
 from tests.parity.session import Session, clean_up
 
@@ -42,8 +42,10 @@ def run(hosts, case, expected=None):
     return {session.name: session.results for session in sessions}
 
 
-def check(expected, results):
+def check(expected, results, engine_major=28):
+    """``engine_major``: the engine that gave ``results``, if ``expected`` is a recording."""
     found = [one for name in expected for one in find_unexplained(name, expected[name], results[name])]
+    found = [one for one in found if engine_major < 29 or not is_from_engine_29(one)]
     assert not found, "differences from Docker Swarm:\n" + "\n".join(map(str, found))
 
 

@@ -14,4 +14,4 @@ SLOW = pytest.param("sequences", marks=pytest.mark.part("cluster-parity"))
 def test_results_match_the_recording(ours, name):
     case = suite.RECORDED[name]
     expected = suite.load(case)
-    suite.check(expected, suite.run(ours, case, expected))
+    suite.check(expected, suite.run(ours, case, expected), ours[1].engine_major)

@@ -77,6 +77,10 @@ def _pairs(node: YamlNode, folder: Folder) -> YamlNode:  # noqa: ARG001
         return node
     out = {}
     for item in node.value:
+        if isinstance(item.value, dict):
+            raise ComposeError(
+                item.place, 'write "- NAME=value" in a list, or "NAME: value" without the dash'
+            )
         name, equals, value = _text(item).partition("=")
         out[name] = item._replace(value=value if equals else None, written="")
     return node._replace(value=out)

@@ -138,3 +138,9 @@ def test_encodings_and_line_ends_are_read(encoding, end, tmp_path):
 def test_unknown_encoding_is_rejected(encoding, text, cause):
     with pytest.raises(UnicodeError, match=cause):
         decode_text(text.encode(encoding))
+
+
+def test_mapping_in_a_list_of_variables_names_both_forms():
+    (fault,) = faults("services: {a: {image: a, environment: [{PASSWORD: hunter2}]}}")
+    assert 'write "- NAME=value" in a list' in fault
+    assert "hunter2" not in fault

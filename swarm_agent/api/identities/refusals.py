@@ -37,6 +37,7 @@ class RefusalLog:
         """Beyond the limit, and without a leader, only the journal has the refusal."""
         assert request.credential is not None
         text = f"refused {request.method} {request.path[:200]}: {reason}"[:MAX_LENGTH]
+        text = text.replace(":\n  ", ": ").replace("\n  ", "; ")  # a policy lists its reasons on lines
         text = "".join(c if c.isprintable() else "?" for c in text)
         now = asyncio.get_running_loop().time()
         self._windows = {key: window for key, window in self._windows.items() if window.ends > now}

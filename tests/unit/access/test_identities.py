@@ -8,6 +8,8 @@ import pwd
 import re
 import ssl
 import zipfile
+from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 from cryptography.hazmat.primitives import serialization
@@ -26,6 +28,7 @@ from swarm_agent.manager.audit import AuditLog
 from swarm_agent.objects import commands, features
 from swarm_agent.objects.errors import UserError
 from swarm_agent.objects.stored.identity_records import ClientCredential, Identity
+from swarm_agent.policy.admission import describe_violations
 from swarm_agent.rpc.messages import Order
 from tests.lib.ansible_modules import run_module
 from tests.unit.access.identity_bed import Clients, plant_markers
@@ -253,6 +256,15 @@ def test_change_closes_streams_and_hijacked_connections(tmp_path, monkeypatch, n
             await other.readuntil(b"later")
 
     play(tmp_path, story)
+
+
+def test_refusal_with_several_reasons_is_logged_on_one_line(caplog):
+    request = SimpleNamespace(
+        method="POST", path="/x", client="ci", credential=SimpleNamespace(fingerprint="f")
+    )
+    with caplog.at_level("INFO"), mock.patch.object(refusals, "is_managing", return_value=False):
+        asyncio.run(refusals.RefusalLog(None).record(request, describe_violations("refused", ["one", "two"])))
+    assert caplog.messages == ["ci: refused POST /x: refused: one; two"]
 
 
 def test_audit_log_names_the_identity_and_has_its_refusals(tmp_path):

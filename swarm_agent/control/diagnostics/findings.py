@@ -32,7 +32,8 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "Services of several stacks have the same name on the networks of one service",
         "tasks of these stacks reach their own service, but other clients may reach any of them",
-        "use full service names (STACK_SERVICE), and rename the service or alias on the shared network",
+        "use full service names (STACK_SERVICE); on the shared network, rename the service or alias, "
+        "or set use_service_name_alias: false",
     ),
     "PORT_HELD": Code(
         WARNING,

@@ -9,6 +9,7 @@ from typing import Any
 from swarm_agent.network.host.engine_networks import EngineApi
 from swarm_agent.network.kernel import namespaces
 from swarm_agent.network.kernel.namespace_handles import Spaces
+from swarm_agent.network.kernel.nft import NftError
 from swarm_agent.network.model.contract import NODE_NETNS
 from swarm_agent.network.state_files import EndpointEntry, StateFiles
 from swarm_agent.objects.errors import SwarmError
@@ -26,7 +27,11 @@ def has_unzoned_connections(spaces: Spaces) -> bool:
     """
     if not namespaces.usable(NODE_NETNS):
         return False
-    table = spaces.get(NODE_NETNS).tables().get("ip swarm", "")
+    try:
+        table = spaces.get(NODE_NETNS).tables().get("ip swarm", "")
+    except (NftError, OSError) as error:  # the agent must start, so that it can report the cause
+        log.warning("cannot read the node network's rules: %s", error)
+        return False
     return "map nodes" in table and "map zones" not in table
 
 

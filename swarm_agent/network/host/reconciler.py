@@ -155,6 +155,7 @@ class HostNetwork:
         self._internal: dict[str, str] = {}
         self._beside: dict[str, str] = {}  # likewise of those that have other networks, too
         self._failures: list[str] = []  # of the last apply
+        self._new_failures: list[str] = []  # of the running one, which a hanging program makes long
         self._kernel = Kernel()
         self._encryption = Encryption(wireguard_port)
         self._repair = NetworkRepair(self._journal, self._encryption)
@@ -312,7 +313,7 @@ class HostNetwork:
                 async with asyncio.timeout(CHECK_S):
                     await self._repair_loop.check()
         found = [_broken(network_id, text) for network_id, text in self._repair_loop.troubles.items()]
-        found += [_broken("", text) for text in self._failures]
+        found += [_broken("", text) for text in self._failures or self._new_failures]
         node = self._current.node
         if node is not None and not await dns_answers(node.gateway):
             what = "swarm-agent-net does not respond to DNS queries"
@@ -341,7 +342,7 @@ class HostNetwork:
             self._current, self._pools = Plan(), PoolHistory()
             self._looked = False
             self._attached.clear()
-            self._failures = []
+            self._failures, self._new_failures = [], []
 
     # --- in the worker thread
 
@@ -351,6 +352,8 @@ class HostNetwork:
         return await asyncio.get_running_loop().run_in_executor(self._worker, work)
 
     def _plan(self, view: NetworkView, bridges: tuple[str, ...]) -> Plan:
+        if self._guard.recover():
+            self._kernel, self._doubted = msgspec.structs.replace(self._kernel, source_guard=True), True
         self._planner.take(self._pools.extend(view))
         self._ports.publish(self._planner.published, self._planner.handover_ports)
         inner = self._links.list_inner(self._s.host(), bridges, view.data_addr)
@@ -404,7 +407,7 @@ class HostNetwork:
         return self._spaces
 
     def _apply(self, wanted: Plan) -> tuple[Plan, list[str]]:
-        failures: list[str] = []
+        failures = self._new_failures = []
         believed = wanted
         if self._doubted:
             self._repair.restore_files(self._current)

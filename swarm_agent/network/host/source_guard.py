@@ -20,6 +20,8 @@ from swarm_agent.objects.ipv6 import NODE_SUBNET
 
 log = logging.getLogger(__name__)
 
+_OLD_KERNEL = "the kernel cannot lock bridge ports, which needs Linux 5.18"
+
 
 class SourceGuard:
     """``wanted``: the host's setting."""
@@ -38,6 +40,13 @@ class SourceGuard:
                 self._error = probe_kernel()
                 if self._error:
                     log.error("source_guard is set, but %s", self._error)
+        return not self._error
+
+    def recover(self) -> bool:
+        """Repeat a probe that may have failed because of ``nft``. Return whether the guard became active."""
+        if not self._error or self._error == _OLD_KERNEL:
+            return False
+        self._error = probe_kernel()
         return not self._error
 
     def list_errors(self) -> list[Trouble]:
@@ -70,7 +79,7 @@ def probe_kernel() -> str:
             route.set_link("port", master=route.index("br0"))
             route.lock_port("port", locked=True)
             if not route.links()["port"].locked:  # older kernels ignore the request
-                return "the kernel cannot lock bridge ports, which needs Linux 5.18"
+                return _OLD_KERNEL
             Nft().run(source_rules.build_table((NODE_SUBNET,)))
     except NftError as error:
         return f"nftables cannot load its bridge rules: {str(error).splitlines()[0]}"

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.network.kernel import namespaces, nft, nft_batch
+from swarm_agent.network.kernel import namespaces, nft, nft_batch, source_rules
 from swarm_agent.network.kernel.netlink_format import NETLINK_NETFILTER, attribute
-from swarm_agent.network.model.contract import NetworkView, Peer
+from swarm_agent.network.model.contract import NODE_NETNS, NetworkView, Peer
 from tests.cluster.network.lab import ROOT, Host, Refused, until
 
 # What `nft --debug=mnl` of release 1.1.3 shows as the user data of a set of the type ipv4_addr.
@@ -130,6 +130,26 @@ def test_failure_of_nft_is_a_finding_with_its_cause(host, failure, cause):
 
     broken.unlink()
     host.call("apply_only", build_view(1))
+    assert list_findings(host, "NETWORK_BROKEN") == []
+
+
+def test_agent_restarts_while_nft_fails_and_then_turns_the_source_guard_on(host):
+    broken = host.folder / "broken"
+    wrap_nft(host, f"ulimit -c 0; [ -e {broken} ] && kill -ABRT $$")
+    host.start_daemon()
+    host.call("apply_only", build_view(1))
+    host.kill_daemon()
+    broken.touch()
+    (host.folder / "source-guard").touch()
+    host.start_daemon()
+    with pytest.raises(Refused, match="ended by signal 6"):
+        host.call("apply_only", build_view(1))
+    assert not host.call("host_net").get("source_guard")
+
+    broken.unlink()
+    host.call("apply_only", build_view(1))
+    assert host.call("host_net")["source_guard"]
+    assert source_rules.TABLE in host.space.run("ip", "netns", "exec", NODE_NETNS, "nft", "list", "tables")
     assert list_findings(host, "NETWORK_BROKEN") == []
 
 

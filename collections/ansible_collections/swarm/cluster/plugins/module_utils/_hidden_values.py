@@ -25,7 +25,11 @@ _SECRET_PATH = re.compile(
     r"|Labels\.swarm-agent\.(?:pre-start|volume\.backup\.(?:restore-)?command)$"
     r"|Labels\.(?!swarm-agent\.|com\.docker\.).*(?i:pass|secret|token|auth|credential|key)"
 )
-_URL_CREDENTIALS = re.compile(r"(?<=://)[^/\s]{1,500}@")
+_URL_CREDENTIALS = re.compile(
+    r"(?<=://)[^/\s]{1,500}@"
+    r"|(?<=://)[^/:\s]{0,100}:(?!\d+/)[^@\s]{1,200}@"  # a password with a slash, which is not a port
+    r"|(?<=:)[^@:\s]{1,200}@(?=(?:tcp|unix)\()"  # as Go's MySQL driver takes them
+)
 _OPTION = re.compile(r"(pass(?:word|wd)?\d?|secret|token|key|signature|credential)=[^\s,&]+", re.IGNORECASE)
 _INVALID_VARIABLE = re.compile(r"(invalid environment variable).*", re.DOTALL)
 # The runtime quotes a whole command line that was given as the name of a program.

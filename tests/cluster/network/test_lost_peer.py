@@ -16,6 +16,7 @@ from tests.cluster.network.lab import lab, until
 
 pytestmark = pytest.mark.engine
 
+FIN_WAIT2 = 5
 HOST, VIP = "10.92.0.1", "10.0.9.200"
 GONE = UnreachablePeers(frozenset({"node2"}), frozenset({"node2"}))
 
@@ -160,6 +161,9 @@ def test_response_of_a_task_that_closed_its_connection_stays_readable(cluster, o
     client = open_socket(cluster.inside("c"), (to, port))
     with server.accept()[0] as accepted:
         accepted.send(b"last words")
+        accepted.shutdown(socket.SHUT_WR)
+        # The client delays its acknowledgement, which would be reset once the connection's entry is deleted.
+        until(lambda: accepted.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1)[0] == FIN_WAIT2, "the ACK")
     closed = select.poll()
     closed.register(client, select.POLLRDHUP)
     assert closed.poll(20_000)

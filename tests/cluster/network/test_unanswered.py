@@ -50,7 +50,8 @@ def hosts():
         yield near, far
 
 
-@pytest.mark.parametrize("ports", [(4789, ()), (1, (4789,))], ids=["VXLAN's port", "WireGuard's port"])
+# Newer kernels include the upper end of the tunnel's source ports.
+@pytest.mark.parametrize("ports", [(4789, ()), (1, (4789, 4790))], ids=["VXLAN's port", "WireGuard's port"])
 def test_only_unanswered_traffic_is_reported(hosts, ports):
     near, far = hosts
 

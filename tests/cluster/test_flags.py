@@ -45,6 +45,11 @@ while True:
 REGISTRY_PROGRAM = """
 import http.server, sys
 class Handler(http.server.BaseHTTPRequestHandler):
+    def handle(self):
+        if self.rfile.peek(1)[:1] != b"\\x16":
+            return super().handle()
+        # Like a real registry. After any other response to TLS, containerd does not try HTTP.
+        self.wfile.write(b"HTTP/1.1 400 Bad Request\\r\\n\\r\\n")
     def do_GET(self):
         word = self.headers.get("Authorization", "")
         open(sys.argv[1], "a").write(word + "\\n")

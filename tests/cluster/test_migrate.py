@@ -92,7 +92,9 @@ def test_group_that_fails_here_is_switched_back(lab):
 
 def read_state(host, name):
     """What Docker would change with any write: the service, and its running tasks."""
-    return host.api("GET", f"/services/{name}")[1], sorted(host.docker("ps", "-qf", f"name={name}").split())
+    return host.api("GET", f"/services/{name}")[1], sorted(
+        host.docker("ps", "-qf", f"name=^{name}[.]").split()
+    )
 
 
 def test_crashing_services_neither_keep_the_database_away_nor_are_changed(lab):

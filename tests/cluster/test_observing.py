@@ -25,6 +25,10 @@ SAYS = re.compile(r"(\w+)\.(\d+)\.(\w+)@(\S+) +\| (.*)")
 REGISTRY = """
 import http.server, json
 class Registry(http.server.BaseHTTPRequestHandler):
+    def handle(self):
+        if self.rfile.peek(1)[:1] != b"\\x16":
+            return super().handle()
+        self.wfile.write(b"HTTP/1.1 400 Bad Request\\r\\n\\r\\n")  # to TLS, so that containerd tries HTTP
     def do_GET(self):
         body = json.dumps({"errors": [{"code": "DENIED", "message": "the quota of this project is used up"}]}).encode()
         self.send_response(200 if self.path == "/v2/" else 403)

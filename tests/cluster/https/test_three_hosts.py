@@ -173,6 +173,7 @@ def test_two_hosts_serve_the_same_certificate_after_a_power_cut_even_without_a_l
     host = site.create("everywhere", "--mode=global")
     certificate = site.wait_for_certificate(host)
     until(lambda: len({site.fetch(host, lab[1].address) for _ in range(3)}) == 3, "all tasks")
+    third = lab.node_id(3)  # an agent that is still starting reports none
     lab[2].kill_agent()
     lab.cut(3)
     lab[3].kill_agent()
@@ -189,6 +190,6 @@ def test_two_hosts_serve_the_same_certificate_after_a_power_cut_even_without_a_l
         lab[number].start_agent(timeout_s=90)
     wait_until_ready(lab)
 
-    lab[1].swarm("node", "update", "--label-rm", "swarm-agent.proxy", lab.node_id(3))
+    lab[1].swarm("node", "update", "--label-rm", "swarm-agent.proxy", third)
     until(lambda: not lab[3].space.run("find", DIRECTORY, "-type", "f"), "host 3 to delete its keys")
     lab[1].swarm("service", "rm", "everywhere")

@@ -25,7 +25,6 @@ from swarm_agent.cli import (
     tasks,
     top,
     versions,
-    volumes,
     what_if,
 )
 from swarm_agent.cli.client import SSH, Failed, add_command, call
@@ -33,6 +32,7 @@ from swarm_agent.cli.contexts import choose_endpoint
 from swarm_agent.cli.help import DEPRECATED, CommandParser, build_completion
 from swarm_agent.cli.https import certificates, routes
 from swarm_agent.cli.images import commands as image_commands
+from swarm_agent.cli.volumes import commands as volume_commands
 from swarm_agent.config import AgentConfig
 from swarm_agent.objects.errors import strip_rpc_prefix
 from swarm_agent.process.log_format import LOG_LEVELS
@@ -103,7 +103,7 @@ def arguments_parser() -> argparse.ArgumentParser:
     stacks.register(commands)
     image_commands.register(commands)
     secrets.register(commands)
-    volumes.register(commands)
+    volume_commands.register(commands)
     logins.register(commands)
     policies.register(commands)
     migrate.register(commands)

@@ -9,7 +9,7 @@ from urllib.parse import quote, urlencode
 
 from swarm_agent.cli.client import add_command, call
 from swarm_agent.cli.terminal import print_table
-from swarm_agent.cli.volume_operations import add_operation_arguments, run_operation
+from swarm_agent.cli.volumes.operations import add_operation_arguments, run_operation
 from swarm_agent.objects.units import format_bytes
 
 

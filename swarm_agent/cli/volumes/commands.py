@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from swarm_agent.cli import volume_backups
 from swarm_agent.cli.client import add_command, call
 from swarm_agent.cli.terminal import print_table
-from swarm_agent.cli.volume_operations import add_operation_arguments, run_operation
+from swarm_agent.cli.volumes import backups
+from swarm_agent.cli.volumes.operations import add_operation_arguments, run_operation
 from swarm_agent.objects.units import format_bytes
 
 _TARGET = "/swarm-agent/volumes"
@@ -163,7 +163,7 @@ def register(commands: Any) -> None:
     verb = add_command(verbs, "inspect", "show the copies of a volume and the slots that use them", inspect)
     verb.add_argument("volume", metavar="VOLUME", help="name of the volume")
     _register_operations(verbs)
-    volume_backups.register(verbs)
+    backups.register(verbs)
     verb = add_command(verbs, "use", "restart a task on a node's copy; no data is copied or deleted", use)
     _add_selection(verb)
     verb.add_argument("node", metavar="NODE", help="id or host name of the node that has the copy")

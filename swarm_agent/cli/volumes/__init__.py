@@ -1,0 +1,1 @@
+"""swarmctl volume: named volumes, their backups, and operations on them."""

@@ -22,7 +22,7 @@ from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.labels.volume_options import PREFIX, SECOND, BackupPolicy
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
-from swarm_agent.volumes import files, processes, state_archive
+from swarm_agent.volumes import files, processes, state_steps
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import (
     DUMP,
@@ -66,7 +66,7 @@ async def _run_action(
         "forget": runner.forget,
         "list-backups": runner.list_backups,
         "rekey": runner.rekey,
-        "back-up-state": lambda: runner.back_up_state(socket_path),
+        "back-up-state": lambda: state_steps.back_up(step, runner.repository, runner.forget, socket_path),
     }
     try:
         async with asyncio.timeout(policy.timeout / SECOND):
@@ -151,25 +151,6 @@ class _Runner:
             async with processes.supervise(*watchers):
                 saved = await self.repository.back_up(source, tags, self._progress)
         return VolumeReport(id=self._step.id, backups=(_describe(ResticSnapshot(saved, started, tags)),))
-
-    async def back_up_state(self, socket_path: str) -> VolumeReport:
-        try:
-            await self.repository.prepare(create=not self._step.repository_exists)
-        except RepositoryMissing as error:
-            raise VolumeError(
-                f"{error}, but has stored a backup before: check that the storage is mounted on every "
-                "manager, or create a new repository with restic init"
-            ) from None
-        with state_archive.open_buffer() as buffer:
-            await state_archive.write(socket_path, buffer)
-            tags = self._get_scope() | {"size": str(os.fstat(buffer.fileno()).st_size)}
-            saved = await self.repository.back_up(buffer.fileno(), tags, self._progress)
-        stored = (_describe(ResticSnapshot(saved, self._step.started_at, tags)),)
-        try:
-            await self.repository.add_key()
-            return replace(await self.forget(), backups=stored)
-        except VolumeError as error:
-            return VolumeReport(id=self._step.id, error=str(error), backups=stored)
 
     def _get_scope(self) -> dict[str, str]:
         """Return the tags of the backups that a new one may displace."""

@@ -38,6 +38,12 @@ either side, so it must be idempotent. Success is reported only once the result 
 ``survey``
     Report the volume's ``snapshots`` and whether it has ``staged`` data (feature level 7). It belongs to no
     operation, and retries until it succeeds.
+``lookup``
+    Report the repository's newest backup, or that it is ``inaccessible`` (feature level 10). Before a task's
+    first start, report none if the volume has data here.
+``inspect``
+    Report the places ``outside`` the volume where its running task stores data (feature level 10). It belongs
+    to no operation. A ``check`` with ``inspects`` reports them too.
 ``rekey``
     Add a key for ``password`` to the repository. With ``remove_keys``, remove those of ``former_passwords``.
 ``back-up-state``
@@ -53,7 +59,7 @@ from __future__ import annotations
 import msgspec
 
 from swarm_agent.objects.labels.volume_options import BackupPolicy
-from swarm_agent.objects.stored.volume_records import VolumeBackup
+from swarm_agent.objects.stored.volume_records import OutsideData, VolumeBackup
 
 
 class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -88,6 +94,7 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     password: bytes = b""  # the content of ``backup.secret``
     environment: bytes = b""  # the content of ``backup.env_secret``
     container: str = ""  # id of the running task's container, for a dump
+    inspects: bool = False  # level 10
     image: str = ""
     logins: tuple[str, ...] = ()
 
@@ -108,3 +115,5 @@ class VolumeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     sizes: dict[str, int] = {}  # ``measure``: bytes on disk, by volume
     snapshots: tuple[int, ...] = ()  # ``survey``: those that the node's own copy may not descend from
     staged: bool = False
+    inaccessible: bool = False  # ``lookup``: the repository exists, but rejects the password
+    outside: tuple[OutsideData, ...] | None = None  # None: no running task was inspected

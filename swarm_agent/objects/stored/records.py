@@ -292,6 +292,7 @@ class UpdateStatus(Part, frozen=True, kw_only=True):
     message: str
     started_at: int = 0
     completed_at: int = 0
+    awaits_volume: bool = False  # level 10: it is paused until the service's volumes are available
 
 
 class JobStatus(Part, frozen=True, kw_only=True):

@@ -55,6 +55,25 @@ class BackupRepository(_Part, frozen=True, kw_only=True):
     checked_at: int = 0
 
 
+class BackupLookup(_Part, frozen=True, kw_only=True):
+    """Whether the repository of a new volume already has backups (feature level 10)."""
+
+    location: str  # as in ``BackupPolicy``
+    state: str = "due"  # see ``control.volumes.lookups``
+    error: str = ""
+
+
+class OutsideData(_Part, frozen=True, kw_only=True):
+    """A place where a volume's writer can store data that the volume's copies lack (feature level 10)."""
+
+    path: str  # in the container
+    kind: str  # "anonymous", "bind" or "volume": a mount of the container; "host": a mount point on its node
+    relation: str = "inside"  # to the volume's mount: "inside", "around" or "elsewhere"
+    source: str = ""  # the name of the Docker volume, or the path on the node
+    has_data: bool = True
+    replaces: bool = False  # it has data while the volume has none
+
+
 class StateBackup(_Part, frozen=True, kw_only=True):
     """The backups of the swarm's own state to a target (feature level 6)."""
 
@@ -117,6 +136,9 @@ class ManagedVolume(Record, frozen=True, kw_only=True, tag="managedvolume"):
     history: str = ""
     repository: BackupRepository | None = None
     surveyed: tuple[str, ...] = ()  # Level 7. The nodes whose snapshots this record accounts for.
+    lookup: BackupLookup | None = None  # Level 10. Until the volume is known to displace no backups.
+    outside: tuple[OutsideData, ...] = ()  # Level 10, as is the next. The result of the last inspection.
+    inspected: str = ""  # the id of the revision whose task was inspected
 
     @property
     def operation(self) -> VolumeOperation | None:

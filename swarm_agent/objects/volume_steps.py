@@ -115,5 +115,6 @@ class VolumeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     sizes: dict[str, int] = {}  # ``measure``: bytes on disk, by volume
     snapshots: tuple[int, ...] = ()  # ``survey``: those that the node's own copy may not descend from
     staged: bool = False
+    lacks_key: bool = False  # ``back-up-state``: only a former password opens the repository
     inaccessible: bool = False  # ``lookup``: the repository exists, but rejects the password
     outside: tuple[OutsideData, ...] | None = None  # None: no running task was inspected

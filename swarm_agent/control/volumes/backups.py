@@ -29,8 +29,6 @@ from swarm_agent.store import View
 MINUTE = 60 * SECOND
 HOUR = 60 * MINUTE
 CHECK_INTERVAL = 7 * 24 * HOUR - HOUR  # a weekly backup does not start on the second
-STOP_RETRY_DELAY = 10 * MINUTE
-STOP_RETRY_WINDOW = 2 * HOUR  # the schedule also states when the service may be stopped
 REKEY_RETRY = 10 * MINUTE
 FORMER_PASSWORDS = 20
 _SHELL_OPERATORS = ("|", "||", "&&", ">", ">>", "<", "2>&1")
@@ -239,38 +237,7 @@ def find_rekey_time(view: View, volume: ManagedVolume, backup: BackupPolicy) -> 
     return last.finished_at + REKEY_RETRY if last.error else 0
 
 
-def find_retry_time(volume: ManagedVolume, backup: BackupPolicy, now: int) -> int:
-    """Return when to repeat a scheduled backup that stored nothing; 0: not before the next one.
-
-    The delay is the time since the scheduled start, so it doubles with each attempt.
-    """
-    last = volume.results.get("backup")
-    if last is None or not last.automatic or last.error in ("", "cancelled"):
-        return 0
-    if last.started_at < volume.backup_due or (
-        volume.last_backup and volume.last_backup.at >= last.started_at
-    ):
-        return 0
-    delay = min(max(last.finished_at - volume.backup_due, MINUTE), HOUR)
-    if backup.consistency != "stop":
-        return last.finished_at + delay
-    if last.holds and last.started_at > volume.backup_due:
-        return 0  # a retry has already interrupted the service
-    at = last.finished_at + (max(delay, STOP_RETRY_DELAY) if last.holds else delay)
-    return at if max(at, now) <= volume.backup_due + STOP_RETRY_WINDOW else 0
-
-
 def get_error(volume: ManagedVolume) -> str:
     """The error of the last attempt."""
     result = volume.results.get("backup")
     return result.error if result else ""
-
-
-def is_overdue(volume: ManagedVolume, backup: BackupPolicy, now: int) -> bool:
-    """Whether a scheduled backup has not succeeded within its timeout."""
-    if not backup.schedule:
-        return False
-    since = volume.last_backup.at if volume.last_backup else volume.created_at
-    if not get_error(volume):
-        since = max(since, volume.backup_due)  # the schedule may be newer than the last backup
-    return now > Timetable.parse(backup.schedule, backup.timezone).after(since) + backup.timeout

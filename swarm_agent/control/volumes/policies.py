@@ -8,14 +8,13 @@ from msgspec.structs import replace
 
 from swarm_agent.control.tasks import MINUTE, at_work, lost_node
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
-from swarm_agent.control.volumes import backups, managed, operations
+from swarm_agent.control.volumes import backup_schedule, backups, managed, operations
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.control.volumes.replication import ReplicationPass
 from swarm_agent.control.volumes.steps import MAX_DOUBLINGS, RETRY
 from swarm_agent.objects.errors import UserError
 from swarm_agent.objects.labels.volume_options import BackupPolicy, VolumePolicy
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation
-from swarm_agent.objects.timetable import Timetable
 from swarm_agent.objects.volumes import is_shared
 
 RETRY_AFTER_STOP = 10 * MINUTE  # each attempt interrupts the service
@@ -174,13 +173,13 @@ class VolumePolicyPass:
                 tx.put(replace(volume, backup_due=0))
         elif not volume.backup_due:
             tx.put(replace(volume, backup_due=tx.now))
-        elif self._is_due(Timetable.parse(backup.schedule, backup.timezone).after(volume.backup_due)):
+        elif self._is_due(backup_schedule.find_scheduled_time(backup, volume.backup_due)):
             if self._can_back_up(backup):
                 for member in self._planner.list_backed_up(self._name):
                     tx.put(replace(member, backup_due=tx.now))
                 self._start("backup", self._planner.plan_backup)
         elif (
-            (at := backups.find_retry_time(volume, backup, tx.now))
+            (at := backup_schedule.find_retry_time(volume, backup, tx.now))
             and self._is_due(at)
             and self._can_back_up(backup)
         ):

@@ -85,6 +85,14 @@ class StateBackup(_Part, frozen=True, kw_only=True):
     failures: int = 0  # consecutive attempts that stored nothing
     checks: int = 0
     checked_at: int = 0
+    # Feature level 10:
+    digest: str = ""  # of the state in ``last_backup`` (``state_changes``); "": unknown
+    requested_index: int = 0  # a client waits for an attempt that starts at this index of the log or later
+    attempted_index: int = 0  # at the start of the last attempt
+    stored_index: int = 0  # ``last_backup`` has every write up to this one
+    scheduled_at: int = 0  # the start of the last scheduled backup that was stored
+    pruned_at: int = 0  # when retention was last applied to the other backups
+    secret: str = ""  # the name of the last secret that is known to open the repository
 
 
 class VolumeOperation(_Part, frozen=True, kw_only=True):
@@ -136,6 +144,8 @@ class ManagedVolume(Record, frozen=True, kw_only=True, tag="managedvolume"):
     history: str = ""
     repository: BackupRepository | None = None
     surveyed: tuple[str, ...] = ()  # Level 7. The nodes whose snapshots this record accounts for.
+    awaits_first_backup: bool = False  # Level 10. It is new, so that backup may stop its task at any time.
+    backup_secret: str = ""  # Level 10. The name of the last secret that is known to open ``repository``.
     lookup: BackupLookup | None = None  # Level 10. Until the volume is known to displace no backups.
     outside: tuple[OutsideData, ...] = ()  # Level 10, as is the next. The result of the last inspection.
     inspected: str = ""  # the id of the revision whose task was inspected

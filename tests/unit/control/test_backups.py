@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.control.volumes import backups
+from swarm_agent.control.volumes import backup_schedule, backups
 from swarm_agent.control.volumes.backups import HOUR, MINUTE
 from swarm_agent.objects.labels.volume_options import BackupPolicy
 from swarm_agent.objects.stored.volume_records import (
@@ -28,7 +28,7 @@ def list_retries(consistency, volume=VOLUME, **result):
     while len(minutes) < 10:
         failed = {"automatic": True, "error": "refused", "started_at": at, "finished_at": at, **result}
         volume = replace(volume, results={"backup": replace(OPERATION, **failed)})
-        if not (at := backups.find_retry_time(volume, replace(POLICY, consistency=consistency), at)):
+        if not (at := backup_schedule.find_retry_time(volume, replace(POLICY, consistency=consistency), at)):
             break
         minutes.append((at - DUE) // MINUTE)
     return minutes

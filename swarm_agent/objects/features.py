@@ -135,6 +135,7 @@ LEVELS: dict[int, Level] = {
             "backups of the swarm's state after changes and on request, and of new volumes",
             "new volumes that wait beside their backups, and updates that resume when a volume is back",
             "checks for data outside a managed volume",
+            "backups on request that displace no scheduled ones, and a record of deleted backups",
         )
     ),
 }

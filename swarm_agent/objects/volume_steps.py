@@ -91,6 +91,9 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     check_number: int = 0  # ``forget`` first checks the repository and this part of its data
     former_passwords: tuple[bytes, ...] = ()  # earlier versions of ``backup.secret``, newest first
     remove_keys: bool = False
+    unscheduled: bool = False  # level 10, like the next two: the backup displaces no scheduled one
+    companions: tuple[str, ...] = ()  # ``forget``: the other volumes of the backup
+    protected_backups: tuple[str, ...] = ()  # ``forget`` keeps these ids, also of ``companions``
     password: bytes = b""  # the content of ``backup.secret``
     environment: bytes = b""  # the content of ``backup.env_secret``
     container: str = ""  # id of the running task's container, for a dump
@@ -112,6 +115,7 @@ class VolumeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     total: int = 0
     backups: tuple[VolumeBackup, ...] = ()  # ``backup``: the new one; ``list-backups``: all, oldest first
     check_number: int = 0  # ``forget``: the check that the repository has passed
+    deleted: tuple[VolumeBackup, ...] = ()  # ``forget``: what retention has deleted, oldest first
     sizes: dict[str, int] = {}  # ``measure``: bytes on disk, by volume
     snapshots: tuple[int, ...] = ()  # ``survey``: those that the node's own copy may not descend from
     staged: bool = False

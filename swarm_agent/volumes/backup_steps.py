@@ -22,7 +22,7 @@ from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.labels.volume_options import PREFIX, SECOND, BackupPolicy
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
-from swarm_agent.volumes import files, processes, state_steps
+from swarm_agent.volumes import files, processes, retention, state_steps
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import (
     DUMP,
@@ -138,7 +138,7 @@ class _Runner:
         async with self._open_source(root) as source:
             size = await files.measure(source) if isinstance(source, Path) else os.fstat(source).st_size
             tags = {
-                **self._get_scope(),
+                **retention.build_tags(self._step),
                 "group": self._step.operation_id,
                 "consistency": self._policy.consistency,
                 "size": str(size),
@@ -151,11 +151,6 @@ class _Runner:
             async with processes.supervise(*watchers):
                 saved = await self.repository.back_up(source, tags, self._progress)
         return VolumeReport(id=self._step.id, backups=(_describe(ResticSnapshot(saved, started, tags)),))
-
-    def _get_scope(self) -> dict[str, str]:
-        """Return the tags of the backups that a new one may displace."""
-        history = {"history": self._step.history} if self._step.history else {}
-        return {"swarm": self._step.cluster_id, **history}
 
     @contextlib.asynccontextmanager
     async def _open_source(self, root: Path) -> AsyncIterator[Path | int]:
@@ -195,13 +190,12 @@ class _Runner:
         """Check the repository if that is due, and apply the retention policy unless it is damaged."""
         try:
             unchecked = await self._verify() if self._step.check_number else ""
-            if self._policy.keep:
-                await self.repository.forget(self._policy.keep, *map("=".join, self._get_scope().items()))
+            deleted = await retention.delete_expired(self.repository, self._step)
         except VolumeError as error:
             raise VolumeError(f"the backup was stored, but old ones were not deleted: {error}") from None
         if unchecked:
             raise VolumeError(f"the backup was stored, but the repository was not checked: {unchecked}")
-        return VolumeReport(id=self._step.id, check_number=self._step.check_number)
+        return VolumeReport(id=self._step.id, check_number=self._step.check_number, deleted=deleted)
 
     async def _verify(self) -> str:
         """Return why the check could not be completed. It leaves half of the timeout to retention."""

@@ -12,6 +12,7 @@ import os
 import re
 import shutil
 import tempfile
+import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
@@ -66,8 +67,13 @@ class RepositoryDamaged(VolumeError):
 
 class ResticSnapshot(NamedTuple):
     id: str
-    at: int  # nanoseconds since the epoch
+    at: int  # nanoseconds since the epoch: the time that is shown, by the leader's clock if that is known
     tags: Mapping[str, str]
+
+    @property
+    def order(self) -> int:
+        """The key that sorts backups as they were made. It is their time, unless a clock was wrong."""
+        return _read_number(self.tags, "order") or self.at
 
 
 class ResticRepository:
@@ -87,7 +93,7 @@ class ResticRepository:
         former: Sequence[str] = (),
     ) -> None:
         self.location = locate_repository(base, volume)
-        self._base = base
+        self._base, self._variables = base, variables
         self._cache = cache
         self._password, self._former = password, [old for old in former if old != password]
         self._untried = list(self._former)
@@ -102,6 +108,12 @@ class ResticRepository:
             "GOMAXPROCS": str(max(1, (os.cpu_count() or 1) // 2)),  # the agent's cgroup outweighs tasks
             **build_environment(self.location, password, variables),
         }
+
+    def open_sibling(self, volume: str) -> ResticRepository:
+        """Return another volume's repository at the same location, with the same credentials."""
+        return ResticRepository(
+            self._base, volume, self._password, self._variables, self._cache, former=self._former
+        )
 
     async def prepare(self, *, create: bool = True) -> None:
         """Check the password and the locks, or create the repository."""
@@ -177,15 +189,16 @@ class ResticRepository:
     async def list_snapshots(self) -> list[ResticSnapshot]:
         """Oldest first."""
         rows = json.loads(await self._query("snapshots", "--no-lock", "--json", "--tag", TAG))
-        found = (
-            ResticSnapshot(
-                row["id"],
-                round(datetime.fromisoformat(row["time"]).timestamp() * 1e6) * 1000,
-                dict(tag.partition("=")[::2] for tag in row["tags"]),
-            )
-            for row in rows or ()
-        )
-        return sorted(found, key=lambda snapshot: snapshot.at)
+        return sorted(map(_parse_snapshot, rows or ()), key=lambda snapshot: snapshot.order)
+
+    async def _add_order(self, tags: Mapping[str, str]) -> Mapping[str, str]:
+        """Make a new backup the latest, even if a wrong clock has dated another one after it."""
+        try:
+            last = max((snapshot.order for snapshot in await self.list_snapshots()), default=0)
+        except RepositoryDamaged:
+            return tags
+        at = _read_number(tags, "started") or time.time_ns()
+        return {**tags, "order": str(last + 1)} if last >= at else tags
 
     async def find_snapshot(self, wanted: str, swarm: str = "") -> ResticSnapshot:
         """``wanted``: the beginning of an id, or "latest", which prefers the backups of ``swarm``."""
@@ -214,7 +227,7 @@ class ResticRepository:
 
         # --force reads every file: a write through mmap can leave size and times unchanged
         argv = ["backup", "--json", "--force", "--cleanup-cache", f"--tag={TAG}"]
-        argv += [f"--tag={key}={value}" for key, value in tags.items()]
+        argv += [f"--tag={key}={value}" for key, value in (await self._add_order(tags)).items()]
         try:
             if isinstance(source, Path):
                 await self._run(*argv, "--", source.name, cwd=source.parent, on_line=read)
@@ -231,11 +244,10 @@ class ResticRepository:
             raise VolumeError("restic reported no snapshot")
         return saved
 
-    async def forget(self, keep: Sequence[tuple[str, int]], *tags: str) -> None:
-        """Apply a retention policy to the snapshots with all ``tags``, whichever host made them."""
-        rules = [f"--keep-{period}={count}" for period, count in keep]
-        selection = ",".join((TAG, *tags))
-        await self._run("forget", "--quiet", "--prune", "--group-by=", f"--tag={selection}", *rules)
+    async def forget(self, snapshots: Sequence[str]) -> None:
+        """Delete these snapshots, and the data that only they use."""
+        if snapshots:
+            await self._run("forget", "--quiet", "--prune", *snapshots)
 
     async def restore(self, snapshot: str, target: Path) -> None:
         """Fill an empty directory. Takes no lock, because a lost host may have left one."""
@@ -327,6 +339,16 @@ class ResticRepository:
         if "unable to open config file" in text:
             return VolumeError(f"cannot open repository {self.location}: {detail}")
         return VolumeError(detail)
+
+
+def _read_number(tags: Mapping[str, str], key: str) -> int:
+    return int(tags[key]) if re.fullmatch("[0-9]{1,19}", tags.get(key, "")) else 0
+
+
+def _parse_snapshot(row: Mapping[str, Any]) -> ResticSnapshot:
+    tags = dict(tag.partition("=")[::2] for tag in row["tags"])
+    by_node = round(datetime.fromisoformat(row["time"]).timestamp() * 1e6) * 1000
+    return ResticSnapshot(row["id"], _read_number(tags, "started") or by_node, tags)
 
 
 def _unwrap(scratch: Path, target: Path) -> None:

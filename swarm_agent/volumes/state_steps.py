@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
-from swarm_agent.volumes import state_archive
+from swarm_agent.volumes import retention, state_archive
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import RepositoryMissing, ResticRepository
 
@@ -31,8 +31,7 @@ async def back_up(
     with state_archive.open_buffer() as buffer:
         await state_archive.write(socket_path, buffer)
         size = os.fstat(buffer.fileno()).st_size
-        history = {"history": step.history} if step.history else {}
-        tags = {"swarm": step.cluster_id, **history, "size": str(size)}
+        tags = retention.build_tags(step) | {"size": str(size)}
         saved = await repository.back_up(buffer.fileno(), tags, lambda _done, _total: None)
     stored = (VolumeBackup(id=saved[:8], at=step.started_at, size=size),)
     try:

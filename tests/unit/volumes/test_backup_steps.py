@@ -87,7 +87,7 @@ def test_unmounted_directory_gets_no_repository(node, tmp_path):
 
 
 def test_retention_keeps_each_history(node):
-    node.policy = replace(node.policy, keep=(("daily", 1),))
+    node.policy = replace(node.policy, keep=(("last", 1),), schedule="@daily")
     node.run("check")
     saved = [
         node.run("backup", history=history, started_at=index + 1).backups[0].id

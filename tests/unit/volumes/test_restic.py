@@ -108,7 +108,7 @@ def hold_lock(path):
 
 
 @run_in_loop
-async def test_retention_spares_other_swarms_and_live_locks(connect, source, tmp_path):
+async def test_deletion_spares_other_backups_and_live_locks(connect, source, tmp_path):
     repository = connect()
     await repository.prepare()
     saved = []
@@ -116,8 +116,8 @@ async def test_retention_spares_other_swarms_and_live_locks(connect, source, tmp
         source = source.rename(tmp_path / f"snapshot-{index}")
         saved.append((await repository.back_up(source, {"swarm": swarm}, ignore))[:8])
     with hold_lock(tmp_path / "db"), pytest.raises(VolumeError, match=r"is locked by PID \d+"):
-        await repository.forget([("last", 1)], "swarm=this")
-    await repository.forget([("last", 1)], "swarm=this")
+        await repository.forget(saved[1:2])
+    await repository.forget(saved[1:2])
     assert [snapshot.id[:8] for snapshot in await repository.list_snapshots()] == [saved[0], saved[2]]
     assert (await repository.find_snapshot("latest", "former")).id.startswith(saved[0])
     assert (await repository.find_snapshot("latest", "new")).id.startswith(saved[2])
@@ -146,14 +146,14 @@ async def test_dump_on_a_server_with_a_login(connect, tmp_path, monkeypatch):
 async def test_stale_lock_is_removed_despite_a_banner(connect, source, tmp_path, monkeypatch):
     repository = connect()
     await repository.prepare()
-    await repository.back_up(source, {}, ignore)
+    saved = await repository.back_up(source, {}, ignore)
     with hold_lock(tmp_path / "db"):
         pass
     wrapper = tmp_path / "restic"
     wrapper.write_text(f'#!/bin/sh\nseq 5 >&2\nexec {shutil.which("restic")} "$@"\n')
     wrapper.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
-    await repository.forget([("last", 1)])
+    await repository.forget([saved])
     assert not any((tmp_path / "db/locks").iterdir())
 
 

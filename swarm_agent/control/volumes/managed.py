@@ -260,6 +260,18 @@ def find_kept_snapshot(view: View, volume: ManagedVolume) -> KeptCopy | None:
     return max(whole, key=lambda copy: copy.snapshot, default=None)
 
 
+def find_kept_volume(view: View, volume: ManagedVolume, since: int) -> KeptCopy | None:
+    """The newest copy of all the task's volumes that a reachable former owner has kept after ``since``."""
+    kept = [
+        copy
+        for copy in volume.copies
+        if copy.name and copy.at > since and not lost_node(view.nodes.get(copy.node_id))
+    ]
+    unit = list_unit(view, volume) if kept and has_level_7(view) else []
+    whole = (copy for copy in kept if unit and all(find_partner(volume, copy, other) for other in unit))
+    return max(whole, key=lambda copy: copy.at, default=None)
+
+
 def list_promotable(view: View, volume: ManagedVolume) -> list[VolumeStandby]:
     """The current standbys that are reachable, newest first."""
     current = list_current_standbys(view, volume)
@@ -312,6 +324,9 @@ def _format_remedy(view: View, volume: ManagedVolume) -> str:
             f"of writes, {run} swarmctl volume failover {volume.id} "
             f"--accept-loss {duration_text(loss)}{force}"
         )
+        newer = find_kept_volume(view, volume, standbys[0].snapshot)
+        if newer and newer.reason == "diverged":  # a moved copy equals the snapshot of its move
+            text += f"; {_format_copy_restore(view, volume, newer)}"
         if policy is None or not automatic or not lost_node(view.nodes.get(volume.owner)):
             return text
         if loss > policy.max_loss:
@@ -319,16 +334,9 @@ def _format_remedy(view: View, volume: ManagedVolume) -> str:
         if any(has_failed(volume, standby) for standby in standbys):
             return f"it is retried; {text}"
         return f"it fails over after the grace period ({duration_text(policy.grace_period)}); {text}"
-    remedies = []
-    if kept := find_kept_snapshot(view, volume):
-        host = get_hostname(view, kept.node_id)
-        taken_at = datetime.fromtimestamp(kept.snapshot // SECOND, UTC).strftime("%FT%TZ")
-        # by id, because a host that has rejoined shares its name with its former node
-        node = f" --node {kept.node_id}" if [c.id for c in list_restorable(volume)].count(kept.id) > 1 else ""
-        remedies.append(
-            f"to continue from the snapshot of {taken_at} "
-            f"on {host}, {run} swarmctl volume restore {volume.id} --copy {kept.id}{node}{force}"
-        )
+    snapshot = find_kept_snapshot(view, volume)
+    copies = (snapshot, find_kept_volume(view, volume, snapshot.snapshot if snapshot else 0))
+    remedies = [_format_copy_restore(view, volume, copy) for copy in copies if copy]
     if find_backup(view, volume.id):
         remedies.append(f"to continue from the last backup, {run} swarmctl volume restore {volume.id}{force}")
     if text := "; ".join(remedies):
@@ -336,6 +344,19 @@ def _format_remedy(view: View, volume: ManagedVolume) -> str:
             return text
         return f"{text}; to start empty, run swarmctl volume use {volume.id} {volume.hostname} --allow-empty"
     return "to continue without its data, choose another copy with swarmctl volume use"
+
+
+def _format_copy_restore(view: View, volume: ManagedVolume, copy: KeptCopy) -> str:
+    force = "" if is_stopped(view, volume) else " --force"
+    run = f"make sure that {volume.hostname} is off, and run" if force else "run"
+    at = datetime.fromtimestamp((copy.snapshot or copy.at) // SECOND, UTC).strftime("%FT%TZ")
+    what = f"the snapshot of {at}" if copy.snapshot else f"the data that was set aside at {at}"
+    # by id, because a host that has rejoined shares its name with its former node
+    node = f" --node {copy.node_id}" if [c.id for c in list_restorable(volume)].count(copy.id) > 1 else ""
+    return (
+        f"to continue from {what} on {get_hostname(view, copy.node_id)}, "
+        f"{run} swarmctl volume restore {volume.id} --copy {copy.id}{node}{force}"
+    )
 
 
 def find_last_standbys(view: View, volume: ManagedVolume) -> str:

@@ -4,6 +4,7 @@
 2. A replication takes their snapshots at one instant, and gives them one number.
 3. The standby is confirmed for all of them in one write, or for none. It keeps the previous set until then.
 4. Nothing is replicated while one of them is lost, because the standby's set may be its last copy.
+5. A standby that is drained, down or keeps failing is replaced. It stays until its successor has a snapshot.
 """
 
 from __future__ import annotations
@@ -19,9 +20,12 @@ from swarm_agent.control.volumes import managed, operations
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.control.volumes.steps import MAX_DOUBLINGS, RETRY
 from swarm_agent.objects.labels.volume_options import VolumePolicy
+from swarm_agent.objects.stored.conditions import VOLUME_POOL
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation, VolumeStandby
 
 STANDBY_TIMEOUT = 10 * MINUTE  # a reboot must not cause a full transfer
+MAX_FAILURES = 4  # consecutive ones, after which a standby is replaced; two once max-loss is exceeded
+MAX_REPLACEMENTS = 3  # if that many fail too, the owner is the likely cause
 
 
 def advance(tx: Transaction, volume: ManagedVolume) -> bool:
@@ -95,9 +99,8 @@ class ReplicationPass:
         chosen = _list_standby_ids(unit)
         suitable = [node_id for node_id in chosen if self._is_suitable(unit, node_id)]
         if len(suitable) < wanted:
-            taken = {unit[0].owner, *chosen}
-            free = [n.id for n in self._planner.list_candidates(self._name, "btrfs") if n.id not in taken]
-            chosen += free[: wanted - len(suitable)]
+            if sum(self._is_failing(unit, node_id) for node_id in chosen) < wanted + MAX_REPLACEMENTS:
+                chosen += self._list_free({unit[0].owner, *chosen})[: wanted - len(suitable)]
             self._is_due(tx.now + MINUTE)
         current = [node_id for node_id in suitable if managed.has_whole_set(unit, node_id)][:wanted]
         for volume in unit:
@@ -105,10 +108,24 @@ class ReplicationPass:
             if changed != volume:
                 tx.put(changed)
 
+    def _list_free(self, taken: set[str]) -> list[str]:
+        """The candidates for a new standby. Those whose pool is nearly full come last."""
+        nodes = (n for n in self._planner.list_candidates(self._name, "btrfs") if n.id not in taken)
+        return [n.id for n in sorted(nodes, key=lambda n: any(c.type == VOLUME_POOL for c in n.conditions))]
+
+    def _is_failing(self, unit: list[ManagedVolume], node_id: str) -> bool:
+        standbys = [s for volume in unit for s in volume.standbys if s.node_id == node_id]
+        failures, policy = max(s.failures for s in standbys), self._policy
+        if failures >= 2 and policy.failover == "auto" and (taken_at := min(s.snapshot for s in standbys)):
+            return failures >= MAX_FAILURES or self._is_due(taken_at + policy.max_loss)
+        return failures >= MAX_FAILURES
+
     def _is_suitable(self, unit: list[ManagedVolume], node_id: str) -> bool:
         view = self._tx.view
         node = view.nodes.get(node_id)
         if node is None or managed.is_evacuating(node) or "btrfs" not in node.description.volume_tools:
+            return False
+        if self._is_failing(unit, node_id):
             return False
         if lost_node(node):
             if not managed.has_whole_set(unit, node_id):

@@ -15,9 +15,10 @@ from typing import TYPE_CHECKING
 import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from swarm_agent.ca.ca import Subject, subject_of
-from swarm_agent.files.durable_files import read_written, remove_written, write_atomically
+from swarm_agent.ca.ca import Subject, certificate_in, subject_of
+from swarm_agent.files.durable_files import read_written, remove_written, repair_written, write_atomically
 
 if TYPE_CHECKING:
     from swarm_agent.ca.key_file import KeyFile, StoredKey
@@ -60,8 +61,7 @@ def save_identity(state_dir: Path, identity: NodeIdentity, keys: KeyFile | None 
 def load_identity(state_dir: Path, keys: KeyFile | None = None) -> NodeIdentity | None:
     """What was saved, or ``None``. Raises ValueError if the files are malformed or need a key that is missing."""
     try:
-        root = read_written(state_dir / "certificates" / "swarm-root-ca.crt")
-        both = read_written(state_dir / "certificates" / "swarm-node.pem")
+        root, both = _read_files(state_dir)
     except FileNotFoundError:
         return None
     key, found, cert = both.partition(_CERTIFICATE)
@@ -78,12 +78,32 @@ def load_identity(state_dir: Path, keys: KeyFile | None = None) -> NodeIdentity 
 def load_certificate(state_dir: Path) -> NodeIdentity | None:
     """The saved identity without the private key, which may be locked."""
     try:
-        root = read_written(state_dir / "certificates" / "swarm-root-ca.crt")
-        both = read_written(state_dir / "certificates" / "swarm-node.pem")
+        root, both = _read_files(state_dir)
     except FileNotFoundError:
         return None
     _, found, cert = both.partition(_CERTIFICATE)
     return NodeIdentity(key=b"", cert=found + cert, root=root) if found else None
+
+
+def repair_identity(state_dir: Path) -> None:
+    repair_written(state_dir / "certificates" / "swarm-root-ca.crt", certificate_in, 0o644)
+    repair_written(state_dir / "certificates" / "swarm-node.pem", _check_node_file)
+
+
+def _read_files(state_dir: Path) -> tuple[bytes, bytes]:
+    root = read_written(state_dir / "certificates" / "swarm-root-ca.crt", certificate_in)
+    return root, read_written(state_dir / "certificates" / "swarm-node.pem", _check_node_file)
+
+
+def _check_node_file(data: bytes) -> None:
+    """Raise ValueError unless the file has a private key and a node's certificate."""
+    key, found, cert = data.partition(_CERTIFICATE)
+    subject_of(found + cert)
+    if key.startswith(_SEALED_BEGIN):
+        body = key.removeprefix(_SEALED_BEGIN).removesuffix(_SEALED_END)
+        base64.b64decode(body.replace(b"\n", b""), validate=True)
+    else:
+        load_pem_private_key(key, None)
 
 
 def _seal(identity: NodeIdentity, used: StoredKey, nonce: bytes) -> bytes:

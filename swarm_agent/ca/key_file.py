@@ -20,7 +20,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from swarm_agent.ca.unlock import InvalidUnlockKey
-from swarm_agent.files.durable_files import read_written, remove_written, write_atomically
+from swarm_agent.files.durable_files import read_written, remove_written, repair_written, write_atomically
 from swarm_agent.objects.errors import UNDECODABLE, SwarmError
 
 NAME = "keys.json"
@@ -168,7 +168,7 @@ def load_keys(state_dir: Path, entropy: Entropy = os.urandom) -> KeyFile | Locke
     """The key file, or None if there is none. Raises KeyFileDamaged if it is malformed."""
     path = state_dir / NAME
     try:
-        file = msgspec.json.decode(read_written(path), type=_File)
+        file = _parse(read_written(path, _parse))
     except FileNotFoundError:
         return None
     except UNDECODABLE as err:
@@ -180,6 +180,14 @@ def load_keys(state_dir: Path, entropy: Entropy = os.urandom) -> KeyFile | Locke
     if file.keys is None or not file.keys.data:
         raise _damaged(path, "it holds no keys")
     return KeyFile(state_dir, file.keys, b"", file.lock_version, entropy)
+
+
+def _parse(data: bytes) -> _File:
+    return msgspec.json.decode(data, type=_File)
+
+
+def repair_keys(state_dir: Path) -> None:
+    repair_written(state_dir / NAME, _parse)
 
 
 def remove_keys(state_dir: Path) -> None:

@@ -7,15 +7,18 @@ readable by root alone, unless stated otherwise.
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import logging
 import os
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 log = logging.getLogger(__name__)
 
 _DIGEST_SIZE = 65  # SHA-256 in hexadecimal, and a line's end
+Parser = Callable[[bytes], object]  # raises ValueError for malformed content
 
 
 def write_atomically(path: Path, data: bytes, mode: int = 0o600) -> None:
@@ -26,9 +29,9 @@ def write_atomically(path: Path, data: bytes, mode: int = 0o600) -> None:
     _replace(path, data, mode, now)  # the copy has counted since it was there
 
 
-def read_written(path: Path) -> bytes:
+def read_written(path: Path, parse: Parser = bytes) -> bytes:
     """The content that was last written, even if one of the two files is damaged, missing or unreadable. Raises FileNotFoundError if there is none, OSError if
-    neither can be read."""
+    neither can be read. A newer file counts only if ``parse`` accepts it."""
     why: OSError = FileNotFoundError(f"{path} is missing, and has no copy")
     try:
         found: bytes | None = path.read_bytes()
@@ -41,14 +44,38 @@ def read_written(path: Path) -> bytes:
         if found is None:
             raise why
         return found
-    if found and found != kept and path.stat().st_mtime_ns > _copy_of(path).stat().st_mtime_ns:
-        log.warning("%s was changed by another program or release: ignoring its backup copy", path)
+    if found and found != kept and _is_newer(path) and _is_valid(found, parse):
+        log.warning(
+            "%s was changed by another program or release: ignoring its backup copy. "
+            "To return to that copy, delete the file and restart the agent",
+            path,
+        )
         return found
     if found != kept:
         log.warning(
             "%s is %s: using its backup copy", path, "missing" if found is None else "damaged or outdated"
         )
     return kept
+
+
+def repair_written(path: Path, parse: Parser, mode: int = 0o600) -> None:
+    """Rewrite a damaged file from its copy, or a damaged copy from its file.
+
+    Otherwise a second fault would lose the content. Nothing else may write the file meanwhile.
+    """
+    try:
+        data = read_written(path, parse)
+    except OSError:
+        return  # the file's reader reports this error
+    with contextlib.suppress(OSError):
+        if path.read_bytes() == data and (_kept(path) is not None or not _is_valid(data, parse)):
+            return
+    try:
+        write_atomically(path, data, mode)
+    except OSError as err:
+        log.warning("cannot repair %s: %s", path, err)
+    else:
+        log.warning("repaired %s and its backup copy", path)
 
 
 def keep_private(folder: Path) -> None:
@@ -68,6 +95,18 @@ def remove_written(path: Path) -> None:
     for one in (_copy_of(path), path):
         one.unlink(missing_ok=True)
         _temporary(one).unlink(missing_ok=True)
+
+
+def _is_newer(path: Path) -> bool:
+    return path.stat().st_mtime_ns > _copy_of(path).stat().st_mtime_ns
+
+
+def _is_valid(data: bytes, parse: Parser) -> bool:
+    try:
+        parse(data)
+    except (ValueError, RecursionError):
+        return False
+    return True
 
 
 def _kept(path: Path) -> bytes | None:

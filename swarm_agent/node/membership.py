@@ -9,7 +9,7 @@ from typing import Literal
 import msgspec
 
 from swarm_agent.ca.join_server import ManagerAddress
-from swarm_agent.files.durable_files import read_written, remove_written, write_atomically
+from swarm_agent.files.durable_files import read_written, remove_written, repair_written, write_atomically
 from swarm_agent.migrations.files import rename_keys
 from swarm_agent.objects.errors import UNDECODABLE, InvalidSpec
 
@@ -47,8 +47,7 @@ def load_membership(state_dir: Path) -> MembershipRecord | None:
     """None if there is no file. Raises InvalidSpec if it cannot be parsed."""
     path = state_dir / "membership.json"
     try:
-        document = msgspec.json.decode(read_written(path), type=dict[str, object])
-        return msgspec.convert(rename_keys(document), MembershipRecord)
+        return _parse(read_written(path, _parse))
     except FileNotFoundError:
         return None
     except (*UNDECODABLE, ValueError) as err:
@@ -57,9 +56,17 @@ def load_membership(state_dir: Path) -> MembershipRecord | None:
         ) from err
 
 
+def _parse(data: bytes) -> MembershipRecord:
+    return msgspec.convert(rename_keys(msgspec.json.decode(data, type=dict[str, object])), MembershipRecord)
+
+
+def repair_membership(state_dir: Path) -> None:
+    repair_written(state_dir / "membership.json", _parse)
+
+
 def upgrade_membership(state_dir: Path, membership: MembershipRecord) -> None:
     """Rewrite a file of format 1: the playbooks identify hosts that need the migration by its keys."""
-    document = msgspec.json.decode(read_written(state_dir / "membership.json"))
+    document = msgspec.json.decode(read_written(state_dir / "membership.json", _parse))
     if rename_keys(document) != document:
         with contextlib.suppress(OSError):  # on a full disk; the next start retries
             save_membership(state_dir, membership)

@@ -34,7 +34,7 @@ from swarm_agent.node.lifecycle import MEMBER_RUNS, Action, Conditions, Event, S
 from swarm_agent.node.member import LocalMember
 from swarm_agent.node.membership import MembershipRecord, load_membership, save_membership, upgrade_membership
 from swarm_agent.node.runner import LifecycleRunner
-from swarm_agent.node.state import NodeStateFiles, begin, forget
+from swarm_agent.node.state import NodeStateFiles, begin, forget, repair_files
 from swarm_agent.objects.errors import NoLeader, SwarmError, Unavailable
 from swarm_agent.objects.spec.specs import InitRequest, JoinRequest, RecoverOptions
 from swarm_agent.process import slowness
@@ -136,6 +136,7 @@ class LocalNode:
     def resume(self) -> None:
         """Resume the membership found in the state directory, if any; complete or undo a change that was interrupted."""
         keep_private(self._state_dir)
+        repair_files(self._state_dir)
         self._leftovers.resume()
         found = self._what_is_there()
         if found is not None:

@@ -13,9 +13,9 @@ from pathlib import Path
 import msgspec
 
 from swarm_agent.agent.session.refusal import REFUSAL_FILE
-from swarm_agent.ca.identity_files import NodeIdentity, remove_identity, save_identity
+from swarm_agent.ca.identity_files import NodeIdentity, remove_identity, repair_identity, save_identity
 from swarm_agent.ca.join_server import ManagerAddress
-from swarm_agent.ca.key_file import Entropy, KeyFile, remove_keys
+from swarm_agent.ca.key_file import Entropy, KeyFile, remove_keys, repair_keys
 from swarm_agent.config import AUDIT_FOLDER as AUDIT
 from swarm_agent.config import LEADER_LOSS_FILE, PULLED_IMAGES_FILE, SAVED_ENDPOINTS_FILE
 from swarm_agent.files.durable_files import remove_written
@@ -25,6 +25,7 @@ from swarm_agent.node.membership import (
     MembershipRecord,
     forget_membership,
     load_membership,
+    repair_membership,
     save_membership,
 )
 from swarm_agent.node.shutdown import STOPPED_TASKS
@@ -120,6 +121,13 @@ class NodeStateFiles:
             self.remember(phase="leaving")
         except OSError as err:
             log.warning("cannot record in %s that this host is leaving its swarm: %s", self.state_dir, err)
+
+
+def repair_files(state_dir: Path) -> None:
+    """Repair the files without which this host would lose its membership."""
+    repair_membership(state_dir)
+    repair_keys(state_dir)
+    repair_identity(state_dir)
 
 
 def forget(state_dir: Path) -> None:

@@ -39,6 +39,10 @@ class _Journal(msgspec.Struct, frozen=True):
     pending: _Installation | None = None
 
 
+def _parse_journal(data: bytes) -> _Journal:
+    return msgspec.json.decode(data, type=_Journal)
+
+
 class VolumeStorage:
     """Callers hold ``lock`` for the methods that change a volume."""
 
@@ -403,7 +407,7 @@ class VolumeStorage:
 
     def _read(self, name: str) -> _Journal:
         try:
-            return msgspec.json.decode(read_written(self._journal_path(name)), type=_Journal)
+            return _parse_journal(read_written(self._journal_path(name), _parse_journal))
         except FileNotFoundError:
             return _Journal()
 

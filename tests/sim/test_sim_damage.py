@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import random
 
+import pytest
+
 from tests.lib.fake_disk import FakeDisk
 from tests.lib.optional import unwrap
 from tests.lib.sim_cluster import SimCluster, simulation
@@ -80,3 +82,29 @@ def test_one_managers_disk_loses_anything() -> None:
 
             sim.run(run())
     assert len(happened) >= 5
+
+
+@pytest.mark.part("sim-quick")
+@pytest.mark.parametrize("newer", [False, True])
+def test_damaged_key_files_are_repaired_at_the_start(newer):
+    async def story(c):
+        await c.start(1, 0)
+        host = c["m1"]
+        await host.kill()
+        names = (
+            "keys.json",
+            "membership.json",
+            "certificates/swarm-node.pem",
+            "certificates/swarm-root-ca.crt",
+        )
+        intact = {host.directory / name: (host.directory / name).read_bytes() for name in names}
+        for path, data in intact.items():
+            written = path.stat().st_mtime_ns + newer
+            path.write_bytes(data[:40] + b"\0\0\0\0" + data[44:])
+            os.utime(path, ns=(written, written))
+        host.start()
+        assert {path: path.read_bytes() for path in intact} == intact
+        await c.any_leader()
+
+    with simulation(1) as sim:
+        sim.run(story(sim.cluster))

@@ -3,12 +3,19 @@
 from __future__ import annotations
 
 import errno
+import json
 import os
 from pathlib import Path
 
 import pytest
 
-from swarm_agent.files.durable_files import keep_private, read_written, remove_written, write_atomically
+from swarm_agent.files.durable_files import (
+    keep_private,
+    read_written,
+    remove_written,
+    repair_written,
+    write_atomically,
+)
 
 
 def test_a_write_taken_in_pieces_is_whole(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -106,3 +113,40 @@ def test_a_directory_that_others_could_read_is_closed(
     keep_private(folder)
     assert folder.stat().st_mode & 0o777 == 0o700
     assert "was readable by other users (mode 755)" in caplog.text
+
+
+def damage(path, content, *, newer=False):
+    written = path.stat().st_mtime_ns + newer
+    path.write_bytes(content)
+    os.utime(path, ns=(written, written))
+
+
+@pytest.mark.parametrize("newer", [False, True])
+@pytest.mark.parametrize("left", [b"", b"{not json"])
+@pytest.mark.parametrize("name", ["file", ".file.copy"])
+def test_either_damaged_file_is_rewritten(tmp_path, name, left, newer):
+    path = tmp_path / "file"
+    write_atomically(path, b"[1]")
+    intact = (tmp_path / name).read_bytes()
+    damage(tmp_path / name, left, newer=newer)
+    assert read_written(path, json.loads) == b"[1]"
+    repair_written(path, json.loads)
+    assert (tmp_path / name).read_bytes() == intact
+
+
+def test_repair_keeps_an_intended_change_and_its_copy(tmp_path):
+    path = tmp_path / "file"
+    write_atomically(path, b"[1]")
+    damage(path, b"[2]", newer=True)
+    repair_written(path, json.loads)
+    assert read_written(path, json.loads) == b"[2]"
+    path.unlink()
+    repair_written(path, json.loads)
+    assert path.read_bytes() == b"[1]"
+
+
+def test_repair_creates_nothing_without_intact_content(tmp_path):
+    repair_written(tmp_path / "absent", json.loads)
+    (tmp_path / "file").write_bytes(b"{not json")
+    repair_written(tmp_path / "file", json.loads)
+    assert [path.name for path in tmp_path.iterdir()] == ["file"]

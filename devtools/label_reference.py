@@ -73,6 +73,7 @@ SERVICES = {
     "volume.backup.command": ("a command, or a JSON list", "Writes the dump to its standard output."),
     "volume.backup.restore-command": ("a command, or a JSON list", "Turns a dump into the volume's files."),
     "volume.backup.timeout": ("a duration", "The backup fails then, and a stopped task starts again."),
+    "volume.backup.verify": ("a duration, or `off`", "How often the newest backup is read completely."),
     "volume.backup.volumes": ("`data, wal`", "Backs up only these of the task's writable volumes."),
     "volume.backup.keep": ("`last=3,daily=7,monthly=12`", "Without it, no backup is deleted."),
     "singleton": (

@@ -15,7 +15,7 @@ from swarm_agent.agent.engine.images import Images
 from swarm_agent.agent.volume_support import FOLDER, locate_journal
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.limits import TEXT
-from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
+from swarm_agent.objects.volume_steps import DamagedBackup, VolumeReport, VolumeStep
 
 log = logging.getLogger(__name__)
 
@@ -67,7 +67,9 @@ class StepRunner:
                 assigned = set(self._assigned.values())
                 ending = [t for t, name in self._running.items() if name == step.volume and t not in assigned]
                 task = asyncio.create_task(self._run(step, ending), name=f"volume step {step.id}")
-                self._assigned[step.id], self._running[task] = task, step.volume
+                # no step waits for a cancelled verification, which a hanging storage can keep from ending
+                key = step.id if step.action == "verify" else step.volume
+                self._assigned[step.id], self._running[task] = task, key
                 task.add_done_callback(self._running.pop)
 
     async def prepare_start(self, name: str, is_owner: bool) -> None:
@@ -104,7 +106,8 @@ class StepRunner:
         except Exception as err:  # without a result, the volume's task would stay stopped
             expected = isinstance(err, SwarmError | OSError)
             log.warning("volume %s: %s failed: %s", step.volume, step.action, err, exc_info=not expected)
-            return VolumeReport(id=step.id, error=str(err)[:TEXT] or type(err).__name__)
+            text = str(err)[:TEXT] or type(err).__name__
+            return VolumeReport(id=step.id, error=text, damage=text if isinstance(err, DamagedBackup) else "")
 
     async def _execute(self, step: VolumeStep) -> VolumeReport | None:
         if step.action == "image":

@@ -33,6 +33,12 @@ either side, so it must be idempotent. Success is reported only once the result 
     Delete the Docker volumes ``names``, staged data, and all snapshots except ``retain``.
 ``backup``, ``forget``, ``fetch``
     Back up, apply the retention policy, and restore ``backup_id`` into the staging directory.
+``verify``
+    Read all of ``backup_id`` from the storage, and report it in ``backups`` (feature level 10). With
+    ``check_number``, also check the repository. With ``after_damage``, report the ``damaged_backups``.
+``repair``
+    Read the whole repository, and remove damaged data from its index, so that the next backup stores it again
+    (feature level 10). Like ``verify``, it has no timeout while it makes progress.
 ``clone``
     Copy ``snapshot``, or else the Docker volume ``names[0]``, into the staging directory (feature level 7).
 ``survey``
@@ -58,8 +64,13 @@ from __future__ import annotations
 
 import msgspec
 
+from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.labels.volume_options import BackupPolicy
 from swarm_agent.objects.stored.volume_records import OutsideData, VolumeBackup
+
+
+class DamagedBackup(SwarmError):
+    """A step has met missing or corrupt data in a repository. Its report gets ``damage``."""
 
 
 class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -91,6 +102,8 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     check_number: int = 0  # ``forget`` first checks the repository and this part of its data
     former_passwords: tuple[bytes, ...] = ()  # earlier versions of ``backup.secret``, newest first
     remove_keys: bool = False
+    damaged_backups: tuple[str, ...] = ()  # level 10, like the next: as in ``BackupHealth``
+    after_damage: bool = False  # the repository has damage that no verified backup has ended yet
     unscheduled: bool = False  # level 10, like the next two: the backup displaces no scheduled one
     companions: tuple[str, ...] = ()  # ``forget``: the other volumes of the backup
     protected_backups: tuple[str, ...] = ()  # ``forget`` keeps these ids, also of ``companions``
@@ -119,6 +132,8 @@ class VolumeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     sizes: dict[str, int] = {}  # ``measure``: bytes on disk, by volume
     snapshots: tuple[int, ...] = ()  # ``survey``: those that the node's own copy may not descend from
     staged: bool = False
+    damage: str = ""  # level 10, like the next: any step has met damage in its repository
+    damaged_backups: tuple[str, ...] | None = None  # ``verify``, ``forget``: all of them; None: not examined
     lacks_key: bool = False  # ``back-up-state``: only a former password opens the repository
     inaccessible: bool = False  # ``lookup``: the repository exists, but rejects the password
     outside: tuple[OutsideData, ...] | None = None  # None: no running task was inspected

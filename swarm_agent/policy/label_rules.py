@@ -148,6 +148,7 @@ OPTION_RULES: dict[str, Rule] = {
     **_assign(_if_listed, "volume.backup.keep"),  # it deletes backups
     **_assign(_check_backup_target, "volume.backup.target"),
     **_assign(allow, "volume.backup.schedule volume.backup.timezone volume.backup.timeout"),
+    **_assign(allow, "volume.backup.verify"),
     **_assign(allow, "volume.backup.consistency volume.backup.volumes"),
     **_assign(allow, "volume.backup.command volume.backup.restore-command"),  # they run in containers
     **_assign(

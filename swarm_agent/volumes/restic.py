@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 
 from swarm_agent.files.state_writer import defer_cancellation
 from swarm_agent.objects.backup_credentials import build_environment, locate_repository, redact
+from swarm_agent.objects.volume_steps import DamagedBackup
 from swarm_agent.process import syscalls
 from swarm_agent.volumes import processes
 from swarm_agent.volumes.processes import ProgramFailed, VolumeError
@@ -61,8 +62,8 @@ class WrongPassword(VolumeError):
     """No key of the repository matches."""
 
 
-class RepositoryDamaged(VolumeError):
-    """A check has found missing or corrupt data."""
+class RepositoryDamaged(VolumeError, DamagedBackup):
+    """The storage has returned corrupt data, or has confirmed that data is missing."""
 
 
 class ResticSnapshot(NamedTuple):

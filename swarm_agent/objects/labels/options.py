@@ -375,6 +375,7 @@ _KEYS: dict[str, tuple[str, Callable[[str], Any]]] = {
     "volume.backup.command": ("backup.command", _command),
     "volume.backup.restore-command": ("backup.restore_command", _command),
     "volume.backup.timeout": ("backup.timeout", _above_zero),
+    "volume.backup.verify": ("backup.verify", volume_options.parse_verify),
     "volume.backup.volumes": ("backup.volumes", lambda value: tuple(_list(value))),
     "volume.backup.keep": ("backup.keep", volume_options.parse_retention),
     "singleton": ("singleton", _strict),

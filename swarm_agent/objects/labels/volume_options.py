@@ -14,6 +14,7 @@ from swarm_agent.objects.leases import LEASE_S
 
 PREFIX = "swarm-agent.volume."
 TARGET_LABEL = f"{PREFIX}backup.target"  # feature level 6, like the targets
+VERIFY_LABEL = f"{PREFIX}backup.verify"  # feature level 10
 TARGET_PREFIX = "swarm-agent.backup-target."  # labels of the swarm: followed by NAME.SETTING
 STATE_SECRET = "state-secret"  # noqa: S105 - a target with this setting also takes the swarm's state
 STATE_REPOSITORY = "_swarm"  # no volume can have this name
@@ -25,6 +26,7 @@ TARGET_SETTINGS = (
     "timezone",
     "keep",
     "timeout",
+    "verify",
     STATE_SECRET,
 )
 SECOND = 1_000_000_000
@@ -46,6 +48,7 @@ class BackupPolicy(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     restore_command: tuple[str, ...] = ()  # turns a dump into the volume's files
     timeout: int = 3600 * SECOND  # of a backup, and so of the stop that it may need
     volumes: tuple[str, ...] = ()  # with or without the stack's prefix; empty: all
+    verify: int = 7 * 24 * 3600 * SECOND  # between verifications of the newest backup; 0: only on request
 
 
 class VolumePolicy(NamedTuple):
@@ -70,6 +73,19 @@ def parse_interval(value: str) -> int:
     interval = parse_duration(value)
     if interval < SECOND:
         raise ValueError("must be at least 1s")
+    return interval
+
+
+def parse_verify(value: str) -> int:
+    """YAML reads a bare ``off`` as false."""
+    if value.strip().lower() in ("off", "false"):
+        return 0
+    try:
+        interval = parse_duration(value)
+    except ValueError:
+        interval = 0
+    if interval < 60 * SECOND:
+        raise ValueError(f"{value!r} is neither off nor a duration of at least 1m, such as 720h")
     return interval
 
 

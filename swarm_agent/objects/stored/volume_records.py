@@ -47,12 +47,27 @@ class VolumeBackup(_Part, frozen=True, kw_only=True):
     swarm: str = ""  # the id of the swarm that made it; only in a listing
 
 
+class BackupHealth(_Part, frozen=True, kw_only=True):
+    """What reading a repository has shown (feature level 10). See ``control.volumes.backup_health``."""
+
+    verified: VolumeBackup | None = None  # the newest backup that was read completely
+    verified_at: int = 0
+    attempted_at: int = 0  # when the last verification of the newest backup ended
+    error: str = ""  # why that one could not finish
+    failures: int = 0  # consecutive ones
+    damage: str = ""  # the error that showed it; cleared once a new backup has been verified
+    damaged_at: int = 0
+    repaired_at: int = 0  # of the last attempt
+    damaged_backups: tuple[str, ...] = ()  # the ids of those that a repair and a new backup did not complete
+
+
 class BackupRepository(_Part, frozen=True, kw_only=True):
     """The repository of a volume's last backup (feature level 6)."""
 
     location: str  # as in ``BackupPolicy``
     checks: int = 0  # how many it has passed
     checked_at: int = 0
+    health: BackupHealth = BackupHealth()
 
 
 class BackupLookup(_Part, frozen=True, kw_only=True):
@@ -85,6 +100,7 @@ class StateBackup(_Part, frozen=True, kw_only=True):
     failures: int = 0  # consecutive attempts that stored nothing
     checks: int = 0
     checked_at: int = 0
+    health: BackupHealth = BackupHealth()
     # Feature level 10:
     digest: str = ""  # of the state in ``last_backup`` (``state_changes``); "": unknown
     requested_index: int = 0  # a client waits for an attempt that starts at this index of the log or later
@@ -99,7 +115,7 @@ class VolumeOperation(_Part, frozen=True, kw_only=True):
     """Volumes whose operations have the same ``id`` take each step together."""
 
     id: str
-    kind: str  # move, adopt, replicate, failover, backup, restore, prune or remove
+    kind: str  # move, adopt, replicate, failover, backup, verify, rekey, restore, prune or remove
     target: str  # node id
     steps: tuple[str, ...] = ()  # the current one first
     done: bool = False  # the current step has succeeded
@@ -146,6 +162,9 @@ class ManagedVolume(Record, frozen=True, kw_only=True, tag="managedvolume"):
     history: str = ""
     repository: BackupRepository | None = None
     surveyed: tuple[str, ...] = ()  # Level 7. The nodes whose snapshots this record accounts for.
+    verification: VolumeOperation | None = (
+        None  # Level 10. It only reads backups, so it runs beside the others.
+    )
     awaits_first_backup: bool = False  # Level 10. It is new, so that backup may stop its task at any time.
     backup_secret: str = ""  # Level 10. The name of the last secret that is known to open ``repository``.
     lookup: BackupLookup | None = None  # Level 10. Until the volume is known to displace no backups.

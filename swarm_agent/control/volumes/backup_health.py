@@ -1,0 +1,78 @@
+"""What is known about a repository's backups: verification and damage (feature level 10). Pure.
+
+1. Damage is recorded by whichever step meets it, and stops retention.
+2. The next backup repairs the repository, stores the data, and is verified. Only that ends the damage.
+3. Backups that still lack data are listed. Retention continues, but frees no space while they exist.
+4. A verification that cannot finish is an error, not damage, and is repeated.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from swarm_agent.objects.labels.volume_options import SECOND, BackupPolicy
+from swarm_agent.objects.stored.volume_records import BackupHealth, VolumeBackup
+from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
+
+MINUTE = 60 * SECOND
+HOUR = 60 * MINUTE
+FIRST_DELAY = 10 * MINUTE  # after the first backup
+MAX_DOUBLINGS = 5  # of the hour before a retry, which may download the whole backup again
+
+
+def complete_step(health: BackupHealth, step: VolumeStep) -> VolumeStep:
+    """Add the known damage to a step on the repository, and suspend retention."""
+    step = replace(step, damaged_backups=health.damaged_backups, after_damage=bool(health.damage))
+    if health.damage and step.backup is not None:
+        return replace(step, backup=replace(step.backup, keep=()))
+    return step
+
+
+def record_damage(health: BackupHealth, step: VolumeStep, report: VolumeReport, now: int) -> BackupHealth:
+    """Record the damage that a step has met, unless it was reading a backup that is known to be damaged."""
+    wanted = step.backup_id[:8]
+    if not report.damage or (wanted and any(id_.startswith(wanted) for id_ in health.damaged_backups)):
+        return health
+    # nothing shows that the verified backup is still intact
+    return replace(health, damage=report.damage, damaged_at=health.damaged_at or now, verified=None)
+
+
+def record_verified(health: BackupHealth, backup: VolumeBackup, now: int) -> BackupHealth:
+    """Record a backup that was read completely. An older one does not displace a newer one."""
+    health = replace(health, damaged_backups=tuple(i for i in health.damaged_backups if i != backup.id))
+    known = health.verified
+    if known is not None and known.id != backup.id and backup.at < known.at:
+        return health
+    return replace(
+        health, verified=VolumeBackup(id=backup.id, at=backup.at, size=backup.size), verified_at=now
+    )
+
+
+def record_attempt(health: BackupHealth, error: str, now: int) -> BackupHealth:
+    """Record the end of a verification of the newest backup. ``error``: why it could not finish."""
+    return replace(health, attempted_at=now, error=error, failures=health.failures + 1 if error else 0)
+
+
+def record_recovery(health: BackupHealth, report: VolumeReport, now: int) -> BackupHealth:
+    """End the damage. ``report``: of the successful verification of a backup that followed a repair."""
+    health = replace(
+        health, damage="", damaged_at=0, verified=None, damaged_backups=report.damaged_backups or ()
+    )
+    return record_attempt(record_verified(health, report.backups[0], now), "", now)
+
+
+def record_retention(health: BackupHealth, report: VolumeReport) -> BackupHealth:
+    """Drop the damaged backups that no longer exist."""
+    return (
+        health if report.damaged_backups is None else replace(health, damaged_backups=report.damaged_backups)
+    )
+
+
+def find_due_time(health: BackupHealth, policy: BackupPolicy, last: VolumeBackup | None) -> int:
+    """Return when to verify the newest backup, ``last``; 0: never. After damage, the next backup does."""
+    if not policy.verify or last is None or health.damage:
+        return 0
+    if not health.attempted_at:
+        return last.at + min(FIRST_DELAY, policy.verify)
+    retry = HOUR << min(health.failures - 1, MAX_DOUBLINGS) if health.failures else policy.verify
+    return health.attempted_at + min(retry, policy.verify)

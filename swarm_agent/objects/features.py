@@ -132,6 +132,7 @@ LEVELS: dict[int, Level] = {
             "DNS names that resolve within a task's own stack first",
             "rejection of packets that would leave a host for an address of the swarm's pools",
             "interim certificates for names behind a redirect to HTTPS",
+            "uploaded images in the backups of the swarm's state",
             "verification of backups, and repair of their repositories",
             "backups of the swarm's state after changes and on request, and of new volumes",
             "new volumes that wait beside their backups, and updates that resume when a volume is back",

@@ -102,6 +102,7 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     check_number: int = 0  # ``forget`` first checks the repository and this part of its data
     former_passwords: tuple[bytes, ...] = ()  # earlier versions of ``backup.secret``, newest first
     remove_keys: bool = False
+    with_images: bool = False  # level 10: ``back-up-state`` also stores the uploaded images
     damaged_backups: tuple[str, ...] = ()  # level 10, like the next: as in ``BackupHealth``
     after_damage: bool = False  # the repository has damage that no verified backup has ended yet
     unscheduled: bool = False  # level 10, like the next two: the backup displaces no scheduled one
@@ -132,6 +133,7 @@ class VolumeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     sizes: dict[str, int] = {}  # ``measure``: bytes on disk, by volume
     snapshots: tuple[int, ...] = ()  # ``survey``: those that the node's own copy may not descend from
     staged: bool = False
+    lacks_images: bool = False  # level 10: ``back-up-state`` stored the state without an image of a service
     damage: str = ""  # level 10, like the next: any step has met damage in its repository
     damaged_backups: tuple[str, ...] | None = None  # ``verify``, ``forget``: all of them; None: not examined
     lacks_key: bool = False  # ``back-up-state``: only a former password opens the repository

@@ -187,15 +187,15 @@ class ResticRepository:
             + self.format_last_errors()
         )
 
-    async def list_snapshots(self) -> list[ResticSnapshot]:
-        """Oldest first."""
-        rows = json.loads(await self._query("snapshots", "--no-lock", "--json", "--tag", TAG))
+    async def list_snapshots(self, kind: str = TAG) -> list[ResticSnapshot]:
+        """Return the snapshots with the tag ``kind``, oldest first."""
+        rows = json.loads(await self._query("snapshots", "--no-lock", "--json", "--tag", kind))
         return sorted(map(_parse_snapshot, rows or ()), key=lambda snapshot: snapshot.order)
 
-    async def _add_order(self, tags: Mapping[str, str]) -> Mapping[str, str]:
+    async def _add_order(self, tags: Mapping[str, str], kind: str) -> Mapping[str, str]:
         """Make a new backup the latest, even if a wrong clock has dated another one after it."""
         try:
-            last = max((snapshot.order for snapshot in await self.list_snapshots()), default=0)
+            last = max((snapshot.order for snapshot in await self.list_snapshots(kind)), default=0)
         except RepositoryDamaged:
             return tags
         at = _read_number(tags, "started") or time.time_ns()
@@ -212,9 +212,18 @@ class ResticRepository:
         return found[0]
 
     async def back_up(
-        self, source: Path | int, tags: Mapping[str, str], progress: Callable[[int, int], None]
+        self,
+        source: Path | int,
+        tags: Mapping[str, str],
+        progress: Callable[[int, int], None],
+        *,
+        kind: str = TAG,
+        parent: str = "",
     ) -> str:
-        """Store a directory, or a dump from a file descriptor. Return the snapshot's id."""
+        """Store a directory, or a dump from a file descriptor. Return the snapshot's id.
+
+        Files that the snapshot ``parent`` has with the same size and time of modification are not read.
+        """
         saved = ""
 
         def read(line: str) -> None:
@@ -227,8 +236,9 @@ class ResticRepository:
                     progress(message["bytes_done"], message.get("total_bytes", 0))
 
         # --force reads every file: a write through mmap can leave size and times unchanged
-        argv = ["backup", "--json", "--force", "--cleanup-cache", f"--tag={TAG}"]
-        argv += [f"--tag={key}={value}" for key, value in (await self._add_order(tags)).items()]
+        reading = [f"--parent={parent}", "--ignore-inode"] if parent else ["--force"]
+        argv = ["backup", "--json", *reading, "--cleanup-cache", f"--tag={kind}"]
+        argv += [f"--tag={key}={value}" for key, value in (await self._add_order(tags, kind)).items()]
         try:
             if isinstance(source, Path):
                 await self._run(*argv, "--", source.name, cwd=source.parent, on_line=read)
@@ -259,6 +269,11 @@ class ResticRepository:
 
     async def read_dump(self, snapshot: str, output: int) -> None:
         await self._run("dump", "--no-lock", "--quiet", snapshot, f"/{DUMP}", stdout=output)
+
+    async def read(self, command: str, *argv: str, **options: Any) -> None:
+        """Run a command that only reads, without a lock, for as long as it makes progress."""
+        async with processes.supervise(self.detect_stall()):
+            await self._run(command, "--no-lock", *argv, **options)
 
     def format_last_errors(self) -> str:
         """Describe the end of the latest command's error output, as the suffix of a timeout's message."""

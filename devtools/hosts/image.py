@@ -27,6 +27,7 @@ _BASE = (
 )
 _ENGINE = "docker.io,conntrack,tcpdump,docker-registry,wireguard-go"
 _PROXY = "haproxy"
+_VOLUMES = "restic,rsync,btrfs-progs"  # so that a lab without a way out can make backups
 # Debian 13 has the docker command in a package of its own, which docker.io only recommends.
 _COMMAND = {"bookworm": "", "trixie": ",docker-cli"}
 # Units that do nothing in a container but cost a second at each boot.
@@ -73,6 +74,8 @@ class Kind:
         added = "".join(f",{package}" for name in self.variants for package in VARIANTS[name].packages)
         if not any(VARIANTS[name].suite for name in self.variants):  # imitations bring their own packages
             added += f",{_PROXY}"
+        if self.suite == "bookworm" and not self.variants:
+            added += f",{_VOLUMES}"
         return _BASE if self.bare else f"{_BASE},{_ENGINE}{_COMMAND[self.suite]}{added}"
 
     @property

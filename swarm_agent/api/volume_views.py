@@ -90,8 +90,16 @@ class BackupPolicyView(ApiAnswer, frozen=True, kw_only=True):
     schedule: str
 
 
+class DeletedBackupView(ApiAnswer, frozen=True, kw_only=True):
+    id: str = msgspec.field(name="ID")
+    at: str
+
+
 class VolumeOperationView(ApiAnswer, frozen=True, kw_only=True):
-    """``Transferred``, ``Total``: bytes of the current step. ``LossSeconds``: of a failover, at most."""
+    """``Transferred``, ``Total``: bytes of the current step. ``LossSeconds``: of a failover, at most.
+
+    ``DeletedBackups``: the newest of the ``DeletedCount`` backups that retention deleted after a backup.
+    """
 
     id: str = msgspec.field(name="ID")
     kind: str
@@ -104,6 +112,8 @@ class VolumeOperationView(ApiAnswer, frozen=True, kw_only=True):
     loss_seconds: float
     started_at: str
     finished_at: str | None
+    deleted_backups: list[DeletedBackupView] = []
+    deleted_count: int = 0
 
 
 class VolumeStartedView(ApiAnswer, frozen=True, kw_only=True):
@@ -170,6 +180,8 @@ def _show_operation(
         loss_seconds=operation.loss / SECOND,
         started_at=time_text(operation.started_at),
         finished_at=time_text(operation.finished_at) if operation.finished_at else None,
+        deleted_backups=[DeletedBackupView(id=one.id, at=time_text(one.at)) for one in operation.deleted],
+        deleted_count=operation.deleted_count,
     )
 
 

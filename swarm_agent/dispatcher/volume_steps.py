@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from swarm_agent.control.volumes import backups, managed, operations, surveys
+from swarm_agent.control.volumes import backup_retention, backups, managed, operations, surveys
 from swarm_agent.control.volumes.claims import sketch_task
 from swarm_agent.control.volumes.planning import read_secret
 from swarm_agent.control.volumes.steps import get_rule
@@ -17,7 +17,7 @@ from swarm_agent.dispatcher.node_session import NodeSession
 from swarm_agent.objects import features
 from swarm_agent.objects.labels.volume_options import BackupPolicy
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation
+from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeBackup, VolumeOperation
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.rpc.messages import VolumeSteps
 from swarm_agent.store import ApplyResult, Change, Group, Put, Store
@@ -41,6 +41,8 @@ def list_steps(store: Store, node_id: str) -> Iterator[VolumeStep]:
         for operation in volume.operations:
             name = operation.steps[0]
             if operation.done or operation.error or get_rule(operation).executor == "leader":
+                continue
+            if backup_retention.is_waiting(store, operation):
                 continue
             serves = name in operations.TRANSFERS and node_id == volume.owner != operation.target
             executes = serves or node_id == operations.get_executor(volume, operation)
@@ -101,6 +103,7 @@ def _build_step(
         step = _add_image(store, step)
     if operation.backup is not None and name not in ("image", "snapshot", "seal", "activate"):
         step = backups.complete_step(store, volume, operation, add_credentials(store, step, operation.backup))
+        step = backup_retention.complete_step(store, operation, step)
         return replace(step, container=_find_container(store, volume))
     return step
 
@@ -149,6 +152,9 @@ class VolumeDispatcher:
         for step_id in _list_step_ids(change.old) - _list_step_ids(change.new):
             self._renewals.pop(step_id, None)
         old, new = change.old and change.old.operation, change.new and change.new.operation
+        if old and old.steps[0] == "forget":
+            for node_id in backup_retention.list_reading_nodes(self._store, change.row):
+                self._wake(node_id)
         if old and (not new or new.steps != old.steps):
             self.progress.pop(change.row.id, None)
         if new and (not old or new.steps != old.steps):
@@ -182,6 +188,9 @@ class VolumeDispatcher:
                 replace(b, id=claims.line(b.id), history=claims.line(b.history)) for b in raw.backups
             )
             report = replace(raw, error=claims.line(raw.error), backups=stored)
+            report = replace(
+                report, deleted=tuple(VolumeBackup(id=claims.line(b.id), at=b.at) for b in raw.deleted)
+            )
             if not report.done and not report.error:
                 if step.operation not in ("", "replicate") and step.action != "serve":
                     self.progress[step.volume] = VolumeReport(

@@ -129,7 +129,7 @@ class SimStorage:
                 backups[name].append((listed, list(await self._read_for_backup(step))))
                 return VolumeReport(id=step.id, backups=(backup,))
             case "forget":
-                self._forget(step)
+                return VolumeReport(id=step.id, deleted=tuple(self._forget(step)))
             case "list-backups":
                 return VolumeReport(id=step.id, backups=tuple(backup for backup, _ in backups[name]))
             case "fetch":
@@ -185,6 +185,7 @@ class SimStorage:
         for old in scope[: -dict(step.backup.keep).get("last", len(scope))]:
             with self.world.accept_loss(old[1][:1] == scope[-1][1][:1]):
                 stored.remove(old)
+            yield old[0]
 
     def _reject_two_copies(self, name):
         """As the real executor: a plain volume can take the name of a subvolume after docker volume rm."""

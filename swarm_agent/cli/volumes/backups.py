@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import argparse
 import json
+import sys
+from collections.abc import Iterator
+from itertools import pairwise
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -19,8 +22,24 @@ def _build_target(arguments: argparse.Namespace) -> str:
 
 def back_up(path: str, arguments: argparse.Namespace) -> None:
     if run_operation(path, arguments, "backup", {"NewRepository": True} if arguments.new_repository else {}):
-        backup = call(path, "GET", _build_target(arguments))["LastBackup"]
+        volumes = {volume["Name"]: volume for volume in call(path, "GET", "/swarm-agent/volumes")}
+        backup = volumes[arguments.volume]["LastBackup"]
         print(f"stored as {backup['ID']} ({format_bytes(backup['Size'])})")
+        for line in _describe_deleted(volumes, arguments.volume):
+            print(line)
+
+
+def _describe_deleted(volumes: dict[str, Any], name: str) -> Iterator[str]:
+    """Name what retention deleted after the last backup of a volume, and of those backed up with it."""
+    results = {n: r for n, volume in volumes.items() for r in volume["Results"] if r["Kind"] == "backup"}
+    for member, result in results.items():
+        if result["ID"] != results[name]["ID"]:
+            continue
+        deleted = result.get("DeletedBackups", ())  # released agents do not record them
+        if more := result.get("DeletedCount", 0) - len(deleted):
+            yield f"{member}: deleted {more} earlier backups, which the log of {result['Node']} names"
+        for one in deleted:
+            yield f"{member}: deleted backup {one['ID']} of {one['At'][:19]}Z"
 
 
 def rekey(path: str, arguments: argparse.Namespace) -> None:
@@ -43,6 +62,12 @@ def list_backups(path: str, arguments: argparse.Namespace) -> None:
             for one in backups
         )
         print_table(("ID", "CREATED", "SIZE", "HISTORY"), rows)
+    for earlier, later in pairwise(backups):
+        if earlier["At"][:19] > later["At"][:19]:
+            print(
+                f"warning: {later['ID']} was made after {earlier['ID']}; one has the time of a wrong clock",
+                file=sys.stderr,
+            )
 
 
 def restore(path: str, arguments: argparse.Namespace) -> None:

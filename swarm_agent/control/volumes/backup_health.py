@@ -41,7 +41,7 @@ def record_verified(health: BackupHealth, backup: VolumeBackup, now: int) -> Bac
     """Record a backup that was read completely. An older one does not displace a newer one."""
     health = replace(health, damaged_backups=tuple(i for i in health.damaged_backups if i != backup.id))
     known = health.verified
-    if known is not None and known.id != backup.id and backup.at < known.at:
+    if known is not None and known.id != backup.id and backup.at < known.at <= now:
         return health
     return replace(
         health, verified=VolumeBackup(id=backup.id, at=backup.at, size=backup.size), verified_at=now

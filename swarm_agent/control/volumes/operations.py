@@ -12,7 +12,7 @@ from hashlib import blake2b
 from msgspec.structs import replace
 
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.control.volumes import arrival, backups, managed
+from swarm_agent.control.volumes import arrival, backup_retention, backups, managed
 from swarm_agent.control.volumes.steps import compute_deadline, get_rule
 from swarm_agent.objects import features
 from swarm_agent.objects.stored.volume_records import (
@@ -105,7 +105,8 @@ def apply_report(view: View, volume: ManagedVolume, node_id: str, report: Volume
             volume = backups.apply_report(view, volume, operation, report)
             if operation.steps[0] == "fetch" and report.backups:
                 volume = _note_fetched(view, volume, operation, report.backups[0])
-            return update(volume, replace(operation, done=True, size=max(operation.size, report.total)))
+            done = replace(operation, done=True, size=max(operation.size, report.total))
+            return update(volume, backup_retention.record_deleted(view, done, report))
     return volume
 
 
@@ -118,9 +119,10 @@ def _note_fetched(
     if (
         not own
         or operation.backup_of != volume.id
-        or (last and (last.id == backup.id or last.at >= backup.at))
+        or (last and (last.id == backup.id or not last.at < backup.at <= operation.started_at))
     ):
         return volume
+    backup = replace(backup, at=min(backup.at, operation.started_at))  # a later time would hide failures
     results = {k: r for k, r in volume.results.items() if k != "backup" or r.started_at > backup.at}
     return replace(
         volume, last_backup=VolumeBackup(id=backup.id, at=backup.at, size=backup.size), results=results
@@ -249,6 +251,7 @@ def advance(view: View, volume: ManagedVolume, operation: VolumeOperation, now: 
     if get_rule(operation).installs or operation.steps[0] == "reattach":
         volume = _commit(view, volume, operation, now)
     if operation.steps[1:]:
+        operation = backup_retention.spare_readers(view, volume, operation)
         return _enter(volume, operation, operation.steps[1:], now)
     if operation.steps == ("prune",):
         pruned = list_pruned(volume, operation)

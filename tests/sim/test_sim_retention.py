@@ -1,0 +1,90 @@
+"""What the leader does for retention, with real daemons."""
+
+import asyncio
+
+import pytest
+
+from swarm_agent.objects.labels.volume_options import SECOND
+from tests.sim.test_sim_backups import back_up, record_steps
+from tests.sim.test_sim_volumes import BACKED_UP, PREFIX, simulate
+
+LABELS = BACKED_UP | {f"{PREFIX}backup.keep": "last=1"}
+MONTHS = 150 * 24 * 3600 * SECOND
+
+
+async def start_trial(world):
+    await world.cluster.api("POST", "/swarm-agent/volumes/trial/restore", {"BackupOf": "data"})
+
+
+def get_trial(world):
+    return world.cluster.store.volumes.get("trial")
+
+
+async def mark_requests_and_record_deletions(world):
+    await world.deploy(LABELS | {f"{PREFIX}backup.schedule": "*/5 * * * *"})
+    steps = record_steps(world)
+    while not any(step.action == "forget" for step in steps):
+        await asyncio.sleep(5)
+    await world.settle()
+    assert not any(step.unscheduled for step in steps)
+    first = world.record.last_backup.id
+    assert (await back_up(world, steps))["backup"].unscheduled
+    results = (await world.cluster.api("GET", "/swarm-agent/volumes/data"))["Results"]
+    (result,) = (one for one in results if one["Kind"] == "backup")
+    assert ([one["ID"] for one in result["DeletedBackups"]], result["DeletedCount"]) == ([first], 1)
+
+
+async def spare_a_running_restore(world):
+    await world.deploy(LABELS)
+    steps = record_steps(world)
+    await back_up(world, steps)
+    for storage in world.storages.values():
+        storage.hangs.add("fetch")
+    await start_trial(world)
+    assert not (await back_up(world, steps))["forget"].backup.keep
+    for storage in world.storages.values():
+        storage.hangs.clear()
+    await world.until("the restore has ended", lambda: not get_trial(world).operation)
+    assert (await back_up(world, steps))["forget"].backup.keep
+
+
+async def restore_after_running_retention(world):
+    source, target = await world.deploy(LABELS)
+    steps = record_steps(world)
+    world.storages[source].hangs.add("forget")
+    await world.request("backup")
+    await world.reach("forget")
+    await world.cluster.api(
+        "POST", "/swarm-agent/volumes/trial/restore", {"BackupOf": "data", "Node": target}
+    )
+    await asyncio.sleep(10)
+    assert "fetch" not in [step.action for step in steps]
+    world.storages[source].hangs.clear()
+    await world.until("the restore has ended", lambda: not get_trial(world).operation)
+    assert get_trial(world).results["restore"].error == ""
+
+
+async def follow_the_schedule_after_a_fast_clock(world):
+    await world.deploy(LABELS | {f"{PREFIX}backup.schedule": "* * * * *"})
+    leader = world.cluster.leader()
+    leader.skew_ns = MONTHS
+    await world.cluster.api("POST", "/secrets/create", {"Name": "other", "Data": "eA=="})
+    await asyncio.sleep(70)
+    ahead = world.record.last_backup
+    leader.skew_ns = 0
+    assert ahead.at > leader.now() + MONTHS // 2
+    await asyncio.sleep(130)
+    assert world.record.last_backup.id != ahead.id
+
+
+@pytest.mark.parametrize(
+    "scenario",
+    [
+        mark_requests_and_record_deletions,
+        spare_a_running_restore,
+        restore_after_running_retention,
+        follow_the_schedule_after_a_fast_clock,
+    ],
+)
+def test_retention(scenario):
+    simulate(scenario)

@@ -156,6 +156,7 @@ _TABLE: Final = {
         POST ~/identities/{id}/revoke
         POST ~/log-level
         POST ~/backup
+        GET,POST ~/state-backup
         POST ~/recover
         POST ~/rebalance
         POST ~/policies

@@ -29,6 +29,7 @@ from swarm_agent.api.extensions.backup import BackupRequest
 from swarm_agent.api.extensions.logins import LoginRequest
 from swarm_agent.api.extensions.mutes import MuteRequest
 from swarm_agent.api.extensions.stacks import ComposeRequest, StackRollbackRequest
+from swarm_agent.api.state_backup_views import StateBackupRequested, StateBackupView
 from swarm_agent.api.volume_views import SwarmVolumeView, VolumeBackupView, VolumeClaimView, VolumeStartedView
 from swarm_agent.control.diagnostics.what_if import Outcome
 from swarm_agent.http.server import Request, Response, json_response
@@ -154,6 +155,10 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("GET", "/swarm-agent/openapi.json"): Operation("Get the OpenAPI document", Json),
     ("POST", "/swarm-agent/log-level"): Operation("Change the agent's log level until it restarts", takes=LogLevel),
     ("POST", "/swarm-agent/backup"): Operation("Create an encrypted backup of the swarm's state", "application/octet-stream", BackupRequest),
+    ("GET", "/swarm-agent/state-backup"): Operation(
+        "Show the backups of the swarm's state to its backup target", StateBackupView),
+    ("POST", "/swarm-agent/state-backup"): Operation(
+        "Request a backup of the swarm's state to its backup target", StateBackupRequested),
     ("POST", "/swarm-agent/recover"): Operation("Restore a swarm from a backup; returns the node's id", str, "application/octet-stream", ("AdvertiseAddr", "ListenAddr", "DataPathAddr"), headers=("X-Backup-Key",)),
     ("POST", "/swarm-agent/plan"): Operation("Preview a service's creation or update", a.PlanView, ServiceSpec),
     ("POST", "/swarm-agent/rebalance"): Operation("Preview a rebalance, or start it with Apply", a.MovesView, RebalanceRequest),

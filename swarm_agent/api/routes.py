@@ -163,6 +163,8 @@ ROUTES: tuple[ApiRoute, ...] = (
     _route(Where.NODE, "GET", "/swarm-agent/openapi.json", openapi.serve),
     _route(Where.NODE, "POST", "/swarm-agent/log-level", info.log_level),
     _route(Where.NODE, "POST", "/swarm-agent/backup", backup.backup),
+    _route(Where.MANAGER, "GET", "/swarm-agent/state-backup", backup.inspect_target),
+    _route(Where.LEADER, "POST", "/swarm-agent/state-backup", backup.parse_target_backup),
     _route(Where.NODE, "POST", "/swarm-agent/recover", backup.recover),
     _route(Where.LEADER, "POST", "/swarm-agent/plan", explain.parse_plan),
     _route(Where.LEADER, "POST", "/swarm-agent/rebalance", revisions.parse_rebalance),

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import http.client
 import json
+import math
 import os
 import select
 import time
@@ -13,17 +15,65 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from swarm_agent.cli.client import EXIT_FAILED, ApiConnection, Failed, add_command
+from swarm_agent.cli.client import EXIT_FAILED, ApiConnection, Failed, add_command, call
 from swarm_agent.cli.terminal import ProgressRow
 from swarm_agent.cli.watching import EXIT_INTERRUPTED, EXIT_TIMED_OUT, ProgressDisplay, Sight, watch
 from swarm_agent.objects.backup_key import new_backup_key, shown
 from swarm_agent.objects.text_files import decode_text
 
+STATE_BACKUP: Final = "/swarm-agent/state-backup"
+RECONNECT_S: Final = 60.0  # a requested backup continues while the agent restarts or the leader changes
 PIECE: Final = 1 << 20
 RECOVER_S: Final = 120.0  # how long the agent may take to start a swarm from a backup
 
 
 def backup(path: str, arguments: argparse.Namespace) -> None:
+    if (arguments.file is None) != (arguments.key_file is None):
+        raise Failed(
+            "FILE and --key-file belong together; without both, the backup goes to the backup target"
+        )
+    if arguments.file is None:
+        store_in_target(path)
+    else:
+        _write_file(path, arguments)
+
+
+def store_in_target(path: str) -> None:
+    """Request a backup of the state, and wait until one that started later is complete. Raises Failed."""
+    index = call(path, "POST", STATE_BACKUP)["Index"]
+    doing, answered_s = "storing the swarm's state in its backup target", 0.0
+
+    def look(elapsed: float) -> Sight:
+        nonlocal answered_s
+        sight = Sight([ProgressRow(f"{doing}, {elapsed:.0f} s")], {"": doing})
+        try:
+            status, answered_s = call(path, "GET", STATE_BACKUP), elapsed
+        except Failed as err:
+            if elapsed > answered_s + RECONNECT_S:
+                raise Failed(f"{err}\nThe backup may continue: see swarmctl volume ls") from err
+            return sight
+        if not status["Repository"]:
+            raise Failed("no backup was made: the backup target no longer has state_secret")
+        if status["AttemptedIndex"] < index:
+            return sight
+        if status["Error"]:
+            raise Failed(f"the backup of the swarm's state failed: {status['Error']}")
+        stored = status["LastBackup"]
+        return sight._replace(ended=f"stored the swarm's state as {stored['ID']} in {status['Repository']}")
+
+    # The leader ends each attempt after the target's timeout.
+    watch(look, timeout=math.inf, goal="stored", goes_on="the backup continues; see swarmctl volume ls")
+
+
+def find_status(path: str) -> dict[str, Any] | None:
+    """Return the status of the state's backups; None without such a target, or if the agent withholds it."""
+    with contextlib.suppress(Failed):  # an earlier release, or a role that may not see it
+        status: dict[str, Any] = call(path, "GET", STATE_BACKUP)
+        return status if status["Repository"] else None
+    return None
+
+
+def _write_file(path: str, arguments: argparse.Namespace) -> None:
     """Write an encrypted backup of the whole swarm to a file. If that fails, no incomplete file is left."""
     key = _backup_key(arguments.key_file, make=True)
     target = Path(arguments.file)
@@ -184,12 +234,16 @@ def _backup_key(path: str, *, make: bool) -> str:
 
 def register(commands: Any) -> None:
     command = add_command(commands, "backup", "save an encrypted backup of the swarm's state", backup)
-    command.add_argument("file", metavar="FILE", help="the backup to write")
+    command.add_argument(
+        "file",
+        nargs="?",
+        metavar="FILE",
+        help="the backup to write; without it, store one in the backup target",
+    )
     command.add_argument(
         "--key-file",
-        required=True,
         metavar="FILE",
-        help="the backup's key; created if the file does not exist",
+        help="the key of FILE; created if the file does not exist",
     )
     command = add_command(commands, "fetch-backup", "download the swarm's state from a backup target", fetch)
     command.add_argument("directory", metavar="DIRECTORY", help="where to write swarm.backup and swarm.key")

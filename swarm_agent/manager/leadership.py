@@ -74,21 +74,23 @@ class Leadership:
         self._create_keeper, self._create_copier = create_keeper, create_copier
         self._certificates: CertificateKeeper | None = None
         self.upstream: UpstreamCopier | None = None
+        self._state_backups: StateBackupScheduler | None = None
         journal = ReplicatedJournal(store, propose)
         self.doctor.add_source(lambda: outbox.find_failures(journal.read()))
         self.doctor.add_source(lambda: _find_problems(self._certificates))
         self.doctor.add_source(lambda: deployments.find_failures(store, now()))
         self.doctor.add_source(lambda: image_findings.find_problems(store))
         self.doctor.add_source(lambda: _find_problems(self.upstream))
+        self.doctor.add_source(lambda: _find_problems(self._state_backups))
         # Each start constructs the feature, so that the supervisor covers its constructor, too.
         optional: dict[str, LoopFunction] = {
             DOCTOR: self.doctor.run,
             "manager reachability": lambda: ReachabilityMonitor(
                 store, raft.status, dispatcher.sessions, dispatcher.change_node, raft_port
             ).run(),
-            "state backups": lambda: StateBackupScheduler(
-                store, propose, dispatcher.volumes, new_id, now, own=own
-            ).run(),
+            "state backups": lambda: self._back_up_state(
+                StateBackupScheduler(store, propose, dispatcher.volumes, new_id, now, own=own)
+            ),
             "notifications": lambda: Notifier(notifier_context, journal, lambda: self.doctor.current).run(),
             "route certificates": self._keep_certificates,
             "autoscaling": lambda: Autoscaler(
@@ -105,6 +107,10 @@ class Leadership:
                 group.create_task(essential.run())
             for feature, loop in optional.items():
                 group.create_task(self._supervisor.run(feature, loop))
+
+    async def _back_up_state(self, scheduler: StateBackupScheduler) -> None:
+        self._state_backups = scheduler
+        await scheduler.run()
 
     async def _keep_certificates(self) -> None:
         self._certificates = self._create_keeper()
@@ -130,5 +136,7 @@ class Leadership:
         self._parts.close()  # run() closes each part, too, but not if its task is cancelled before it begins
 
 
-def _find_problems(feature: CertificateKeeper | UpstreamCopier | None) -> Iterable[Finding]:
+def _find_problems(
+    feature: CertificateKeeper | UpstreamCopier | StateBackupScheduler | None,
+) -> Iterable[Finding]:
     return feature.find_problems() if feature is not None else ()

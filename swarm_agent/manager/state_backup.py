@@ -1,23 +1,26 @@
-"""Backs up the swarm's state to a backup target on its schedule. Leader only; its own node runs restic."""
+"""Backs up the swarm's state to a backup target. Leader only; its own node runs restic."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 
 from msgspec.structs import replace
 
-from swarm_agent.control.volumes import backups, state_backups
+from swarm_agent.control.diagnostics.findings import Finding, finding
+from swarm_agent.control.volumes import backups, state_backups, state_changes
+from swarm_agent.control.volumes.backup_schedule import FailedBackup
 from swarm_agent.dispatcher.volume_steps import VolumeDispatcher, add_credentials
 from swarm_agent.manager.role_manager import Propose
 from swarm_agent.objects.errors import SwarmError
-from swarm_agent.objects.labels.volume_options import SECOND, STATE_REPOSITORY, BackupPolicy
+from swarm_agent.objects.labels.volume_options import SECOND, BackupPolicy
 from swarm_agent.objects.stored.records import Cluster, Secret
 from swarm_agent.objects.stored.volume_records import StateBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
-from swarm_agent.store import Group, Put, Store
+from swarm_agent.process import supervision
+from swarm_agent.store import Change, Group, Put, Store
 
 log = logging.getLogger(__name__)
 
@@ -25,6 +28,7 @@ MARGIN_S = 60.0  # so that the node's own timeout, which has the cause, comes fi
 RETRY_S = 60.0
 RESTORING_S = 1.0
 LONGEST_SLEEP_S = 600.0  # the wall clock can be set meanwhile
+ROWS_PER_PAUSE = 200
 
 
 class StateBackupScheduler:
@@ -42,15 +46,20 @@ class StateBackupScheduler:
     ) -> None:
         self._store, self._propose, self._steps = store, propose, steps
         self._new_id, self._now, self._own = new_id, now, own
+        self._wake = asyncio.Event()
+        self._kinds = [kind for kind in store.tables if kind not in state_changes.EXEMPT_KINDS]
+        self._unwatch: Callable[[], None] | None = None  # set while changes cause backups
+        self._changed_at = 0  # the first change since the last attempt began
+        self._behind_since = 0  # the first change that the target lacks
+        self._failed: FailedBackup | None = None
 
     async def run(self) -> None:
         """Until cancelled."""
-        wake = asyncio.Event()
         with contextlib.ExitStack() as watches:
-            for kind in (Cluster, Secret):
-                watches.callback(self._store.watch(lambda *_: wake.set(), kind))
+            watches.callback(self._store.watch(lambda *_: self._wake.set(), Cluster, Secret))
+            watches.callback(self._ignore_changes)
             while True:
-                wake.clear()
+                self._wake.clear()
                 try:
                     delay_s = await self._back_up_if_due()
                 except SwarmError as error:
@@ -58,45 +67,88 @@ class StateBackupScheduler:
                     delay_s = RETRY_S
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(delay_s):
-                        await wake.wait()
+                        await self._wake.wait()
+
+    def find_problems(self) -> Iterator[Finding]:
+        if self._behind_since and self._now() > self._behind_since + state_backups.MAX_LAG:
+            text = "the swarm's state in the backup target lacks changes that are more than 5 minutes old"
+            yield finding("STATE_BACKUP_OVERDUE", "", "state backup", text, since=self._behind_since)
 
     async def _back_up_if_due(self) -> float | None:
         """Return the seconds until the next look; None: until the settings change."""
         policy = state_backups.resolve_policy(self._store)
         if policy is None:
+            self._ignore_changes()
             return None
         if self._store.nodes.get(self._own) is None:
             return RESTORING_S  # a restore adds this node last, after it has ended the backups' history
-        started_at = self._now()
-        if (remaining := state_backups.find_due_time(self._store, policy) - started_at) > 0:
-            return min(remaining / SECOND, LONGEST_SLEEP_S)
+        if self._unwatch is None and backups.has_level_10(self._store):
+            await self._watch_changes(state_backups.load_status(self._store, policy))
+            return 0
+        now = self._now()
+        due = state_backups.find_due_time(self._store, policy, now, self._changed_at, self._failed)
+        if due > now:
+            return min((due - now) / SECOND, LONGEST_SLEEP_S)
+        await self._back_up(policy, now)
+        return 0
+
+    async def _watch_changes(self, status: StateBackup) -> None:
+        """Begin to watch, and detect the changes that an earlier leader has not backed up."""
+        self._unwatch = self._store.watch(supervision.guard(self._on_commit), *self._kinds)
+        if await self._compute_digest() != status.digest:
+            self._changed_at = self._now() - state_backups.CHANGE_DELAY
+            self._behind_since = status.attempted_at if status.failures else self._now()
+
+    def _ignore_changes(self) -> None:
+        if self._unwatch is not None:
+            self._unwatch()
+        self._unwatch, self._changed_at, self._behind_since = None, 0, 0
+
+    def _on_commit(self, _index: int, changes: Sequence[Change]) -> None:
+        if not self._changed_at and any(map(state_changes.needs_backup, changes)):
+            self._changed_at = self._now()
+            self._behind_since = self._behind_since or self._changed_at
+            self._wake.set()
+
+    async def _compute_digest(self) -> str:
+        total, rows = 0, [row for kind in self._kinds for row in self._store.tables[kind].all()]
+        for count, row in enumerate(rows, 1):
+            total += state_changes.hash_row(row)
+            if count % ROWS_PER_PAUSE == 0:
+                await asyncio.sleep(0)
+        return f"{total:x}"
+
+    async def _back_up(self, policy: BackupPolicy, now: int) -> None:
         status = state_backups.load_status(self._store, policy)
         status = replace(status, history=status.history or self._new_id()[:8])
-        report = await self._back_up(policy, status, started_at)
+        step = state_backups.build_step(self._store, policy, status, self._new_id(), now)
+        self._changed_at = 0
+        index, digest = (self._store.index, await self._compute_digest()) if self._unwatch else (0, "")
+        report = await self._run_step(step, status)
         if report.error:
             log.warning("the backup of the swarm's state failed: %s", report.error)
         else:
             log.info("the swarm's state was backed up to %s", policy.repository)
-        await self._store_status(state_backups.record_attempt(status, report, started_at))
-        return 0
+        if report.backups:
+            self._behind_since = self._changed_at
+        # After a change meanwhile, the backup may have either state.
+        result = state_backups.record_attempt(status, step, report, index, "" if self._changed_at else digest)
+        due = self._failed.due if self._failed and status.failures else now
+        self._failed = FailedBackup(due, now, self._now())
+        await self._store_status(result)
 
-    async def _back_up(self, policy: BackupPolicy, status: StateBackup, started_at: int) -> VolumeReport:
-        if problem := state_backups.find_password_problem(self._store, policy):
+    async def _run_step(self, step: VolumeStep, status: StateBackup) -> VolumeReport:
+        assert step.backup is not None
+        if problem := state_backups.find_password_problem(self._store, step.backup):
             return VolumeReport(id="", error=problem)
-        step = VolumeStep(
-            id=self._new_id(),
-            action="back-up-state",
-            backup_of=STATE_REPOSITORY,
-            history=status.history,
-            repository_exists=status.last_backup is not None,
-            started_at=started_at,
-            check_number=status.checks + 1 if started_at >= status.checked_at + backups.CHECK_INTERVAL else 0,
-        )
-        step = add_credentials(self._store, step, policy)
-        return await self._steps.query(self._own, step, policy.timeout / SECOND + MARGIN_S)
+        timeout_s = step.backup.timeout / SECOND + MARGIN_S
+        step = add_credentials(self._store, step, step.backup)
+        step = backups.add_former_secret(self._store, step, status.secret)
+        return await self._steps.query(self._own, step, timeout_s)
 
     async def _store_status(self, status: StateBackup) -> None:
         while cluster := self._store.cluster:
-            write = Put(replace(cluster, state_backup=status), cluster.version)
-            if (await self._propose((Group("cluster", (write,)),))).accepted[0]:
+            requested = cluster.state_backup.requested_index if cluster.state_backup else 0
+            changed = replace(cluster, state_backup=replace(status, requested_index=requested))
+            if (await self._propose((Group("cluster", (Put(changed, cluster.version),)),))).accepted[0]:
                 return

@@ -435,6 +435,10 @@ class ListVolumeBackups(Command, frozen=True):
     backup: BackupPolicy
 
 
+class BackUpState(Command, frozen=True):
+    """Request a backup of the swarm's state to its backup target (feature level 10)."""
+
+
 class DryRun(Command, frozen=True):
     """Check the command and answer as if it had been carried out, but change nothing."""
 
@@ -499,5 +503,6 @@ AnyCommand = (
     | StartVolumeOperation
     | QueryVolumes
     | ListVolumeBackups
+    | BackUpState
     | DryRun
 )

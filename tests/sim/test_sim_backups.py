@@ -179,7 +179,8 @@ async def back_up_the_state(world):
     await asyncio.sleep(70)
     second, retried = steps[-1]
     assert (len(steps), second) == (3, cluster.leader().name)
-    assert (retried.history, retried.repository_exists, retried.check_number) == (stored.history, True, 0)
+    assert (retried.history, retried.repository_exists) == (f"{stored.history}-changes", True)
+    assert retried.check_number == 0
     assert await list_errors() == ""
 
 

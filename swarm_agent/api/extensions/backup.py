@@ -1,15 +1,21 @@
-"""``/swarm-agent/backup`` and ``/swarm-agent/recover``: making a backup of a swarm, and restoring a swarm from one."""
+"""``/swarm-agent/backup``, ``state-backup`` and ``recover``: backing up and restoring a swarm."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Iterator
 
+import msgspec
+
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.leader.execute import note
+from swarm_agent.api.state_backup_views import show_state_backup
 from swarm_agent.http.server import HttpError, Request, Response, Streamed, json_response
 from swarm_agent.manager.backup import parse_backup_key
+from swarm_agent.objects import features
 from swarm_agent.objects.base import Spec
+from swarm_agent.objects.commands import BackUpState
+from swarm_agent.objects.errors import Unimplemented
 from swarm_agent.objects.spec.normalise import normalise, parse_json
 from swarm_agent.objects.spec.specs import RecoverOptions
 
@@ -35,6 +41,16 @@ async def _stream(pieces: Iterator[bytes]) -> AsyncGenerator[bytes, None]:
     for piece in pieces:
         yield piece
         await asyncio.sleep(0)  # a piece takes a few milliseconds, and there may be thousands
+
+
+async def inspect_target(backend: Backend, _request: Request) -> Response:
+    return json_response(msgspec.to_builtins(show_state_backup(backend.store, backend.now())))
+
+
+async def parse_target_backup(backend: Backend, _request: Request) -> BackUpState:
+    if backend.store.feature_level < features.LEVEL_10:
+        raise Unimplemented("a backup to the target on request needs feature level 10: upgrade every manager")
+    return BackUpState()
 
 
 async def recover(backend: Backend, request: Request) -> Response:

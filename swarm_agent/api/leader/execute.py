@@ -52,6 +52,7 @@ _SECRETS = secret_writes.SecretWrites(Secret)
 _CONFIGS = secret_writes.SecretWrites(Config)
 EXECUTE: dict[type[Any], Callable[[Backend, Any], Awaitable[Response]]] = {
     commands.UpdateSwarm: swarm_writes.update,
+    commands.BackUpState: swarm_writes.request_backup,
     commands.UpdateNode: node_writes.update,
     commands.RemoveNode: node_writes.remove,
     commands.Note: lambda backend, note: cast("_Acting", backend).note(note.did),

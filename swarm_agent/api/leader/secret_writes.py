@@ -12,6 +12,7 @@ from swarm_agent.api.resolve import content_of, resolve
 from swarm_agent.control import takeover_guard
 from swarm_agent.control.references import references, versions
 from swarm_agent.control.volumes.backups import list_secrets
+from swarm_agent.control.volumes.state_backups import find_secret_user
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects import commands
 from swarm_agent.objects.errors import AlreadyExists, InvalidSpec, OutOfSequence
@@ -103,6 +104,8 @@ def removal(view: View, owner: Secret | Config) -> list[Put | Delete]:
         word = "service" if len(users) == 1 else "services"
         kind = type(owner).__name__.lower()
         raise InvalidSpec(f"{kind} '{owner.spec.name}' is in use by the following {word}: {', '.join(users)}")
+    if isinstance(owner, Secret) and (user := find_secret_user(view, owner.spec.name or "")):
+        raise InvalidSpec(f"secret '{owner.spec.name}' is in use by {user}")
     rows = (owner, *versions(view, owner.id))
     return [Delete(type(row).__name__.lower(), row.id, row.version) for row in rows]
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import msgspec
 
 from swarm_agent.api.backend import Backend
-from swarm_agent.api.leader.writes import write_spec
+from swarm_agent.api.leader.writes import write_spec, write_until
 from swarm_agent.api.resolve import the_cluster
+from swarm_agent.api.state_backup_views import StateBackupRequested
 from swarm_agent.ca import external
 from swarm_agent.ca.root import Roots, without_root
 from swarm_agent.ca.tokens import new_token
@@ -14,7 +15,7 @@ from swarm_agent.ca.unlock import new_unlock_key
 from swarm_agent.control.volumes import backups, state_backups
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects import features
-from swarm_agent.objects.commands import UpdateSwarm
+from swarm_agent.objects.commands import BackUpState, UpdateSwarm
 from swarm_agent.objects.errors import FailedPrecondition, Unimplemented
 from swarm_agent.objects.labels import encryption
 from swarm_agent.objects.labels.options import ENCRYPTED, KEEP_IMAGES, swarm_label
@@ -70,3 +71,21 @@ async def update(backend: Backend, command: UpdateSwarm) -> Response:
     await write_spec(backend, Cluster, record.id, command.version, "cluster", change)
     said = without_effect.in_cluster(command.spec)
     return json_response({"Warnings": said}) if said else Response()
+
+
+async def request_backup(backend: Backend, _command: BackUpState) -> Response:
+    """The request is stored, so that the next leader completes it."""
+    await backend.read_barrier()
+    store = backend.store
+    index = store.index + 1
+
+    def decide() -> list[Put | Delete]:
+        cluster, policy = the_cluster(store), state_backups.resolve_policy(store)
+        if policy is None:
+            raise FailedPrecondition("no backup target has state_secret: see docs/backups.md")
+        status = state_backups.load_status(store, policy)
+        status = msgspec.structs.replace(status, requested_index=max(index, status.requested_index))
+        return [Put(msgspec.structs.replace(cluster, state_backup=status), cluster.version)]
+
+    await write_until(backend, "cluster", decide)
+    return json_response(msgspec.to_builtins(StateBackupRequested(index=index)))

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.volume_views import LiveVolumes, VolumeStartedView, show_backup
-from swarm_agent.control.volumes import kept_copies, managed, planning, restores
+from swarm_agent.control.volumes import kept_copies, managed, planning, restores, state_backups
 from swarm_agent.dispatcher.volume_steps import add_credentials
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects import features
@@ -83,7 +83,11 @@ def _plan(
         case "backup":
             return planner.plan_backup(planner.load(name), force=force)
         case "rekey":
-            return planner.plan_rekey(planner.load(name), remove=force)
+            changed = planner.plan_rekey(planner.load(name), remove=force)
+            if force and not command.dry_run:  # swarmctl first backs up the state, but not for a dry run
+                writers = (user.service for user in managed.list_writers(store, name))
+                state_backups.check_key_removal(store, _complete_backup(store, None, name), writers)
+            return changed
         case "restore" if command.copy:
             copies = kept_copies.match_copies(
                 store, planner.load(name), command.copy, node_id, alone=command.alone

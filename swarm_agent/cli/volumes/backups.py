@@ -10,7 +10,8 @@ from itertools import pairwise
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from swarm_agent.cli.client import add_command, call
+from swarm_agent.cli import backups as state
+from swarm_agent.cli.client import EXIT_FAILED, Failed, add_command, call
 from swarm_agent.cli.terminal import print_table
 from swarm_agent.cli.volumes.operations import add_operation_arguments, run_operation
 from swarm_agent.objects.units import format_bytes
@@ -43,6 +44,14 @@ def _describe_deleted(volumes: dict[str, Any], name: str) -> Iterator[str]:
 
 
 def rekey(path: str, arguments: argparse.Namespace) -> None:
+    if arguments.remove_old and not arguments.dry_run and state.find_status(path):
+        call(path, "POST", f"{_build_target(arguments)}/rekey", {"RemoveOld": True, "DryRun": True})
+        try:
+            state.store_in_target(path)
+        except Failed as err:  # the leader refuses the removal unless an earlier backup has the password
+            if err.code != EXIT_FAILED:
+                raise
+            print(f"warning: {err}", file=sys.stderr)
     run_operation(path, arguments, "rekey", {"RemoveOld": arguments.remove_old})
 
 

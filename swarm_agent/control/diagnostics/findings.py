@@ -210,6 +210,12 @@ CODES: Final[dict[str, Code]] = {
         "outside the swarm, only an earlier password may open the repository",
         "keep the earlier password, fix the cause, then: swarmctl volume rekey {name}",
     ),
+    "VOLUME_BACKUP_MISSING": Code(
+        WARNING,
+        "A volume has no backup in its repository, and gets none before its scheduled time",
+        "until then, the volume cannot be restored",
+        "when its task may be stopped: swarmctl volume backup {name}",
+    ),
     "VOLUME_BACKUP_OVERDUE": Code(
         WARNING,
         "A scheduled backup has not succeeded within its timeout",
@@ -220,7 +226,13 @@ CODES: Final[dict[str, Code]] = {
         WARNING,
         "The last backup of the swarm's state to its backup target failed",
         "a restore from the backup target may lack recent services and secrets",
-        "fix the cause; a backup that stored nothing is retried within an hour",
+        "fix the cause, then: swarmctl backup",
+    ),
+    "STATE_BACKUP_OVERDUE": Code(
+        WARNING,
+        "The swarm's state in its backup target lacks changes that are more than 5 minutes old",
+        "a restore from the backup target would lack recent deployments, secrets and revocations",
+        "swarmctl backup waits for a new backup, and shows why it fails",
     ),
     "LABEL_IGNORED": Code(
         WARNING,

@@ -6,7 +6,14 @@ from collections.abc import Iterator
 
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.tasks import MINUTE, lost_node
-from swarm_agent.control.volumes import backup_schedule, backups, managed, operations, state_backups
+from swarm_agent.control.volumes import (
+    backup_schedule,
+    backups,
+    first_backups,
+    managed,
+    operations,
+    state_backups,
+)
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.findings import INFO
@@ -149,6 +156,8 @@ def _list_backup_problems(view: View, volume: ManagedVolume, now: int) -> Iterat
             "VOLUME_BACKUP_OLD_PASSWORD",
             f'the keys of the repository of volume "{volume.id}" were not updated: {rekey.error}',
         )
+    if first_backups.is_missing(view, volume, backup):
+        yield "VOLUME_BACKUP_MISSING", f'volume "{volume.id}" has no backup in its repository yet'
     if backup_schedule.is_overdue(volume, backup, now):
         last = volume.last_backup
         state = (

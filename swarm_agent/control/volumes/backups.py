@@ -167,6 +167,10 @@ def has_level_6(view: View) -> bool:
     return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_6
 
 
+def has_level_10(view: View) -> bool:
+    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_10
+
+
 def assign_history(view: View, volume: ManagedVolume, operation_id: str) -> ManagedVolume:
     """Begin a history with the first backup of a volume's present data."""
     return replace(volume, history=volume.history or operation_id[:8]) if has_level_6(view) else volume
@@ -177,8 +181,14 @@ def complete_step(
 ) -> VolumeStep:
     """Add what protects the repository's earlier backups."""
     node, backup = view.nodes.get(volume.owner), step.backup
-    if operation.kind == "rekey":
-        return replace(step, remove_keys=operation.forced)
+    if operation.kind == "rekey" and operation.forced:
+        step = replace(_drop_later_passwords(view, step, operation.started_at), remove_keys=True)
+    if (
+        backup is not None
+        and has_other_secret(volume, backup)
+        and not _is_state_secret(view, volume.backup_secret)
+    ):
+        step = add_former_secret(view, step, volume.backup_secret)
     if operation.kind != "backup" or backup is None or not has_level_6(view):
         return step
     if node is None or node.feature_level < features.LEVEL_6 or not volume.history:
@@ -196,6 +206,26 @@ def complete_step(
     )
 
 
+def _drop_later_passwords(view: View, step: VolumeStep, at: int) -> VolumeStep:
+    """Keep the key that was the newest at the request: the state in the target may lack a later password."""
+    versions = list_versions(view, step.backup.secret) if step.backup else []
+    known = tuple(dict.fromkeys(content.data for content in versions if content.created_at <= at))
+    if not known or not has_level_10(view):
+        return step
+    return replace(step, password=known[0], former_passwords=known[1 : FORMER_PASSWORDS + 1])
+
+
+def _is_state_secret(view: View, name: str) -> bool:
+    targets = list_targets(view.cluster.spec.labels if view.cluster else None).values()
+    return any(target.get(STATE_SECRET, "").strip().lower() == name.lower() for target in targets)
+
+
+def has_other_secret(volume: ManagedVolume, backup: BackupPolicy) -> bool:
+    """Whether the settings name another secret than the one that last opened the volume's repository."""
+    is_same = volume.repository is not None and volume.repository.location == backup.repository
+    return is_same and volume.backup_secret not in ("", backup.secret)
+
+
 def apply_report(
     view: View, volume: ManagedVolume, operation: VolumeOperation, report: VolumeReport
 ) -> ManagedVolume:
@@ -205,12 +235,18 @@ def apply_report(
         return replace(
             volume, repository=replace(known, checks=known.checks + 1, checked_at=operation.started_at)
         )
+    if operation.backup is not None and operation.kind == "rekey" and volume.backup_secret:
+        is_known = known is not None and known.location == operation.backup.repository
+        return replace(volume, backup_secret=operation.backup.secret) if is_known else volume
     if operation.backup is None or operation.steps[0] != "backup" or not report.backups:
         return volume
     volume = replace(volume, last_backup=replace(report.backups[0], at=operation.started_at))
     location = operation.backup.repository
     if has_level_6(view) and (known is None or known.location != location or operation.forced):
-        volume = replace(volume, repository=BackupRepository(location=location))
+        volume = replace(volume, repository=BackupRepository(location=location), backup_secret="")
+    if has_level_10(view):
+        secret = volume.backup_secret or operation.backup.secret
+        volume = replace(volume, backup_secret=secret, awaits_first_backup=False)
     return volume
 
 
@@ -225,9 +261,18 @@ def list_former_passwords(view: View, backup: BackupPolicy) -> tuple[bytes, ...]
     return distinct[1 : FORMER_PASSWORDS + 1] if has_level_6(view) else ()
 
 
+def add_former_secret(view: View, step: VolumeStep, name: str) -> VolumeStep:
+    """Let a step open a repository with the versions of a secret that its settings no longer name."""
+    earlier = (content.data for content in list_versions(view, name)) if name else ()
+    former = (data for data in dict.fromkeys((*step.former_passwords, *earlier)) if data != step.password)
+    return replace(step, former_passwords=tuple(former))
+
+
 def find_rekey_time(view: View, volume: ManagedVolume, backup: BackupPolicy) -> int:
     """Return when to add the password's newest version to the repository; 0: it needs no key."""
     versions, known, last = list_versions(view, backup.secret), volume.repository, volume.results.get("rekey")
+    if versions and has_other_secret(volume, backup):
+        return last.finished_at + REKEY_RETRY if last and last.error else versions[0].created_at
     if len(versions) < 2 or not has_level_6(view) or volume.last_backup is None:
         return 0
     if known is not None and known.location != backup.repository:

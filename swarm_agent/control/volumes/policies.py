@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from swarm_agent.control.tasks import MINUTE, at_work, lost_node
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
-from swarm_agent.control.volumes import backup_schedule, backups, managed, operations
+from swarm_agent.control.volumes import backup_schedule, backups, first_backups, managed, operations
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.control.volumes.replication import ReplicationPass
 from swarm_agent.control.volumes.steps import MAX_DOUBLINGS, RETRY
@@ -170,13 +170,17 @@ class VolumePolicyPass:
         backup = managed.find_backup(tx.view, self._name)
         if backup is None or not backup.schedule:
             if volume.backup_due:
-                tx.put(replace(volume, backup_due=0))
+                tx.put(replace(volume, backup_due=0, awaits_first_backup=False))
         elif not volume.backup_due:
-            tx.put(replace(volume, backup_due=tx.now))
-        elif self._is_due(backup_schedule.find_scheduled_time(backup, volume.backup_due)):
+            is_new = first_backups.is_new(tx.view, volume, tx.now)
+            tx.put(replace(volume, backup_due=tx.now, awaits_first_backup=is_new))
+        elif (is_first := self._is_first_backup_due(backup)) or self._is_due(
+            backup_schedule.find_scheduled_time(backup, volume.backup_due)
+        ):
             if self._can_back_up(backup):
                 for member in self._planner.list_backed_up(self._name):
-                    tx.put(replace(member, backup_due=tx.now))
+                    awaits = member.awaits_first_backup and not is_first
+                    tx.put(replace(member, backup_due=tx.now, awaits_first_backup=awaits))
                 self._start("backup", self._planner.plan_backup)
         elif (
             (at := backup_schedule.find_retry_time(volume, backup, tx.now))
@@ -184,6 +188,12 @@ class VolumePolicyPass:
             and self._can_back_up(backup)
         ):
             self._start("backup", self._planner.plan_backup)
+
+    def _is_first_backup_due(self, backup: BackupPolicy) -> bool:
+        tx, volume = self._tx, self._volume
+        if not first_backups.is_planned(tx.view, volume, backup):
+            return False
+        return first_backups.is_ready(tx.view, volume, tx.now) or self._is_due(tx.now + RETRY)
 
     def _can_back_up(self, backup: BackupPolicy) -> bool:
         """Whether nothing has to be waited for. Otherwise the volume is reconciled again shortly."""

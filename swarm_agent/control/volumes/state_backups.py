@@ -1,4 +1,14 @@
-"""Decides when and where the swarm's own state is backed up, and keeps that password from workers. Pure."""
+"""Decides when and where the swarm's own state is backed up, and keeps that password from workers. Pure.
+
+A backup is due at the earliest of these times:
+
+1. At once for a new location, new credentials or a request.
+2. At the target's scheduled time.
+3. At the time of a retry, if the last attempt stored nothing, or lacks an image or the newest key.
+4. ``CHANGE_DELAY`` after a change, but ``CHANGE_INTERVAL`` after the last attempt at the earliest.
+
+The target's ``keep`` applies only to scheduled backups. The others have their own history and retention.
+"""
 
 from __future__ import annotations
 
@@ -7,16 +17,29 @@ from collections.abc import Iterable, Mapping
 from msgspec.structs import replace
 
 from swarm_agent.control.references import references
-from swarm_agent.control.volumes import backups
-from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.control.volumes import backup_schedule, backups, managed
+from swarm_agent.control.volumes.backup_schedule import FailedBackup
+from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.objects.labels.options import options
-from swarm_agent.objects.labels.volume_options import PREFIX, STATE_SECRET, BackupPolicy, list_targets
+from swarm_agent.objects.labels.volume_options import (
+    PREFIX,
+    STATE_REPOSITORY,
+    STATE_SECRET,
+    BackupPolicy,
+    list_targets,
+)
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.stored.volume_records import StateBackup
-from swarm_agent.objects.timetable import Timetable
-from swarm_agent.objects.volume_steps import VolumeReport
+from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.store import View
+
+CHANGE_DELAY = backups.MINUTE  # combines a burst of changes
+CHANGE_INTERVAL = 3 * backups.MINUTE
+MAX_LAG = 5 * backups.MINUTE
+UNSCHEDULED = "-changes"  # ends the history of the backups outside the schedule
+UNSCHEDULED_KEEP = (("daily", 7),)  # and, as with every calendar count, all of the last two days
+PRUNE_INTERVAL = 24 * backups.HOUR
 
 
 def _find_target(view: View, swarm_labels: Mapping[str, str] | None = None) -> dict[str, str]:
@@ -32,7 +55,7 @@ def resolve_policy(view: View) -> BackupPolicy | None:
         return None
     target |= {"secret": target.pop(STATE_SECRET), "consistency": "stop"}
     policy = options({f"{PREFIX}backup.{key}": value for key, value in target.items()}).volume
-    return policy.backup if policy else None
+    return replace(policy.backup, consistency="") if policy and policy.backup else None  # it stops no task
 
 
 def load_status(view: View, policy: BackupPolicy) -> StateBackup:
@@ -42,25 +65,111 @@ def load_status(view: View, policy: BackupPolicy) -> StateBackup:
     )
 
 
-def find_due_time(view: View, policy: BackupPolicy) -> int:
-    """Return when to back up next. A new location or new credentials are tried at once."""
+def is_requested(status: StateBackup) -> bool:
+    return status.requested_index > status.attempted_index
+
+
+def find_due_time(
+    view: View, policy: BackupPolicy, now: int, changed_at: int = 0, failed: FailedBackup | None = None
+) -> int:
+    """Return when to back up next.
+
+    ``changed_at``: of the first change since the last attempt began. ``failed``: that attempt, if this
+    leader made it.
+    """
     status = load_status(view, policy)
     secrets = (backups.list_versions(view, name) for name in (policy.secret, policy.env_secret))
-    if not status.attempted_at or any(v and v[0].created_at > status.attempted_at for v in secrets):
+    renewed = any(versions and versions[0].created_at > status.attempted_at for versions in secrets)
+    if not status.attempted_at or renewed or is_requested(status):
         return 0
-    at = Timetable.parse(policy.schedule, policy.timezone).after(status.attempted_at)
+    times = [backup_schedule.find_scheduled_time(policy, status.attempted_at)]
     if status.failures:
-        return min(at, status.attempted_at + min(backups.MINUTE << min(status.failures - 1, 6), backups.HOUR))
-    return at
+        failed = failed or FailedBackup(status.attempted_at, status.attempted_at, status.attempted_at)
+        times.append(backup_schedule.compute_retry_time(policy, failed, now))
+    if changed_at:
+        times.append(max(changed_at + CHANGE_DELAY, status.attempted_at + CHANGE_INTERVAL))
+    return min(times)
 
 
-def record_attempt(status: StateBackup, report: VolumeReport, started_at: int) -> StateBackup:
-    """A report has a backup and an error if only the check or retention failed. That is not retried."""
-    status = replace(status, attempted_at=started_at, error=report.error)
+def build_step(view: View, policy: BackupPolicy, status: StateBackup, id_: str, now: int) -> VolumeStep:
+    """Return the step without its credentials. Only a scheduled backup takes the time for a check."""
+    step = VolumeStep(
+        id=id_,
+        action="back-up-state",
+        backup=policy,
+        backup_of=STATE_REPOSITORY,
+        history=status.history,
+        repository_exists=status.last_backup is not None,
+        started_at=now,
+        with_images=backups.has_level_10(view),
+    )
+    if not backups.has_level_10(view) or now >= backup_schedule.find_scheduled_time(
+        policy, status.scheduled_at
+    ):
+        is_due = now >= status.checked_at + backups.CHECK_INTERVAL
+        return replace(step, check_number=status.checks + 1 if is_due else 0)
+    keep = UNSCHEDULED_KEEP if now >= status.pruned_at + PRUNE_INTERVAL else ()
+    history = status.history + UNSCHEDULED
+    return replace(step, unscheduled=True, history=history, backup=replace(policy, keep=keep))
+
+
+def record_attempt(
+    status: StateBackup, step: VolumeStep, report: VolumeReport, index: int = 0, digest: str = ""
+) -> StateBackup:
+    """A report has a backup and an error if only the check or retention failed. That is not retried.
+
+    ``index`` and ``digest``: of the state when the attempt began; 0 below feature level 10.
+    """
+    started_at = step.started_at
+    status = replace(status, attempted_at=started_at, attempted_index=index, error=report.error)
+    is_incomplete = bool(index) and (report.lacks_key or report.lacks_images)
+    failures = status.failures + 1 if is_incomplete or not report.backups else 0
     if not report.backups:
-        return replace(status, failures=status.failures + 1)
-    status = replace(status, failures=0, last_backup=replace(report.backups[0], at=started_at))
-    return replace(status, checks=status.checks + 1, checked_at=started_at) if report.check_number else status
+        return replace(status, failures=failures)
+    status = replace(status, failures=failures, last_backup=replace(report.backups[0], at=started_at))
+    if report.check_number:
+        status = replace(status, checks=status.checks + 1, checked_at=started_at)
+    if not index or step.backup is None:
+        return status
+    secret = status.secret if report.lacks_key else step.backup.secret
+    status = replace(status, stored_index=index, digest=digest, secret=secret)
+    if not step.unscheduled:
+        return replace(status, scheduled_at=started_at, pruned_at=status.pruned_at or started_at)
+    return replace(status, pruned_at=started_at) if step.backup.keep and not report.error else status
+
+
+def check_key_removal(view: View, policy: BackupPolicy, services: Iterable[Service]) -> None:
+    """Raise FailedPrecondition unless a swarm restored from the target would use a volume's newest password.
+
+    ``policy`` and ``services``: the volume's settings and writers.
+    """
+    own = resolve_policy(view)
+    if own is None or view.cluster is None or not backups.has_level_10(view):
+        return
+    status = load_status(view, own)
+    indexes = [view.cluster.spec_version, *(service.spec_version for service in services)]
+    indexes += [content.version for content in backups.list_versions(view, policy.secret)]
+    if status.stored_index < max(indexes):
+        cause = f"its last backup failed ({status.error}). Fix that, and run" if status.failures else "run"
+        raise FailedPrecondition(
+            "the old keys are still needed, because the swarm's state in the backup target may lack the "
+            f"newest version of secret {policy.secret}: {cause} swarmctl backup first"
+        )
+
+
+def find_secret_user(view: View, name: str) -> str:
+    """Return which backups would be unreadable or fail without a secret; "" if none would."""
+    if not backups.has_level_10(view):
+        return ""
+    policy = resolve_policy(view)
+    needed = (policy.secret, policy.env_secret, load_status(view, policy).secret) if policy else ()
+    if name.lower() in {one.lower() for one in needed}:
+        return "the backups of the swarm's state"
+    for volume in view.volumes.all():
+        backup = managed.find_backup(view, volume.id) if volume.backup_secret == name else None
+        if backup and backups.has_other_secret(volume, backup):
+            return f"the backups of volume {volume.id}, until: swarmctl volume rekey {volume.id}"
+    return ""
 
 
 def find_password_problem(view: View, policy: BackupPolicy) -> str:

@@ -97,7 +97,7 @@ class StateBackup(_Part, frozen=True, kw_only=True):
     last_backup: VolumeBackup | None = None
     attempted_at: int = 0
     error: str = ""  # of the last attempt
-    failures: int = 0  # consecutive attempts that stored nothing
+    failures: int = 0  # consecutive attempts that stored nothing, or lack an image or the newest key
     checks: int = 0
     checked_at: int = 0
     health: BackupHealth = BackupHealth()

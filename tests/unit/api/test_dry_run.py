@@ -106,6 +106,7 @@ def test_every_change_has_one() -> None:
     assert left == {
         "/swarm-agent/plan",
         "/swarm-agent/rebalance",
+        "/swarm-agent/state-backup",
         "/swarm-agent/services/x/rollback",
         "/swarm-agent/services/x/pause",
         "/swarm-agent/services/x/retry",

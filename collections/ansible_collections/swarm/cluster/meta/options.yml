@@ -65,7 +65,7 @@ backup:
     type: bool
     default: true
   cluster_timeout:
-    description: Timeout for each volume, in seconds.
+    description: Timeout for each volume, and for storing the state in its backup target, in seconds.
     type: int
     default: 3600
 restore:

@@ -1,6 +1,7 @@
 ---
 # Fetches an encrypted backup of the swarm to the controller, as cluster_backup (default: backups/swarm-DATE.backup), and its key as
 # cluster_backup_key (default: backups/swarm.key). Keep the two apart. The same key is used again as long as its file is there.
+# Then backs up the volumes, and stores the state in the backup target that has a state_secret.
 - name: Back up the swarm
   hosts: managers
   gather_facts: false
@@ -17,12 +18,19 @@
       ansible.builtin.import_tasks: tasks/backup.yml
       run_once: true
 
-    # Last, so that a failing repository does not cost the swarm's backup.
-    - name: Back up the volumes that have backup labels
-      swarm.cluster.swarm_volume_backup:
-        wait_timeout: "{{ cluster_timeout | default(omit) }}"
+    # Last, so that a failing repository does not cost the backup on the controller.
+    - name: Back up to the repositories
       run_once: true
-      when: cluster_volumes | default(true) | bool
+      block:
+        - name: Back up the volumes that have backup labels
+          swarm.cluster.swarm_volume_backup:
+            wait_timeout: "{{ cluster_timeout | default(omit) }}"
+          when: cluster_volumes | default(true) | bool
+      always:
+        # After the volumes, so that the state knows their backups.
+        - name: Store the state in the backup target that has a state_secret
+          swarm.cluster.swarm_backup:
+            wait_timeout: "{{ cluster_timeout | default(omit) }}"
 
     - name: Fail if the backup lacks an image
       ansible.builtin.fail:

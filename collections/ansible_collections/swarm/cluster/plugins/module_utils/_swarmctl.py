@@ -27,7 +27,7 @@ def run(module, words, data="", timeout_s=None):
     return done.returncode, done.stdout, done.stderr
 
 
-def must_run(module, words):
-    code, out, err = run(module, words)
+def must_run(module, words, timeout_s=None):
+    code, out, err = run(module, words, timeout_s=timeout_s)
     if code:
         raise ApiError((err.strip() or out.strip()).replace("swarmctl: ", "", 1))

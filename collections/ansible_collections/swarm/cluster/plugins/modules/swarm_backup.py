@@ -6,7 +6,7 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_backup
-short_description: Write an encrypted backup of the whole swarm to a file
+short_description: Write an encrypted backup of the whole swarm to a file or to its backup target
 version_added: 0.1.0
 description:
   - The backup contains the swarm's state, including the CA key, secrets and tokens, but no volume data. It can only be restored with
@@ -30,13 +30,19 @@ options:
   path:
     description:
       - The file on the host. An existing one is replaced once the new backup is complete.
+      - If omitted, the state is stored in the backup target that has C(state_secret). Nothing changes if there is none, or, with a
+        warning, below feature level 10.
     type: path
-    required: true
   key_file:
     description:
       - A file on the host with the key. It is created with a new key if it does not exist. Keep it apart from the backup.
+      - Required with O(path).
     type: path
-    required: true
+  wait_timeout:
+    description:
+      - Seconds to wait for the backup. One to the backup target continues after a timeout.
+    type: int
+    default: 3600
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -46,11 +52,14 @@ EXAMPLES = r"""
   swarm.cluster.swarm_backup:
     path: /root/swarm.backup
     key_file: /root/swarm.key
+
+- name: Store the swarm's state in its backup target
+  swarm.cluster.swarm_backup:
 """
 
 RETURN = r"""
 size:
-  description: Size of the backup in bytes; 0 in check mode.
+  description: Size of the backup in bytes; 0 if none was made.
   returned: success
   type: int
 """
@@ -61,18 +70,36 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _swarmctl
 
 
-def run(module):
-    client = _client.Client.of(module)
-    _client.require_manager(client)
+TARGET_LEVEL = 10
+
+
+def store_in_target(module, client, level):
+    labels = client.get("/swarm")["Spec"].get("Labels") or {}
+    if not any(key.startswith("swarm-agent.backup-target.") and key.endswith(".state-secret") for key in labels):
+        return {"changed": False, "size": 0}
+    if level < TARGET_LEVEL:
+        module.warn(f"the state was not stored in the backup target: the swarm is at feature level {level}, not {TARGET_LEVEL}")
+        return {"changed": False, "size": 0}
     if module.check_mode:
         return {"changed": True, "size": 0}
-    _swarmctl.must_run(module, ["backup", "--key-file", module.params["key_file"], module.params["path"]])
+    _swarmctl.must_run(module, ["backup"], module.params["wait_timeout"])
+    return {"changed": True, "size": client.get("/swarm-agent/state-backup")["LastBackup"]["Size"]}
+
+
+def run(module):
+    client = _client.Client.of(module)
+    info = _client.require_manager(client)
+    if module.params["path"] is None:
+        return store_in_target(module, client, info["Swarm"].get("FeatureLevel", 1))
+    if module.check_mode:
+        return {"changed": True, "size": 0}
+    _swarmctl.must_run(module, ["backup", "--key-file", module.params["key_file"], module.params["path"]], module.params["wait_timeout"])
     return {"changed": True, "size": os.stat(module.params["path"]).st_size}
 
 
 def main():
-    spec = dict(_client.ARGUMENTS, path={"type": "path", "required": True}, key_file={"type": "path", "required": True, "no_log": False})
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    spec = dict(_client.ARGUMENTS, path={"type": "path"}, key_file={"type": "path", "no_log": False}, wait_timeout={"type": "int", "default": 3600})
+    module = AnsibleModule(argument_spec=spec, required_together=[("path", "key_file")], supports_check_mode=True)
     _outcome.finish(module, "swarm_backup", lambda: run(module))
 
 

@@ -66,7 +66,7 @@ options:
       - Backup targets by name, for the service label C(swarm-agent.volume.backup.target). They replace the existing ones.
       - Each has C(repository) and C(secret), and optionally C(env_secret), C(schedule), C(timezone), C(keep) and C(timeout), with the values of the
         service labels of these names. The secrets must exist before a service uses the target.
-      - One target may have C(state_secret), a secret with another password. The swarm's own state is then backed up to it on its schedule.
+      - One target may have C(state_secret), a secret with another password. The swarm's own state is then backed up to it on its C(schedule), which is required, and after changes.
       - Needs feature level 6.
     type: dict
     version_added: 0.4.0

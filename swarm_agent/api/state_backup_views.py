@@ -1,0 +1,46 @@
+"""The backups of the swarm's state to its backup target, as the API shows them."""
+
+from __future__ import annotations
+
+from swarm_agent.api.answers import ApiAnswer
+from swarm_agent.api.volume_views import VolumeBackupView, show_backup
+from swarm_agent.control.volumes import state_backups
+from swarm_agent.objects.backup_credentials import locate_repository
+from swarm_agent.objects.labels.volume_options import SECOND, STATE_REPOSITORY
+from swarm_agent.objects.stored.volume_records import StateBackup
+from swarm_agent.store import View
+
+
+class StateBackupRequested(ApiAnswer, frozen=True, kw_only=True):
+    """The request has ended once the backup's ``AttemptedIndex`` has reached ``Index``."""
+
+    index: int
+
+
+class StateBackupView(ApiAnswer, frozen=True, kw_only=True):
+    """``Repository`` is empty unless a target has ``state_secret``. ``Error``: of the last attempt.
+
+    ``AttemptedIndex`` and ``StoredIndex``: the position in the Raft log at the start of the last finished
+    attempt, and of ``LastBackup``.
+    """
+
+    repository: str
+    last_backup: VolumeBackupView | None
+    age_seconds: float | None
+    error: str
+    attempted_index: int
+    stored_index: int
+
+
+def show_state_backup(view: View, now: int) -> StateBackupView:
+    policy = state_backups.resolve_policy(view)
+    status = state_backups.load_status(view, policy) if policy else StateBackup(location="")
+    last = status.last_backup
+    return StateBackupView(
+        repository=locate_repository(status.location, STATE_REPOSITORY) if policy else "",
+        last_backup=show_backup(last) if last else None,
+        age_seconds=max(0, now - last.at) / SECOND if last else None,
+        error=status.error,
+        attempted_index=status.attempted_index,
+        stored_index=status.stored_index,
+    )

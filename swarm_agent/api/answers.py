@@ -447,7 +447,8 @@ class JobProgressView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class ProgressView(ApiAnswer, frozen=True, kw_only=True):
-    """``state``: ``converged``, ``starting``, ``updating``, ``paused``, ``rolling back``, ``rolled back`` or ``failed`` (a job, or a service that waits for it).
+    """``state``: ``converged``, ``starting``, ``updating``, ``paused``, ``rolling back``, ``rolled back`` or ``failed`` (a job, or a service that waits for it
+    or for a decision about its volume). ``warnings``: what nodes have found out about its volumes.
     ``waits_for``: its unmet dependency. ``order`` and ``parallelism`` (0: all at once) are those of its updates,
     or of the rollback under way. ``tasks``: those that start or stop, and the last that failed in each slot where none runs; at most 20."""
 
@@ -461,6 +462,7 @@ class ProgressView(ApiAnswer, frozen=True, kw_only=True):
     parallelism: int
     rebalancing: bool
     waits_for: str
+    warnings: list[str]
     job: JobProgressView | None
     tasks: list[TaskFact]
 

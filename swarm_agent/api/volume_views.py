@@ -10,7 +10,8 @@ from msgspec.structs import replace
 
 from swarm_agent.api.answers import ApiAnswer
 from swarm_agent.api.views import time_text
-from swarm_agent.control.volumes import claims, managed
+from swarm_agent.control.diagnostics import volume_data
+from swarm_agent.control.volumes import claims, lookups, managed
 from swarm_agent.objects.backup_credentials import locate_repository
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import VolumeClaim
@@ -133,7 +134,10 @@ class LiveVolumes(msgspec.Struct, frozen=True):
 
 
 class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
-    """``Owner`` is empty unless the volume is managed. ``OnDrain`` is empty unless labels manage it."""
+    """``Owner`` is empty unless the volume is managed. ``OnDrain`` is empty unless labels manage it.
+
+    ``Lookup``: of a new volume's earlier backups: due, found, none, failed, or late (found after its start).
+    """
 
     name: str
     copies: list[VolumeCopyView]
@@ -145,6 +149,7 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
     epoch: int = 0
     replicated: bool = False
     on_drain: str = ""
+    lookup: str = ""
     standbys: tuple[VolumeStandbyView, ...] = ()
     kept: tuple[KeptCopyView, ...] = ()
     backup: BackupPolicyView | None = None
@@ -203,6 +208,8 @@ def _add_record(
     return replace(
         view,
         copies=[replace(c, state="current") if c.node_id == volume.owner else c for c in view.copies],
+        warnings=[*view.warnings, *(one.what for one in volume_data.find_in_volume(store, volume))],
+        lookup=lookups.get_state(volume),
         owner=volume.hostname,
         owner_id=volume.owner,
         owner_available=not managed.is_lost(store, volume),

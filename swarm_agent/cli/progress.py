@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Any, Final
 from urllib.parse import quote, urlencode
@@ -40,6 +41,7 @@ def wait_for_services(
     """
     steady_since: float | None = None
     hint = f"all services have converged, but not yet for {SETTLED_S:g} s"
+    warnings: list[str] = []
 
     def see(elapsed: float) -> Sight:
         nonlocal steady_since, hint
@@ -49,6 +51,7 @@ def wait_for_services(
             else service
             for service in look()
         ]
+        warnings[:] = _list_warnings(services)
         waiting = [service for service in services if service["State"] != "converged"]
         hint = describe_delay(waiting) if waiting else hint  # a crashing service converges now and then
         steady_since = None if waiting else elapsed if steady_since is None else steady_since
@@ -63,7 +66,20 @@ def wait_for_services(
             code,
         )
 
-    watch(see, timeout=timeout, goal="as declared")
+    _watch_and_warn(see, timeout, warnings)
+
+
+def _list_warnings(services: list[Json]) -> list[str]:
+    return [warning for service in services for warning in service.get("Warnings", ())]
+
+
+def _watch_and_warn(see: Callable[[float], Sight], timeout: float, warnings: list[str]) -> None:
+    """``warnings``: filled by ``see``. They are known only once tasks start, so they come last."""
+    try:
+        watch(see, timeout=timeout, goal="as declared")
+    finally:
+        for warning in warnings:
+            print(f"warning: {warning}", file=sys.stderr)
 
 
 def outcome(services: list[Json], what: str) -> tuple[str, int]:
@@ -167,17 +183,19 @@ def wait_for_deployment(look: Callable[[], Json], number: int, timeout: float) -
     Raises:
         Failed: it did not succeed, or took longer than ``timeout`` seconds.
     """
+    warnings: list[str] = []
 
     def see(elapsed: float) -> Sight:
         stack = look()
         services = stack["Services"]
+        warnings[:] = _list_warnings(services)
         steps = {service["Name"]: step_of(service) for service in services}
         waiting = [service for service in services if service["State"] in _MOVING]
         hint = f"{describe_delay(waiting)}; " if waiting else ""
         hint += "the swarm still rolls the deployment back if it fails"
         return Sight(rows_of(services, elapsed), steps, hint, *judge_deployment(stack, number))
 
-    watch(see, timeout=timeout, goal="as declared")
+    _watch_and_warn(see, timeout, warnings)
 
 
 def judge_deployment(stack: Json, number: int) -> tuple[str, int]:

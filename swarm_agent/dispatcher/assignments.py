@@ -127,6 +127,7 @@ def _list_required_volumes(store: Store, task: Task) -> tuple[str, ...]:
         volume.id
         for volume in managed.list_mounted(store, task)
         if volume.owner == task.node_id
+        and not managed.is_unplaced(store, volume)
         and (
             volume.replicated
             or not managed.is_missing(store, volume)

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from swarm_agent.control.volumes import backup_retention, backups, managed, operations, surveys
+from swarm_agent.control.volumes import backup_retention, backups, lookups, managed, operations, surveys
 from swarm_agent.control.volumes.claims import sketch_task
 from swarm_agent.control.volumes.planning import read_secret
 from swarm_agent.control.volumes.steps import get_rule
@@ -99,6 +99,8 @@ def _build_step(
         return replace(step, names=tuple(names), retain=tuple(sorted(kept)))
     if name == "clone" and operation.copy is not None:
         return replace(step, snapshot=operation.copy.snapshot, names=(operation.copy.name,))
+    if name == "lookup":
+        step = replace(step, final=not lookups.is_waiting(volume))
     if name in ("image", "fetch"):
         step = _add_image(store, step)
     if operation.backup is not None and name not in ("image", "snapshot", "seal", "activate"):

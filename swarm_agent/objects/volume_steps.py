@@ -45,8 +45,8 @@ either side, so it must be idempotent. Success is reported only once the result 
     Report the volume's ``snapshots`` and whether it has ``staged`` data (feature level 7). It belongs to no
     operation, and retries until it succeeds.
 ``lookup``
-    Report the repository's newest backup, or that it is ``inaccessible`` (feature level 10). Before a task's
-    first start, report none if the volume has data here.
+    Report the repository's newest backup, or that it is ``inaccessible`` (feature level 10). Unless it is
+    ``final``, report none if the volume has data here.
 ``inspect``
     Report the places ``outside`` the volume where its running task stores data (feature level 10). It belongs
     to no operation. A ``check`` with ``inspects`` reports them too.

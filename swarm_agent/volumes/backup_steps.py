@@ -22,7 +22,7 @@ from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.labels.volume_options import PREFIX, SECOND, BackupPolicy
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
-from swarm_agent.volumes import files, processes, retention, state_steps
+from swarm_agent.volumes import files, lookup, processes, retention, state_steps
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import (
     DUMP,
@@ -65,6 +65,7 @@ async def _run_action(
         "backup": runner.back_up,
         "forget": runner.forget,
         "list-backups": runner.list_backups,
+        "lookup": runner.look_up,
         "rekey": runner.rekey,
         "back-up-state": lambda: state_steps.back_up(step, runner.repository, runner.forget, socket_path),
     }
@@ -114,6 +115,9 @@ class _Runner:
                 f"{error}, but the volume has been backed up before: check that the storage is mounted, or "
                 f"start a new repository with: swarmctl volume backup {self._step.volume} --new-repository"
             ) from None
+
+    async def look_up(self) -> VolumeReport:
+        return await lookup.run(self._step, self._storage, self.repository)
 
     async def rekey(self) -> None:
         await (self.repository.remove_former_keys() if self._step.remove_keys else self.repository.add_key())

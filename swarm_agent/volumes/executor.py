@@ -82,7 +82,7 @@ class VolumeExecutor:
             case "fetch":
                 async with storage.lock(step.volume):
                     return await self._run_backup_step(step, progress)
-            case "backup" | "forget" | "list-backups" | "rekey" | "back-up-state":
+            case "backup" | "forget" | "list-backups" | "lookup" | "rekey" | "back-up-state":
                 return await self._run_backup_step(step, progress)
             case _:
                 raise VolumeError(f"this node does not support the step {step.action}: upgrade it")

@@ -132,6 +132,10 @@ class SimStorage:
                 return VolumeReport(id=step.id, deleted=tuple(self._forget(step)))
             case "list-backups":
                 return VolumeReport(id=step.id, backups=tuple(backup for backup, _ in backups[name]))
+            case "lookup":
+                has_data = not step.final and name in self.host.engine.volumes and self.read(name)
+                found = () if has_data else tuple(backup for backup, _ in backups[name][-1:])
+                return VolumeReport(id=step.id, backups=found, inaccessible=self.world.rejects_password)
             case "fetch":
                 found = [one for one in backups[step.backup_of] if step.backup_id in ("latest", one[0].id)]
                 backup, self.staged[name] = found[-1]
@@ -252,6 +256,7 @@ class SimVolumes:
     """
 
     retries_installations = True
+    rejects_password = False  # in a lookup
 
     def __init__(self, cluster):
         self.cluster = cluster

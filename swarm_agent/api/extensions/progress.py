@@ -10,6 +10,7 @@ import msgspec
 from swarm_agent.api import views
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.resolve import resolve
+from swarm_agent.control.diagnostics import volume_data
 from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.orchestrator.jobs import finished, waits_for_its_time
 from swarm_agent.control.orchestrator.slot import completed, decisive
@@ -68,6 +69,8 @@ def progress_of(store: Store, service: Service) -> Json:
         state = "converged" if done else "starting"
     if state == "starting" and (failure := dependencies.describe_failure(store, service)):
         state = "failed"
+    elif state in ("starting", "updating") and (decision := volume_data.describe_decision(store, service)):
+        state, failure = "failed", decision
     elif failure and job is not None and job["Scheduled"]:  # a deployment neither starts nor awaits its runs
         failure = f"the last run failed: {failure}"
     elif failure:
@@ -92,6 +95,7 @@ def progress_of(store: Store, service: Service) -> Json:
         "State": state,
         "Message": failure or (message if state != "converged" else ""),
         "WaitsFor": dependencies.unmet(store, service) if state in ("starting", "updating") else "",
+        "Warnings": [one.what for one in volume_data.find_problems(store, service) if one.what != failure],
         "Job": job,
         "Order": pace.order,
         "Parallelism": pace.parallelism,

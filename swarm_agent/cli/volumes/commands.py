@@ -54,8 +54,9 @@ def _list_rows(volume: dict[str, Any], kept: dict[tuple[str, str], str]) -> Iter
     missing = [(c["Node"], c["Service"]) for c in volume["Claims"] if c["NodeID"] not in nodes]
     if not missing and volume.get("OwnerID") and volume["OwnerID"] not in nodes:
         missing = [(volume["Owner"], "-")]
+    absence = "new" if volume.get("Lookup") and not volume["Epoch"] else "missing"
     for node, service in missing:
-        yield name, node, "missing", service, "-", last_backup, activity
+        yield name, node, absence, service, "-", last_backup, activity
     for standby in volume.get("Standbys", ()):
         lag = "no snapshot yet" if standby["LagSeconds"] is None else f"{standby['LagSeconds']:.0f} s behind"
         yield (

@@ -19,6 +19,7 @@ from swarm_agent.control.diagnostics import (
     managed_volumes,
     names,
     routes,
+    volume_data,
     volumes,
 )
 from swarm_agent.control.diagnostics.findings import Finding, finding
@@ -117,6 +118,7 @@ def find_in_service(view: View, service: Service, now: int) -> Iterator[Finding]
     yield from autoscaling.find_problems(view, service, now)
     yield from volumes.find_moves(view, service)
     yield from managed_volumes.find_problems(view, service, now)
+    yield from volume_data.find_problems(view, service)
     yield from volumes.find_ignored_options(view, service)
     yield from labels.find_in_service(service)
 

@@ -192,6 +192,18 @@ CODES: Final[dict[str, Code]] = {
         "export what you need from that Docker volume, or return to it with swarmctl volume restore {name} "
         "--copy; then: swarmctl volume prune {name} --force",
     ),
+    "VOLUME_HAS_BACKUPS": Code(
+        CRITICAL,
+        "A new, empty volume has backups in its repository",
+        "its task waits, or its backups fail, so that empty data does not take the place of the backups",
+        "restore it with swarmctl volume restore {name}, or go on without the backups as the finding shows",
+    ),
+    "VOLUME_BACKUPS_UNKNOWN": Code(
+        WARNING,
+        "A volume started empty while its repository could not be read",
+        "the repository may have backups of earlier data",
+        "make the storage available, then: swarmctl volume backup {name}",
+    ),
     "VOLUME_BACKUP_FAILED": Code(
         WARNING,
         "The last backup of a volume failed",

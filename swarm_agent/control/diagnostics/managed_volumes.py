@@ -10,6 +10,7 @@ from swarm_agent.control.volumes import (
     backup_schedule,
     backups,
     first_backups,
+    lookups,
     managed,
     operations,
     state_backups,
@@ -86,6 +87,8 @@ def list_notes(view: View, service: Service, now: int) -> list[str]:
 def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tuple[str, str]]:
     policy = managed.find_policy(view, volume.id) or VolumePolicy()
     name, move = f'volume "{volume.id}"', volume.results.get("move")
+    if lookups.is_waiting(volume) or managed.is_unplaced(view, volume):
+        return  # it has no data yet
     yield from _list_backup_problems(view, volume, now)
     if text := _find_stuck_installation(view, volume, now):
         yield "VOLUME_OPERATION_STUCK", text

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from swarm_agent.control.diagnostics import labels
+from swarm_agent.control.diagnostics import labels, volume_data
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.volumes import backups, claims
 from swarm_agent.objects import volumes
@@ -106,7 +106,8 @@ def list_warnings(view: View, service: Service) -> list[str]:
         *find_ignored_options(view, service),
         *labels.find_in_service(service),
     )
-    return [f"{one.what}; {one.do}" for one in found] + backups.list_warnings(view, service)
+    warnings = [f"{one.what}; {one.do}" for one in found]
+    return warnings + backups.list_warnings(view, service) + volume_data.list_warnings(view, service)
 
 
 def format_task_warning(view: View, task: Task) -> str:

@@ -17,7 +17,7 @@ import msgspec
 
 from swarm_agent.control.model import ClusterModel
 from swarm_agent.control.tasks import live
-from swarm_agent.control.volumes import claims, managed, operations
+from swarm_agent.control.volumes import claims, lookups, managed, operations
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.leases import FENCE_S
 from swarm_agent.objects.spec import defaults
@@ -231,7 +231,8 @@ def _complete_volume_operations(model: ClusterModel) -> None:
             if operation.steps[0] in ("activate", "adopt", "reattach"):
                 names = tuple(sorted({*node.description.volumes, volume.id}))
                 model.write(replace(node, description=replace(node.description, volumes=names)))
-            model.write(operations.update(volume, replace(operation, done=True)))
+            looked_up = lookups.set_state(volume, "none") if operation.kind == "lookup" else volume
+            model.write(operations.update(looked_up, replace(operation, done=True)))
         model.settle()
 
 

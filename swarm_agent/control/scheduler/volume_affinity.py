@@ -2,7 +2,7 @@
 
 The first rule that applies decides:
 
-1. A new replicated volume has no owner yet: the task waits.
+1. A new volume is replicated and has no owner yet, or its repository may have backups: the task waits.
 2. A volume is pinned (by labels, the pool or an operation), or is managed and has never been used. Its record
    alone decides: the task runs on the owner, or waits. It waits for a hold, a lost or deleted copy, another
    writer, and a volume of the task that is elsewhere.
@@ -29,7 +29,7 @@ from swarm_agent.control.scheduler.feasibility import (
 from swarm_agent.control.scheduler.rejections import refusal_of, texts
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import live, lost_node
-from swarm_agent.control.volumes import claims, location, managed
+from swarm_agent.control.volumes import claims, location, lookups, managed
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
@@ -55,6 +55,8 @@ def choose_node(
         return VolumePlacement()
     if name := find_uncreated(view, usage, service, task):
         return _wait(usage, f'volume "{name}" needs a suitable node with a btrfs pool')
+    if obstacle := lookups.find_obstacle(view, _get_committed(view), usage, service, task):
+        return _wait(usage, obstacle)
     if volumes := list_binding(view, service, task):
         return _choose_owner(view, usage, service, task, volumes, requirements, preferences)
     if claims.is_tracked(service):
@@ -92,6 +94,7 @@ def list_binding(view: View, service: Service, task: Task) -> list[ManagedVolume
     """The task's volumes whose records decide where it runs."""
     store = _get_committed(view)
     mounted = managed.list_mounted(store, task) if len(store.volumes) else []
+    mounted = [volume for volume in mounted if not managed.is_unplaced(view, volume)]
     return [v for v in mounted if managed.is_pinned(view, v) or _is_unused(view, service, v)]
 
 

@@ -19,7 +19,7 @@ from swarm_agent.store import View
 def locate(view: View, claim: VolumeClaim) -> str:
     """The id of the node with a slot's data. For a pinned volume, the record decides."""
     volume = view.volumes.get(claim.volume)
-    if volume is None or not managed.is_pinned(view, volume):
+    if volume is None or not managed.is_pinned(view, volume) or managed.is_unplaced(view, volume):
         return claim.current.node_id
     return find_successor(view, volume) or volume.owner
 

@@ -110,10 +110,17 @@ def is_pinned(view: View, volume: ManagedVolume) -> bool:
     return volume.replicated or volume.operation is not None or find_policy(view, volume.id) is not None
 
 
+def is_unplaced(view: View, volume: ManagedVolume) -> bool:
+    """Whether the record only holds a lookup, and the volume is created wherever its first task starts."""
+    if volume.lookup is None or volume.epoch or "restore" in volume.results:
+        return False
+    return not is_busy(volume) and not wants_standbys(view, volume.id)
+
+
 def is_busy(volume: ManagedVolume) -> bool:
-    """Whether a request has to wait. An automatic ``rekey`` gives way, and begins again afterwards."""
+    """Whether a request has to wait. An automatic ``rekey`` or ``lookup`` gives way, and begins again."""
     operation = volume.operation
-    return operation is not None and not (operation.kind == "rekey" and operation.automatic)
+    return operation is not None and not (operation.kind in ("lookup", "rekey") and operation.automatic)
 
 
 def is_held(volume: ManagedVolume) -> bool:
@@ -374,6 +381,11 @@ def list_owned_by(view: View, node_ids: Iterable[str]) -> list[ManagedVolume]:
     """The pinned volumes whose only current copy is on one of these nodes."""
     wanted = set(node_ids)
     return [v for v in view.volumes.all() if v.owner in wanted and v.epoch and is_pinned(view, v)]
+
+
+def is_backed_up(view: View, user: VolumeUser, name: str) -> bool:
+    backup = backups.resolve_policy(view, user.service)
+    return backup is not None and backups.is_selected(user.service, backup.volumes, name, user.mounts[name])
 
 
 def find_backup(view: View, name: str) -> BackupPolicy | None:

@@ -12,7 +12,7 @@ from hashlib import blake2b
 from msgspec.structs import replace
 
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.control.volumes import arrival, backup_retention, backups, managed
+from swarm_agent.control.volumes import arrival, backup_retention, backups, lookups, managed
 from swarm_agent.control.volumes.steps import compute_deadline, get_rule
 from swarm_agent.objects import features
 from swarm_agent.objects.stored.volume_records import (
@@ -33,6 +33,7 @@ STEPS = {
     "failover": ("stop", "activate"),
     "backup": ("check", "stop", "seal", "backup", "forget"),
     "restore": ("fetch", "image", "stop", "seal", "activate"),
+    "lookup": ("lookup",),
     "rekey": ("rekey",),
     "prune": ("prune",),
     "remove": ("prune",),
@@ -103,6 +104,9 @@ def apply_report(view: View, volume: ManagedVolume, node_id: str, report: Volume
             return update(volume, replace(operation, error=error))
         if report.done and executes:
             volume = backups.apply_report(view, volume, operation, report)
+            volume, refusal = lookups.apply_report(volume, operation, report)
+            if refusal:
+                return update(volume, replace(operation, error=refusal))
             if operation.steps[0] == "fetch" and report.backups:
                 volume = _note_fetched(view, volume, operation, report.backups[0])
             done = replace(operation, done=True, size=max(operation.size, report.total))
@@ -305,6 +309,8 @@ def abort(
             for s in volume.standbys
         )
         volume = replace(volume, standbys=tuple(standbys))
+    elif operation.kind == "lookup":
+        volume = lookups.note_failure(view, volume, error)
     elif has_moved(operation):
         back = f"swarmctl volume move {volume.id} {managed.get_hostname(view, operation.source)}"
         error = f"start on {volume.hostname}: {error}; the volume stays there, and moves back with: {back}"
@@ -347,6 +353,8 @@ def _keep_remains(view: View, volume: ManagedVolume, operation: VolumeOperation,
 
 def finish(volume: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
     volume = drop(volume, operation)
+    if operation.kind == "lookup":  # the record's ``lookup`` has the result
+        return volume
     if operation.kind != "replicate":
         result = replace(operation, finished_at=now, backup=None)
         return replace(volume, results={**volume.results, operation.kind: result})
@@ -399,6 +407,7 @@ def protect_copies(volume: ManagedVolume, since: int = 0) -> ManagedVolume:
 
 def reset_restored(volume: ManagedVolume) -> ManagedVolume:
     """A backup of the swarm lacks later moves and snapshots, so any other copy may be the newer one."""
+    volume = volume if volume.epoch else lookups.set_state(volume, "due")
     return replace(mark_diverged(volume), operations=(), surveyed=())
 
 
@@ -432,7 +441,7 @@ def _commit(view: View, old: ManagedVolume, operation: VolumeOperation, now: int
     kind, aside = operation.kind, make_kept_name(old, operation)
     volume = old
     if kind == "restore":
-        volume = mark_diverged(keep_snapshots(view, old, now))
+        volume = replace(mark_diverged(keep_snapshots(view, old, now)), lookup=None)
     reason = _classify_displaced(volume, operation)
     if kind == "failover":  # the standby may be older than the source of the last move
         volume = protect_copies(volume, since=operation.snapshot)

@@ -111,7 +111,8 @@ def _is_labelled(service: Service) -> bool:
 def _get_placement_state(volume: ManagedVolume) -> tuple[object, ...]:
     """What waiting tasks depend on. Routine replication does not change it."""
     standbys = volume.standbys if volume.lost_at else ()
-    return (volume.owner, volume.epoch, volume.operation, volume.lost_at, volume.results, standbys)
+    state = (volume.owner, volume.epoch, volume.operation, volume.lost_at, volume.results, volume.lookup)
+    return (*state, standbys)
 
 
 def _is_committed(tx: Transaction, volume: ManagedVolume) -> bool:
@@ -131,7 +132,7 @@ def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Member
     if replication.advance(tx, volume):
         return True
     store, changed = tx.view.base, volume
-    if volume.operation is None:
+    if volume.operation is None and not managed.is_unplaced(store, volume):
         if node_id := location.find_successor(store, changed):
             changed = operations.switch_copy(store, changed, node_id, tx.now)
         changed = _add_displaced_copies(tx, _protect_used_copies(tx, changed))
@@ -232,7 +233,7 @@ def _gather_readers(tx: Transaction, volume: ManagedVolume) -> bool:
     view, owner = tx.view, tx.view.nodes.get(volume.owner)
     left_at = {copy.node_id: copy.at for copy in volume.copies if copy.name == volume.id}
     is_new = tx.now <= volume.created_at + MINUTE
-    if owner is None or not (is_new or left_at):
+    if owner is None or not (is_new or left_at) or managed.is_unplaced(view, volume):
         return False
     tasks = [
         task
@@ -337,4 +338,5 @@ def _is_obsolete(tx: Transaction, volume: ManagedVolume) -> bool:
     deleted = managed.is_ready(owner) and not has_copy(owner, volume.id)
     recoverable = volume.replicated or volume.copies or volume.last_backup
     failed_restore = not volume.epoch and "restore" in volume.results  # its error has to stay readable
+    deleted = deleted or managed.is_unplaced(tx.view, volume)
     return deleted and not (recoverable or failed_restore or managed.list_users(tx.view, volume.id))

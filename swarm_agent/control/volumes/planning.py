@@ -14,7 +14,7 @@ from swarm_agent.control.scheduler.feasibility import demand_of, options_of, pre
 from swarm_agent.control.scheduler.rejections import reasons, refusal_of
 from swarm_agent.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.control.volumes import arrival, backups, claims, managed, operations, state_backups
+from swarm_agent.control.volumes import arrival, backups, claims, lookups, managed, operations, state_backups
 from swarm_agent.objects import features
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
@@ -247,9 +247,11 @@ class VolumePlanner:
         if backup.consistency == "dump" and not any(t.ready for t in managed.list_tasks(self._view, volume)):
             raise FailedPrecondition(f"no task is running with volume {volume.id} to run the dump command")
         steps = operations.STEPS["backup"] if backup.consistency == "stop" else ("check", "backup", "forget")
-        fields: dict[str, object] = {"kind": "backup", "steps": steps, "backup": backup, "forced": force}
+        fields: dict[str, object] = {"kind": "backup", "backup": backup, "forced": force}
         if backup.consistency == "snapshot" and members[1:]:
-            fields |= {"steps": ("check", "snapshot", *steps[1:]), **operations.plan_set(members, self._now)}
+            steps = ("check", "snapshot", *steps[1:])
+            fields |= operations.plan_set(members, self._now)
+        fields["steps"] = (*lookups.list_first_steps(self._view, members), *steps)
         changed = []
         for member in members:
             self._check_source(member, "restic")
@@ -332,6 +334,9 @@ class VolumePlanner:
         except NotFound:
             target = target or self._choose_restore_target(name)
             volume = self.create(name, target.id, epoch=0)
+        if volume.lookup and not volume.epoch:  # its owner has only run the lookup
+            target = target or self._choose_restore_target(name)
+            volume = replace(volume, owner=target.id, hostname=managed.get_hostname(self._view, target.id))
         target = target or self._choose_restore_target(name, volume)
         self._check_target(volume, target, tool)
         self._check_plain(replace(volume, owner=target.id))
@@ -399,7 +404,7 @@ class VolumePlanner:
 
     def _begin(self, volume: ManagedVolume, **fields: object) -> ManagedVolume:
         self._check_idle(volume)
-        volume = replace(volume, operations=tuple(o for o in volume.operations if o.kind != "rekey"))
+        volume = replace(volume, operations=tuple(o for o in volume.operations if o.kind == "replicate"))
         operation = replace(self._blank, **fields)
         last = volume.results.get(operation.kind)
         if last and last.error and self._now < last.finished_at + FAILURE_MEMORY and self._has_level_6():
@@ -449,7 +454,7 @@ class VolumePlanner:
             for n in user.written
             if n != name and n not in ignored
         ):
-            if volume := view.volumes.get(other):
+            if (volume := view.volumes.get(other)) and not managed.is_unplaced(view, volume):
                 ids.append(volume.operation.target if volume.operation else volume.owner)
             else:
                 ids += [

@@ -6,9 +6,17 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from swarm_agent.control.tasks import MINUTE, at_work, lost_node
+from swarm_agent.control.tasks import MINUTE, lost_node
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
-from swarm_agent.control.volumes import backup_schedule, backups, first_backups, managed, operations
+from swarm_agent.control.volumes import (
+    backup_schedule,
+    backups,
+    first_backups,
+    lookups,
+    managed,
+    new_volumes,
+    operations,
+)
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.control.volumes.replication import ReplicationPass
 from swarm_agent.control.volumes.steps import MAX_DOUBLINGS, RETRY
@@ -44,13 +52,17 @@ class VolumePolicyPass:
         return volume
 
     def create(self) -> None:
-        """Store the first record. A new plain volume gets it once its task has created the volume."""
+        """Store the first record. Without a lookup, a plain volume gets it once its task has created it."""
         tx, name = self._tx, self._name
         claimed = any(tx.view.volume_claims.by("volume", name))
-        writers = managed.list_slot_tasks(tx.view, managed.list_writers(tx.view, name))
-        if not claimed and any(task.node_id and at_work(task) for task in writers):
+        if not claimed and lookups.has_placed_writer(tx.view, name):
             return  # its claim decides, because a copy elsewhere may be a reader's empty one
-        if claimed or name in tx.usage.volumes:
+        if lookups.is_needed(tx.view, tx.usage, name):
+            if not self._policy.standbys or name in tx.usage.volumes:
+                new_volumes.create(tx, self._planner, name)
+            elif node_id := self._choose_first_owner():
+                new_volumes.create(tx, self._planner, name, node_id)
+        elif claimed or name in tx.usage.volumes:
             try:
                 volume = self._planner.load(name)
             except UserError:
@@ -82,6 +94,8 @@ class VolumePolicyPass:
 
     def run(self) -> None:
         view = self._tx.view
+        if new_volumes.reconcile(self._tx, self._planner, self._volume):
+            return
         owner = view.nodes.get(self._volume.owner)
         if not managed.is_ready(owner) and not lost_node(owner):
             return  # it is reconnecting

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from swarm_agent.control.scheduler.rejections import explain
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import at_work
-from swarm_agent.control.volumes import claims, location, managed, operations
+from swarm_agent.control.volumes import claims, location, lookups, managed, operations
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
 from swarm_agent.objects.stored.records import Node, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
@@ -39,14 +39,18 @@ def _list_claims(store: Store, name: str) -> list[VolumeClaim]:
     return found
 
 
-def accept_copies(store: Store, selected: list[VolumeClaim]) -> list[VolumeClaim]:
-    """The changed claims after their current copies are accepted."""
-    changed = []
+def accept_copies(store: Store, selected: list[VolumeClaim]) -> list[ManagedVolume | VolumeClaim]:
+    """The changed records after the claims' current copies are accepted."""
+    volume = store.volumes.get(selected[0].volume)
+    displaces = volume is not None and lookups.get_state(volume) == "late"
+    changed: list[ManagedVolume | VolumeClaim] = []
+    if volume is not None and displaces:
+        changed.append(lookups.accept(volume))
     for claim in selected:
         accepted = replace(claim, previous=(), restored=False)
         if claims.find_service(store, claim) is None and store.nodes.get(claim.current.node_id) is None:
             changed.append(replace(accepted, current=replace(claim.current, deleted=True)))  # accept the loss
-        elif claim.previous:
+        elif claim.previous or displaces:
             changed.append(accepted)
     return changed
 
@@ -100,9 +104,14 @@ def _switch(
     replaced = volume is not None and (volume.owner != node.id or managed.is_missing(store, volume))
     rows: list[ManagedVolume | VolumeClaim] = []
     chosen = [replace(claim, previous=(), restored=False) for claim in chosen]
-    if volume and replaced:
+    if volume and volume.lookup and not volume.epoch:  # no data is replaced
+        rows.append(lookups.accept(replace(volume, owner=node.id, hostname=target.hostname)))
+    elif volume and lookups.is_waiting(volume) and not replaced:
+        rows.append(lookups.accept(volume))
+    elif volume and replaced:
         if warning := managed.find_last_standbys(store, volume):
             raise FailedPrecondition(f"{warning} first")
+        volume = lookups.accept(volume) if lookups.is_waiting(volume) else volume
         rows.append(operations.switch_copy(store, volume, node.id, store.now))
         chosen += [c for c in others if c.current.node_id == volume.owner and not c.retired]
     for claim in chosen:

@@ -39,6 +39,7 @@ RULES = {
     "return": StepRule("leader", "unchanged", 3 * MINUTE),
     "backup": StepRule("target", "unchanged", 3 * MINUTE),
     "forget": StepRule("target", "ends", 3 * MINUTE),
+    "lookup": StepRule("owner", "unchanged", 30 * SECOND),
     "rekey": StepRule("owner", "unchanged", 3 * MINUTE),
     "prune": StepRule("target", "unchanged", HOUR),
 }
@@ -58,4 +59,6 @@ def compute_deadline(operation: VolumeOperation, now: int) -> int:
         timeout += 3 * (now - operation.started_at) + operation.size * SECOND // SLOWEST_RATE
     elif step in ("check", "backup", "forget", "rekey") and operation.backup is not None:
         timeout += operation.backup.timeout
+    elif step == "lookup" and operation.kind == "backup":  # no task waits for it
+        timeout += 3 * MINUTE
     return min(now + timeout, (1 << 63) - 1)

@@ -36,12 +36,15 @@ class VolumeClient:
         if module.params["name"] and self.level < LEVEL:
             raise ApiError(f"the swarm is at feature level {self.level}, not {LEVEL}: run upgrade.yml")
 
-    def apply(self, label: str, action: Callable[[str], object]) -> Json:
-        """Act on the named volume, or on all that have backup labels. One failure does not stop the rest."""
+    def apply(
+        self, label: str, action: Callable[[str], object], wanted: Callable[[Json], bool] = bool
+    ) -> Json:
+        """Act on the named volume, or on all ``wanted`` ones with backup labels, even if some fail."""
         names = [self.module.params["name"]]
         if names == [None]:
             volumes = self.client.get(PATH) if self.level >= LEVEL else ()
-            names = [volume["Name"] for volume in volumes if volume["Backup"]]
+            volumes = [self._wait_for_lookup(volume) for volume in volumes if volume["Backup"]]
+            names = [volume["Name"] for volume in volumes if volume and wanted(volume)]
         errors = []
         for name in names:
             try:
@@ -66,6 +69,11 @@ class VolumeClient:
     def wait_until_idle(self, name: str) -> Json:
         """A scheduled backup, or the operation of an interrupted play, may be running."""
         return self._wait(name, lambda volume: not volume.get("Operation"))
+
+    def _wait_for_lookup(self, volume: Json) -> Json:
+        if volume.get("Lookup") != "due":
+            return volume
+        return self._wait(volume["Name"], lambda now: now.get("Lookup") != "due" or not now["Operation"])
 
     def operate(self, name: str, verb: str, body: Json) -> Json:
         body = {key: value for key, value in body.items() if value is not None}

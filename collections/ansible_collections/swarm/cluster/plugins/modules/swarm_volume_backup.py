@@ -56,6 +56,12 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _outcome, _volumes
 
 
+def has_data(volume: _volumes.Json) -> bool:
+    """A new volume is listed before its first task has created it."""
+    lookup = volume.get("Lookup")
+    return not lookup or (bool(volume["Epoch"]) and lookup not in ("due", "found"))
+
+
 def back_up(volumes: _volumes.VolumeClient, name: str) -> None:
     volumes.wait_until_idle(name)
     volumes.operate(name, "backup", {})
@@ -67,7 +73,7 @@ def main() -> None:
 
     def run() -> _volumes.Json:
         volumes = _volumes.VolumeClient(module)
-        return volumes.apply("swarm_volume_backup", lambda name: back_up(volumes, name))
+        return volumes.apply("swarm_volume_backup", lambda name: back_up(volumes, name), has_data)
 
     _outcome.finish(module, "swarm_volume_backup", run)
 

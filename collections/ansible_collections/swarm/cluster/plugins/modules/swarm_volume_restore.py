@@ -11,6 +11,7 @@ short_description: Restore volumes from restic backups
 version_added: 0.3.0
 description:
   - Restores a volume whose data is missing or on a lost node, and schedules its task on the restored copy.
+  - That includes a new volume whose task waits because its repository has backups.
   - Volumes that are backed up together are restored together.
     If one of them is available, set O(replace) or O(alone).
   - Existing data is never overwritten. It stays until C(swarmctl volume prune).
@@ -106,7 +107,14 @@ FIELDS = {
 }
 
 
+def may_have_backups(volume: _volumes.Json) -> bool:
+    """The swarm's record of the last backup is no evidence, because it may be older than the repository."""
+    return volume.get("Lookup") != "none"
+
+
 def needs_restore(volumes: _volumes.VolumeClient, volume: _volumes.Json) -> bool:
+    if volume.get("Lookup") == "found":
+        return True
     if volume["Epoch"] and volume["OwnerAvailable"]:
         return False
     up = {node["ID"] for node in volumes.client.get("/nodes") if node["Status"]["State"] != "down"}
@@ -189,7 +197,7 @@ def main() -> None:
 
     def run() -> _volumes.Json:
         volumes = _volumes.VolumeClient(module)
-        return volumes.apply("swarm_volume_restore", lambda name: restore(volumes, name))
+        return volumes.apply("swarm_volume_restore", lambda name: restore(volumes, name), may_have_backups)
 
     _outcome.finish(module, "swarm_volume_restore", run)
 

@@ -1,0 +1,166 @@
+"""Keeps a task from starting on a new, empty volume whose repository has backups (feature level 10). Pure.
+
+A new volume with backup labels gets its record before its first task. Its ``lookup`` has these states:
+
+``due``
+    The repository has not been read yet. The task waits.
+``found``
+    It has backups, or rejects the password. The task waits for a restore or for ``swarmctl volume use``.
+``none``
+    It has none, or an operator chose to start empty.
+``failed``
+    It could not be read. The task starts, and the first backup repeats the lookup.
+``late``
+    That lookup found backups. Backups fail until a restore or ``swarmctl volume accept``.
+
+Until a plain volume exists, its record's owner only runs the lookup, and the task is scheduled as usual.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from swarm_agent.control.scheduler.usage import ClusterUsage
+from swarm_agent.control.tasks import at_work, lost_node
+from swarm_agent.control.volumes import claims, managed
+from swarm_agent.objects import features
+from swarm_agent.objects.backup_credentials import locate_repository
+from swarm_agent.objects.labels.volume_options import PREFIX
+from swarm_agent.objects.stored.records import Node, Service, Task
+from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation
+from swarm_agent.objects.volume_steps import VolumeReport
+from swarm_agent.objects.volumes import is_shared
+from swarm_agent.store import View
+
+
+def is_supported(node: Node | None) -> bool:
+    return (
+        node is not None
+        and node.feature_level >= features.LEVEL_10
+        and "restic" in node.description.volume_tools
+    )
+
+
+def get_state(volume: ManagedVolume) -> str:
+    return volume.lookup.state if volume.lookup else ""
+
+
+def set_state(volume: ManagedVolume, state: str, error: str = "") -> ManagedVolume:
+    """A volume that exists and displaces no backups needs no ``lookup`` any more."""
+    if volume.lookup is None or (state == "none" and volume.epoch):
+        return replace(volume, lookup=None)
+    return replace(volume, lookup=replace(volume.lookup, state=state, error=error))
+
+
+def accept(volume: ManagedVolume) -> ManagedVolume:
+    """The record once an operator has decided against the backups, even after a restore has failed."""
+    results = {kind: result for kind, result in volume.results.items() if kind not in ("restore", "backup")}
+    running = tuple(operation for operation in volume.operations if operation.kind != "lookup")
+    return replace(set_state(volume, "none"), results=results, operations=running)
+
+
+def is_waiting(volume: ManagedVolume) -> bool:
+    return get_state(volume) in ("due", "found")
+
+
+def has_placed_writer(view: View, name: str) -> bool:
+    tasks = managed.list_slot_tasks(view, managed.list_writers(view, name))
+    return any(task.node_id and at_work(task) and name in claims.get_mounts(view, task) for task in tasks)
+
+
+def is_needed(view: View, usage: ClusterUsage, name: str) -> bool:
+    """Whether a volume without a record has backup labels, and may be empty because no task has used it."""
+    if view.cluster is None or view.cluster.feature_level < features.LEVEL_10:
+        return False
+    writers = managed.list_writers(view, name)
+    if len(writers) != 1 or not claims.is_tracked(writers[0].service) or not managed.find_backup(view, name):
+        return False
+    if any(is_shared(node, name) for node in usage.rows.values()) or has_placed_writer(view, name):
+        return False
+    holders = [view.nodes.get(node_id) for node_id in usage.volumes.get(name, ())]
+    claimed = any(view.volume_claims.by("volume", name))
+    if not holders:  # an empty subvolume would overrule the claim
+        return not (claimed and managed.wants_standbys(view, name))
+    return not claimed and len(holders) == 1 and is_supported(holders[0]) and not lost_node(holders[0])
+
+
+def find_obstacle(view: View, committed: View, usage: ClusterUsage, service: Service, task: Task) -> str:
+    """Why a task has to wait for a lookup or a decision; "" if it need not."""
+    for name in claims.get_mounts(view, task):
+        volume = committed.volumes.get(name)
+        if volume is None:
+            users = (service, *view.services.by("volume", name))
+            labelled = any(label.startswith(PREFIX) for user in users for label in user.spec.labels)
+            if labelled and is_needed(committed, usage, name):
+                return _describe_due(name)
+        elif is_waiting(volume):
+            if volume.operation is not None and managed.is_busy(volume):
+                return f'volume "{name}" is held for an operation ({volume.operation.kind})'
+            return describe(volume) or _describe_due(name)
+    return ""
+
+
+def _describe_due(name: str) -> str:
+    return f'volume "{name}" is new, so its repository is being checked for backups'
+
+
+def describe(volume: ManagedVolume) -> str:
+    """The problem that the lookup has met, with the commands that resolve it; "" if there is none."""
+    lookup, name = volume.lookup, volume.id
+    if lookup is None or lookup.state in ("due", "none"):
+        return ""
+    if lookup.state == "failed":
+        return (
+            f'volume "{name}" starts empty, although its repository could not be checked for earlier backups '
+            f"({lookup.error}): its first backup checks again, as does swarmctl volume backup {name}"
+        )
+    repository = f"its repository {locate_repository(lookup.location, name)}"
+    found = f"{repository} exists ({lookup.error})" if lookup.error else f"{repository} has backups"
+    restore = f"to continue from the last backup, run swarmctl volume restore {name}"
+    if lookup.state == "late":
+        return (
+            f'volume "{name}" started empty and is not backed up, because {found}: {restore}; '
+            f"to keep the present data, run swarmctl volume accept {name}"
+        )
+    return (
+        f'volume "{name}" is new and empty, but {found}: {restore}; '
+        f"to start empty, run swarmctl volume use {name} {volume.hostname} --allow-empty"
+    )
+
+
+def list_problems(volume: ManagedVolume) -> Iterator[tuple[str, str]]:
+    """Finding codes and texts."""
+    if text := describe(volume):
+        yield "VOLUME_BACKUPS_UNKNOWN" if get_state(volume) == "failed" else "VOLUME_HAS_BACKUPS", text
+
+
+def list_first_steps(view: View, members: list[ManagedVolume]) -> tuple[str, ...]:
+    """What a backup of these volumes has to begin with."""
+    unsure = any(member.lookup for member in members)
+    return ("lookup",) if unsure and all(is_supported(view.nodes.get(m.owner)) for m in members) else ()
+
+
+def apply_report(
+    volume: ManagedVolume, operation: VolumeOperation, report: VolumeReport
+) -> tuple[ManagedVolume, str]:
+    """The record after a successful step, and the error that ends a backup."""
+    step, backup = operation.steps[0], operation.backup
+    if volume.lookup is None or backup is None or step not in ("lookup", "backup"):
+        return volume, ""
+    if step == "backup":  # on a node of an earlier release
+        return replace(volume, lookup=None), ""
+    if not report.backups and not report.inaccessible:
+        return set_state(volume, "none"), ""
+    error = f"it rejects the password in secret {backup.secret}" if report.inaccessible else ""
+    volume = replace(volume, lookup=replace(volume.lookup, location=backup.repository))
+    volume = set_state(volume, "found" if is_waiting(volume) else "late", error)
+    return volume, describe(volume) if operation.kind == "backup" else ""
+
+
+def note_failure(view: View, volume: ManagedVolume, error: str) -> ManagedVolume:
+    """The record after the operation ``lookup`` has failed. One whose node was lost is repeated."""
+    if get_state(volume) != "due" or lost_node(view.nodes.get(volume.owner)):
+        return volume
+    return set_state(volume, "failed", error)

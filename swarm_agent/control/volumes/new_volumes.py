@@ -1,0 +1,93 @@
+"""Creates the record of a new volume with backup labels, and leads it through ``lookups``' states. Pure."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from swarm_agent.control.tasks import lost_node
+from swarm_agent.control.transaction import Transaction
+from swarm_agent.control.volumes import claims, lookups, managed, operations
+from swarm_agent.control.volumes.planning import ENABLE, VolumePlanner, check_secrets
+from swarm_agent.objects.errors import UserError
+from swarm_agent.objects.labels.volume_options import BackupPolicy
+from swarm_agent.objects.stored.volume_records import BackupLookup, ManagedVolume, VolumeOperation
+from swarm_agent.objects.volumes import has_copy, is_shared
+
+
+def create(tx: Transaction, planner: VolumePlanner, name: str, owner: str = "") -> None:
+    """Store the record of a volume for which ``lookups.is_needed``. ``owner``: of a replicated one."""
+    backup = managed.find_backup(tx.view, name)
+    assert backup is not None
+    holder = next(iter(tx.usage.volumes.get(name, ())), "")
+    if owner := holder or owner or _choose_node(tx, planner, name):
+        volume = planner.create(name, owner, epoch=1 if holder else 0)
+        tx.put(replace(volume, lookup=BackupLookup(location=backup.repository)))
+
+
+def _choose_node(tx: Transaction, planner: VolumePlanner, name: str) -> str:
+    """The node for the lookup: preferably that of the task's other volumes, or one that can run the task."""
+    view = tx.view
+    siblings = filter(None, map(view.volumes.get, managed.list_siblings(view, name)))
+    ids = [other.owner for other in sorted(siblings, key=lambda other: not other.epoch)]
+    ids += [node.id for node in planner.list_candidates(name, "restic")]
+    ids += sorted(tx.usage.rows, key=lambda id_: (tx.usage.rows[id_].role != "manager", id_))
+    nodes = [node for node in map(view.nodes.get, ids) if node and not lost_node(node)]
+    return min(nodes, key=lambda node: not lookups.is_supported(node)).id if nodes else ""
+
+
+def reconcile(tx: Transaction, planner: VolumePlanner, volume: ManagedVolume) -> bool:
+    """Make at most one change to a record. Returns whether its policies have to wait."""
+    lookup, state = volume.lookup, lookups.get_state(volume)
+    if lookup is None:
+        return False
+    if volume.operation is not None:
+        return lookups.is_waiting(volume) or not volume.epoch
+    backup = managed.find_backup(tx.view, volume.id)
+    unplaced = managed.is_unplaced(tx.view, volume)
+    unused = not volume.epoch or lookups.is_waiting(volume)
+    if backup is None and unplaced:
+        tx.delete(volume)
+    elif backup is None or (volume.epoch and state == "none"):
+        tx.put(replace(volume, lookup=None))
+    elif unplaced and not lookups.is_waiting(volume) and _place(tx, volume):
+        pass
+    elif (
+        unused and lookup.location != backup.repository and not lookups.has_placed_writer(tx.view, volume.id)
+    ):
+        tx.put(replace(volume, lookup=BackupLookup(location=backup.repository)))
+    elif not lookups.is_waiting(volume):
+        return unplaced
+    elif lost_node(tx.view.nodes.get(volume.owner)):
+        if not volume.epoch and (owner := _choose_node(tx, planner, volume.id)):
+            tx.put(replace(volume, owner=owner, hostname=managed.get_hostname(tx.view, owner)))
+    elif state == "due":
+        tx.put(_begin(tx, volume, backup))
+    return True
+
+
+def _begin(tx: Transaction, volume: ManagedVolume, backup: BackupPolicy) -> ManagedVolume:
+    if not lookups.is_supported(tx.view.nodes.get(volume.owner)):
+        return lookups.set_state(volume, "failed", f"no node of this release has restic: {ENABLE}")
+    try:
+        check_secrets(tx.view, backup)
+    except UserError as error:
+        return lookups.set_state(volume, "failed", str(error))
+    operation = VolumeOperation(
+        id=tx.new_id(), kind="lookup", target=volume.owner, backup=backup, automatic=True
+    )
+    return operations.begin(volume, operation, tx.now)
+
+
+def _place(tx: Transaction, volume: ManagedVolume) -> bool:
+    """Follow the task that has created the volume. Returns whether there is one."""
+    view, name = tx.view, volume.id
+    used = (c.current for c in view.volume_claims.by("volume", name) if claims.is_active(view, c))
+    copy = next((c for c in used if not c.deleted and has_copy(view.nodes.get(c.node_id), name)), None)
+    shared = any(is_shared(node, name) for node in tx.usage.rows.values())
+    if copy is None and not shared:
+        return False
+    if copy is None or lookups.get_state(volume) == "none":
+        tx.delete(volume)  # it gets the record of any volume in use, whose age decides whether readers follow
+    else:
+        tx.put(replace(volume, owner=copy.node_id, hostname=copy.hostname, epoch=1))
+    return True

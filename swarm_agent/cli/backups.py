@@ -16,6 +16,7 @@ from typing import Any, Final
 from urllib.parse import urlencode
 
 from swarm_agent.cli.client import EXIT_FAILED, ApiConnection, Failed, add_command, call
+from swarm_agent.cli.images.restore import add_target_options, open_repository
 from swarm_agent.cli.terminal import ProgressRow
 from swarm_agent.cli.watching import EXIT_INTERRUPTED, EXIT_TIMED_OUT, ProgressDisplay, Sight, watch
 from swarm_agent.objects.backup_key import new_backup_key, shown
@@ -110,30 +111,16 @@ def _write_file(path: str, arguments: argparse.Namespace) -> None:
 def fetch(_path: str, arguments: argparse.Namespace) -> None:
     """Download a backup of the swarm's state from a backup target. Needs restic, but no swarm."""
     import asyncio  # noqa: PLC0415 - like the others, it would slow down every command
-    import tempfile  # noqa: PLC0415
 
-    from swarm_agent.objects import backup_credentials  # noqa: PLC0415
-    from swarm_agent.objects.labels import volume_options  # noqa: PLC0415
-    from swarm_agent.volumes import processes, restic, state_archive  # noqa: PLC0415
+    from swarm_agent.volumes import processes, state_archive  # noqa: PLC0415
 
-    subject = "--repository"
-    try:
-        base = volume_options.parse_repository(arguments.repository)
-        subject = arguments.password_file
-        password = backup_credentials.parse_password(Path(subject).read_bytes())
-        subject = arguments.env_file
-        variables = backup_credentials.parse_variables(Path(subject).read_bytes()) if subject else {}
-    except (OSError, ValueError) as err:
-        raise Failed(f"{subject}: {err}") from err
     directory = Path(arguments.directory)
     try:
-        with tempfile.TemporaryDirectory(dir=directory) as cache:
-            name = volume_options.STATE_REPOSITORY
-            repository = restic.ResticRepository(base, name, password, variables, Path(cache))
+        with open_repository(arguments, directory) as repository:
             snapshot = asyncio.run(state_archive.fetch(repository, arguments.backup, directory))
     except (OSError, processes.VolumeError) as err:
         raise Failed(f"no backup was fetched: {err}") from err
-    created = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(snapshot.at // 10**9))
+    created = state_archive.format_time(snapshot)
     print(
         f"fetched backup {snapshot.id[:8]} of {created} as {' and '.join(state_archive.FILES)} in {directory}"
     )
@@ -247,11 +234,7 @@ def register(commands: Any) -> None:
     )
     command = add_command(commands, "fetch-backup", "download the swarm's state from a backup target", fetch)
     command.add_argument("directory", metavar="DIRECTORY", help="where to write swarm.backup and swarm.key")
-    command.add_argument("--repository", required=True, metavar="LOCATION", help="the target's repository")
-    command.add_argument(
-        "--password-file", required=True, metavar="FILE", help="the content of its state_secret"
-    )
-    command.add_argument("--env-file", metavar="FILE", help="the content of its env_secret")
+    add_target_options(command)
     command.add_argument(
         "--backup", default="latest", metavar="ID", help="a restic snapshot; by default the latest"
     )

@@ -17,6 +17,7 @@ from swarm_agent.process.threads import TolerantThreadPool
 P = ParamSpec("P")
 T = TypeVar("T")
 
+STAGING = "backup"  # a folder with hard links to the blobs that a running backup reads
 THREADS = 4
 TIMEOUT_S = 60.0
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import shutil
 from collections.abc import AsyncIterator, Callable, Mapping
 from typing import NamedTuple
 
@@ -15,7 +16,7 @@ from swarm_agent.http.server import HttpError
 from swarm_agent.images import catalog, manifests
 from swarm_agent.images.blobs import PIECE, BlobInventory, BlobStore
 from swarm_agent.images.copies import TRUST_S, BlobCopies, ImageContext, request_copy
-from swarm_agent.images.disk import BlobDisk
+from swarm_agent.images.disk import STAGING, BlobDisk
 from swarm_agent.images.keeper import ImageKeeper
 from swarm_agent.images.manifests import OciDescriptor, OciManifest
 from swarm_agent.images.sources import ImageSources, RemoteSource
@@ -63,6 +64,7 @@ class ImageService:
 
     def start(self, supervisor: Supervisor) -> None:
         if self.disk.folder.exists():
+            shutil.rmtree(self.disk.folder / STAGING, ignore_errors=True)  # left by a killed agent
             self._activate()
         keeping = supervisor.run("stored images", self._keeper.run)
         self._tasks["keeper"] = asyncio.create_task(keeping, name="image keeper")

@@ -16,6 +16,7 @@ from typing import IO
 from msgspec.structs import replace
 
 from swarm_agent.agent.engine.engine_client import EngineClient, EngineError
+from swarm_agent.config import IMAGE_FOLDER
 from swarm_agent.files.state_writer import defer_cancellation
 from swarm_agent.objects.backup_credentials import parse_password, parse_variables
 from swarm_agent.objects.durations import duration_text
@@ -67,7 +68,9 @@ async def _run_action(
         "list-backups": runner.list_backups,
         "lookup": runner.look_up,
         "rekey": runner.rekey,
-        "back-up-state": lambda: state_steps.back_up(step, runner.repository, runner.forget, socket_path),
+        "back-up-state": lambda: state_steps.back_up(
+            step, runner.repository, runner.forget, socket_path, runner.image_store
+        ),
     }
     try:
         async with asyncio.timeout(policy.timeout / SECOND):
@@ -92,6 +95,7 @@ class _Runner:
             variables = parse_variables(step.environment)
         except ValueError as error:
             raise VolumeError(f"secret {policy.env_secret}: {error}") from None
+        self.image_store = storage.folder.parent / IMAGE_FOLDER
         former = []
         for data in step.former_passwords:
             with contextlib.suppress(ValueError):  # it cannot have opened a repository

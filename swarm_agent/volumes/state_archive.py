@@ -10,6 +10,7 @@ import asyncio
 import io
 import os
 import tarfile
+import time
 from pathlib import Path
 from typing import IO
 
@@ -20,22 +21,20 @@ from swarm_agent.files.state_writer import defer_cancellation
 from swarm_agent.objects.backup_key import new_backup_key, shown
 from swarm_agent.process import syscalls
 from swarm_agent.volumes.processes import VolumeError
-from swarm_agent.volumes.restic import ResticRepository, ResticSnapshot
+from swarm_agent.volumes.restic import RepositoryDamaged, ResticRepository, ResticSnapshot
 
 FILES = ("swarm.backup", "swarm.key")
+MAX_SUGGESTED = 5
 
 
 def open_buffer() -> IO[bytes]:
     return open(syscalls.memfd_create("swarm-state"), "w+b")
 
 
-async def write(socket_path: str, output: IO[bytes]) -> None:
+async def write(api: EngineClient, output: IO[bytes]) -> None:
     """Request a backup from this node's API, and write it with a new key."""
-    key, client = shown(new_backup_key(os.urandom)), EngineClient(socket_path)
-    try:
-        response = await client.forward("POST", "/swarm-agent/backup", msgspec.json.encode({"Key": key}))
-    finally:
-        await client.close()
+    key = shown(new_backup_key(os.urandom))
+    response = await api.forward("POST", "/swarm-agent/backup", msgspec.json.encode({"Key": key}))
     if response.status != 200:
         raise VolumeError(response.json()["message"])
     await defer_cancellation(asyncio.to_thread(_pack, output, response.body, f"{key}\n".encode()))
@@ -53,15 +52,36 @@ def _pack(output: IO[bytes], *contents: bytes) -> None:
 
 async def fetch(repository: ResticRepository, wanted: str, directory: Path) -> ResticSnapshot:
     """Write the two files of a backup into a directory. ``wanted``: the beginning of an id, or "latest"."""
-    latest = {snapshot.tags.get("swarm"): snapshot for snapshot in await repository.list_snapshots()}
+    snapshots = await repository.list_snapshots()
+    latest = {snapshot.tags.get("swarm"): snapshot for snapshot in snapshots}
     if wanted == "latest" and len(latest) > 1:
         choices = ", ".join(f"{snapshot.id[:8]} of swarm {swarm}" for swarm, snapshot in latest.items())
         raise VolumeError(f"repository {repository.location} has backups of several swarms: choose {choices}")
     snapshot = await repository.find_snapshot(wanted)
     with open_buffer() as buffer:
-        await repository.read_dump(snapshot.id, buffer.fileno())
+        try:
+            await repository.read_dump(snapshot.id, buffer.fileno())
+        except RepositoryDamaged as error:
+            raise RepositoryDamaged(f"{error}. {_suggest_earlier(snapshots, snapshot)}") from None
         await asyncio.to_thread(_unpack, buffer, directory)
     return snapshot
+
+
+def format_time(snapshot: ResticSnapshot) -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(snapshot.at // 10**9))
+
+
+def _suggest_earlier(snapshots: list[ResticSnapshot], damaged: ResticSnapshot) -> str:
+    own = [one for one in snapshots if one.tags.get("swarm") == damaged.tags.get("swarm")]
+    earlier = [one for one in reversed(own) if one.order < damaged.order]
+    if not earlier:
+        return f"Backup {damaged.id[:8]} cannot be read, and this swarm has no earlier one"
+    names = ", ".join(f"{one.id[:8]} of {format_time(one)}" for one in earlier[:MAX_SUGGESTED])
+    more = f" and {len(earlier) - MAX_SUGGESTED} more" if len(earlier) > MAX_SUGGESTED else ""
+    return (
+        f"Backup {damaged.id[:8]} cannot be read. Choose an earlier one with --backup ID, or with "
+        f"-e cluster_backup_id=ID for restore.yml: {names}{more}"
+    )
 
 
 def _unpack(source: IO[bytes], directory: Path) -> None:

@@ -1,17 +1,30 @@
-"""A manager's part in backing up the swarm's state: the step ``back-up-state``."""
+"""A manager's part in backing up the swarm's state: the step ``back-up-state``.
+
+The images are stored first, so that an interrupted backup does not become the latest. If they fail, the state
+is stored nevertheless. Nothing is deleted then, because only an earlier backup may have them.
+"""
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import os
 from collections.abc import Awaitable, Callable
+from pathlib import Path
 
 from msgspec.structs import replace
 
+from swarm_agent.agent.engine.engine_client import EngineClient
+from swarm_agent.objects.durations import duration_text
+from swarm_agent.objects.labels.volume_options import SECOND
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
-from swarm_agent.volumes import retention, state_archive
+from swarm_agent.volumes import image_backup, image_snapshots, retention, state_archive
+from swarm_agent.volumes.image_backup import ImageStaging
 from swarm_agent.volumes.processes import VolumeError
-from swarm_agent.volumes.restic import RepositoryMissing, ResticRepository
+from swarm_agent.volumes.restic import RepositoryDamaged, RepositoryMissing, ResticRepository
+
+MAX_NAMED = 3
 
 
 async def back_up(
@@ -19,6 +32,7 @@ async def back_up(
     repository: ResticRepository,
     forget: Callable[[], Awaitable[VolumeReport]],
     socket_path: str,
+    image_store: Path,
 ) -> VolumeReport:
     """``forget`` checks the repository and applies retention. ``socket_path``: of this node's API."""
     try:
@@ -28,14 +42,68 @@ async def back_up(
             f"{error}, but has stored a backup before: check that the storage is mounted on every "
             "manager, or create a new repository with restic init"
         ) from None
-    with state_archive.open_buffer() as buffer:
-        await state_archive.write(socket_path, buffer)
-        size = os.fstat(buffer.fileno()).st_size
-        tags = retention.build_tags(step) | {"size": str(size)}
-        saved = await repository.back_up(buffer.fileno(), tags, lambda _done, _total: None)
-    stored = (VolumeBackup(id=saved[:8], at=step.started_at, size=size),)
+    report = await _store(step, repository, socket_path, image_store)
     try:
         await repository.add_key()
-        return replace(await forget(), backups=stored)
     except VolumeError as error:
-        return VolumeReport(id=step.id, error=str(error), backups=stored)
+        return replace(report, error="; ".join(filter(None, (report.error, str(error)))), lacks_key=True)
+    if report.error:
+        return report
+    try:
+        report = replace(await forget(), backups=report.backups)
+        if step.with_images and step.backup and step.backup.keep:
+            await image_snapshots.delete_unused(repository, step.cluster_id)
+    except VolumeError as error:
+        return replace(report, error=str(error))
+    return report
+
+
+async def _store(
+    step: VolumeStep, repository: ResticRepository, socket_path: str, image_store: Path
+) -> VolumeReport:
+    async with contextlib.AsyncExitStack() as stack:
+        api = EngineClient(socket_path)
+        stack.push_async_callback(api.close)
+        buffer = stack.enter_context(state_archive.open_buffer())
+        report, tags = VolumeReport(id=step.id), retention.build_tags(step)
+        if step.with_images:
+            staging = await stack.enter_async_context(image_backup.open_staging(image_store, api))
+            # Before and after, so that neither a removal nor an upload in between is missed.
+            await staging.add_current()
+            await state_archive.write(api, buffer)
+            await staging.add_current()
+            content, report = await _store_images(step, repository, staging)
+            tags |= {image_snapshots.CONTENT: content} if content else {}
+        else:
+            await state_archive.write(api, buffer)
+        size = os.fstat(buffer.fileno()).st_size
+        saved = await repository.back_up(buffer.fileno(), tags | {"size": str(size)}, lambda *_: None)
+    return replace(report, backups=(VolumeBackup(id=saved[:8], at=step.started_at, size=size),))
+
+
+async def _store_images(
+    step: VolumeStep, repository: ResticRepository, staging: ImageStaging
+) -> tuple[str, VolumeReport]:
+    """Return the tag of the images' snapshot, and what is wrong. The state keeps half of the timeout."""
+    assert step.backup is not None
+    report, limit = VolumeReport(id=step.id), step.backup.timeout // 2
+    try:
+        async with asyncio.timeout(limit / SECOND):
+            content, errors = await staging.save(repository, step.cluster_id, again=step.after_damage)
+    except TimeoutError:
+        cause = f"they take more than {duration_text(limit)}, half of the target's timeout"
+        cause += repository.format_last_errors()
+    except VolumeError as error:
+        cause = str(error)
+        report = replace(report, damage=cause if isinstance(error, RepositoryDamaged) else "")
+    else:
+        lacking = [one for one in staging.images if one.current and errors.keys() & one.blobs]
+        if not lacking:
+            return content, report
+        cause = next(errors[digest] for digest in lacking[0].blobs if digest in errors)
+        names = ", ".join(map(str, lacking[:MAX_NAMED]))
+        names += f" and {len(lacking) - MAX_NAMED} more images" if len(lacking) > MAX_NAMED else ""
+        problem = f"the state was stored without {names}. Push or deploy it again: {cause}"
+        return content, replace(report, error=problem, lacks_images=True)
+    problem = f"the state was stored without the uploaded images: {cause}"
+    return "", replace(report, error=problem, lacks_images=True)

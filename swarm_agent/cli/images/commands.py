@@ -18,6 +18,7 @@ from swarm_agent.builds.names import choose_name, format_platform
 from swarm_agent.builds.store_client import IMAGES
 from swarm_agent.builds.upload import Uploader, format_size, select_platforms
 from swarm_agent.cli.client import Failed, add_command, call
+from swarm_agent.cli.images import restore
 from swarm_agent.cli.images.stack_builds import add_engine_option
 from swarm_agent.cli.images.transport import find_engine, open_store
 from swarm_agent.cli.terminal import print_table
@@ -156,3 +157,4 @@ def register(commands: Any) -> None:
     command.add_argument("--json", action="store_true", help="print JSON")
     command = add_command(verbs, "rm", "remove images; those of kept revisions only lose their names", remove)
     command.add_argument("images", metavar="IMAGE", nargs="+", help="NAME[:TAG] or NAME@DIGEST")
+    restore.register(verbs)

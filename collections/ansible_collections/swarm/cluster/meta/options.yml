@@ -104,7 +104,7 @@ restore:
     type: bool
     default: false
   cluster_timeout:
-    description: Timeout for each volume, in seconds.
+    description: Timeout for each volume, in seconds. If set, also for the services to start, instead of 300.
     type: int
     default: 3600
 readdress: {}

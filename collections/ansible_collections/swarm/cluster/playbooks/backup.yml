@@ -35,7 +35,7 @@
     - name: Fail if the backup lacks an image
       ansible.builtin.fail:
         msg: >-
-          The backup is complete except for {{ cluster_images_saved.incomplete | join(', ') }}. Push these
-          images again, or remove them with swarmctl image rm
+          The backup is complete except for {{ cluster_images_saved.missing | join(', ') }}, which services use.
+          Push or deploy these images again
       run_once: true
-      when: cluster_images_saved.incomplete | default([]) | length > 0
+      when: cluster_images_saved.missing | default([]) | length > 0

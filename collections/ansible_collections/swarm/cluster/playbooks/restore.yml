@@ -1,7 +1,7 @@
 ---
 # Restores a swarm from cluster_backup and cluster_backup_key, two files on the controller, on the hosts of the inventory, whatever their
 # addresses. None of them may be in a swarm, and no manager of the former swarm may still run, because the swarm would exist twice.
-# With cluster_backup_target, the two files come from that backup target instead.
+# With cluster_backup_target, the two files and the uploaded images come from that backup target instead.
 - name: Check the inventory
   hosts: managers:workers
   gather_facts: false
@@ -85,6 +85,10 @@
   gather_facts: false
   vars:
     cluster_scratch: /var/lib/swarm-agent/backup
+    cluster_target_options:
+      - --repository={{ swarm_backup_targets[cluster_backup_target].repository }}
+      - --password-file={{ cluster_scratch }}/password
+      - --env-file={{ (cluster_scratch ~ '/env') if cluster_backup_env_file | default('') else '' }}
   tasks:
     - name: Restore the backup
       block:
@@ -113,14 +117,9 @@
 
         - name: Fetch the backup from the target
           ansible.builtin.command:
-            argv:
-              - /usr/local/bin/swarmctl
-              - fetch-backup
-              - --repository={{ swarm_backup_targets[cluster_backup_target].repository }}
-              - --password-file={{ cluster_scratch }}/password
-              - --env-file={{ (cluster_scratch ~ '/env') if cluster_backup_env_file | default('') else '' }}
-              - --backup={{ cluster_backup_id | default('latest') }}
-              - "{{ cluster_scratch }}"
+            argv: >-
+              {{ ['/usr/local/bin/swarmctl', 'fetch-backup'] + cluster_target_options
+                 + ['--backup=' ~ cluster_backup_id | default('latest'), cluster_scratch] }}
           timeout: 3600
           when: cluster_backup_target is defined
           changed_when: false
@@ -131,6 +130,29 @@
             key_file: "{{ cluster_scratch }}/swarm.key"
             advertise_addr: "{{ swarm_advertise_addr | default(ansible_facts.cluster_host.address) }}"
             data_path_addr: "{{ swarm_data_path_addr | default(omit) }}"
+
+        - name: Silence notifications
+          ansible.builtin.include_role:
+            name: swarm.cluster.swarm_agent
+            tasks_from: silence.yml
+          vars:
+            swarm_agent_silence_reason: restore.yml
+            swarm_agent_silence_nodes: []
+            swarm_agent_silence_managers: "{{ [inventory_hostname] }}"
+
+        # Before the other hosts join, so that their tasks can start. The command has timeouts of its own.
+        # An image that stays missing fails the playbook at its end, after everything else has been restored.
+        - name: Restore the uploaded images from the target
+          ansible.builtin.command:
+            argv: >-
+              {{ ['/usr/local/bin/swarmctl', '--socket=/run/swarm-agent/docker.sock', 'image', 'restore']
+                 + cluster_target_options }}
+          register: cluster_images_fetched
+          changed_when: cluster_images_fetched.stdout != ''
+          ignore_errors: true
+          when:
+            - cluster_backup_target is defined
+            - cluster_images | default(true) | bool
       always:
         - name: Remove the temporary directory
           ansible.builtin.file:
@@ -138,22 +160,14 @@
             state: absent
           changed_when: false
 
-    - name: Silence notifications
-      ansible.builtin.include_role:
-        name: swarm.cluster.swarm_agent
-        tasks_from: silence.yml
-      vars:
-        swarm_agent_silence_reason: restore.yml
-        swarm_agent_silence_nodes: []
-        swarm_agent_silence_managers: "{{ [inventory_hostname] }}"
-
-    # Before the other hosts join, so that their tasks can start. It warns of each image that stays incomplete.
+    # From the controller, whatever is still missing. It warns of each image that stays incomplete.
     - name: Restore the uploaded images
       swarm.cluster.swarm_image_backup:
         state: restored
         path: >-
           {{ cluster_images_dir
              | default(cluster_backup | default('backups/') | ansible.builtin.dirname | default('.', true) ~ '/images') }}
+      register: cluster_images_restored
       when: cluster_images | default(true) | bool
 
 - name: Join the other hosts
@@ -200,7 +214,7 @@
       loop_control:
         label: "{{ item.Description.Hostname }}"
 
-- name: Restore volumes
+- name: Restore volumes and wait for the services
   hosts: managers[0]
   gather_facts: false
   tasks:
@@ -216,7 +230,12 @@
       swarm.cluster.swarm_volume_restore:
         force: "{{ cluster_force | default(false) | bool }}"
         wait_timeout: "{{ cluster_timeout | default(omit) }}"
+      register: cluster_volumes_restored
+      ignore_errors: true  # reported with the services
       when: cluster_volumes | default(true) | bool
+
+    - name: Wait for the services
+      ansible.builtin.import_tasks: tasks/restored.yml
 
     - name: End the silence of notifications
       ansible.builtin.include_role:
@@ -226,3 +245,8 @@
         swarm_agent_silence_reason: restore.yml
         swarm_agent_silence_ends: true
         swarm_agent_silence_nodes: []
+
+    - name: Fail unless everything is back
+      ansible.builtin.fail:
+        msg: "{{ ['The swarm was restored, but not completely.'] + cluster_problems }}"
+      when: cluster_problems | length > 0

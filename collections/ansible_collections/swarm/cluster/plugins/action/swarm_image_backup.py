@@ -26,7 +26,8 @@ class ActionModule(ActionBase):
         self._variables = task_vars
         restores = self._task.args.get("state") == "restored"
         try:
-            images: dict[str, Blobs] = self._run_step(step="survey", lost=restores)["images"]
+            survey = self._run_step(step="survey", lost=restores)
+            images: dict[str, Blobs] = survey["images"]
             directory = BlobDirectory(Path(self._task.args["path"]).expanduser())
             blobs = {digest: size for one in images.values() for digest, size in one.items()}
             # A backup needs what the directory lacks, and a restore can use only what it has.
@@ -46,7 +47,8 @@ class ActionModule(ActionBase):
                 incomplete.append(name)
                 Display().warning(f"image {name} lacks blob {lacking[0]}: {errors[lacking[0]]}. {REPAIR}")
         copied = [size for digest, size in wanted.items() if digest not in errors]
-        return {**result, "changed": bool(copied), "transferred": sum(copied), "incomplete": incomplete}
+        result.update(changed=bool(copied), transferred=sum(copied), incomplete=incomplete)
+        return {**result, "missing": [name for name in incomplete if name in survey["current"]]}
 
     def _run_step(self, **job: Any) -> Json:
         arguments = {**self._task.args, "job": job}

@@ -60,6 +60,12 @@ incomplete:
   returned: success
   type: list
   elements: str
+missing:
+  description: Those of RV(incomplete) that a service uses now. The others are needed only for rollbacks, if at all.
+  returned: success
+  type: list
+  elements: str
+  version_added: 0.8.0
 """
 
 import os
@@ -89,16 +95,18 @@ def describe(image: Json) -> str:
 
 
 def survey(client: _client.Client, job: Json) -> Json:
-    """Return the blobs of each image or, for a restore, those that no manager has."""
-    found = {}
+    """Return the blobs of each image or, for a restore, those that no manager has, and the images in use."""
+    found, current = {}, []
     for image in list_uploaded(client):
+        if image.get("Current", image["Services"]):  # an older manager does not distinguish them
+            current.append(describe(image))
         blobs = image["Blobs"]
         if job["lost"]:
             body = {"Blobs": [{"Digest": digest, "Size": size} for digest, size in blobs.items()]}
             missing = client.call("POST", IMAGES + "/missing", body=body)["Missing"]
             blobs = {one["Digest"]: one["Size"] for one in missing}
         found[describe(image)] = blobs
-    return {"images": found}
+    return {"images": found, "current": current}
 
 
 def pack(client: _client.Client, job: Json) -> Json:

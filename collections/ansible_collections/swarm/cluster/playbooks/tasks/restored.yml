@@ -1,0 +1,47 @@
+---
+# Waits for the services of a restored swarm, and sets cluster_problems to a sentence for each thing that is not back.
+# Jobs are left out, because they do not run again.
+- name: Check the result of the restore
+  vars:
+    # A service cannot be expected to run without the data that was left out on purpose.
+    cluster_waits: "{{ cluster_volumes | default(true) | bool and cluster_images | default(true) | bool }}"
+    cluster_attempts: "{{ cluster_timeout | default(300) | int // 3 + 1 }}"
+  block:
+    - name: Wait until the services run
+      swarm.cluster.swarm_service_info:
+      register: cluster_services
+      # It ends by itself, because a failure would print the services' variables.
+      until: >-
+        cluster_services.attempts >= cluster_attempts | int or not cluster_waits | bool
+        or cluster_services is not failed and cluster_services.services | rejectattr('converged')
+           | rejectattr('service.Spec.Mode.ReplicatedJob', 'defined')
+           | rejectattr('service.Spec.Mode.GlobalJob', 'defined') | length == 0
+      retries: "{{ cluster_attempts }}"
+      delay: 3
+
+    - name: List the services that run and those that do not
+      ansible.builtin.set_fact:
+        cluster_running: "{{ cluster_listed | selectattr('converged') | map(attribute='service.Spec.Name') }}"
+        cluster_stopped: >-
+          {{ cluster_others | map(attribute='service.Spec.Name') | map('regex_replace', '^', 'Service ')
+             | zip(cluster_others | map(attribute='state_text')) | map('join', ' is not ready: ') }}
+      vars:
+        cluster_listed: >-
+          {{ cluster_services.services | rejectattr('service.Spec.Mode.ReplicatedJob', 'defined')
+             | rejectattr('service.Spec.Mode.GlobalJob', 'defined') }}
+        cluster_others: "{{ cluster_listed | rejectattr('converged') }}"
+
+    - name: Report the services
+      ansible.builtin.debug:
+        msg: "{{ ['Services that run: ' ~ cluster_running | join(', ') | default('none', true)] + cluster_stopped }}"
+
+    - name: List what is not back
+      ansible.builtin.set_fact:
+        cluster_problems: >-
+          {{ ([cluster_image_problem] if cluster_images_restored.missing | default([]) else [])
+             + ([cluster_volumes_restored.msg] if cluster_volumes_restored is failed else [])
+             + (cluster_stopped if cluster_waits | bool else []) }}
+      vars:
+        cluster_image_problem: >-
+          Services need the missing images {{ cluster_images_restored.missing | join(', ') }}. Deploy or push them again, or
+          run this playbook again with cluster_images_dir. {{ cluster_images_fetched.stderr | default('') }}

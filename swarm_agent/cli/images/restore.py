@@ -1,0 +1,69 @@
+"""swarmctl image restore, and the access to a backup target that it shares with fetch-backup."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from swarm_agent.cli.client import Failed, add_command
+from swarm_agent.cli.images.transport import open_store
+
+if TYPE_CHECKING:
+    from swarm_agent.volumes.restic import ResticRepository
+
+
+def add_target_options(command: argparse.ArgumentParser) -> None:
+    command.add_argument("--repository", required=True, metavar="LOCATION", help="the target's repository")
+    command.add_argument(
+        "--password-file", required=True, metavar="FILE", help="the content of its state_secret"
+    )
+    command.add_argument("--env-file", metavar="FILE", help="the content of its env_secret")
+
+
+@contextlib.contextmanager
+def open_repository(arguments: argparse.Namespace, scratch: Path | None = None) -> Iterator[ResticRepository]:
+    """Yield the repository of the swarm's state. restic keeps its cache below ``scratch``."""
+    import tempfile  # noqa: PLC0415 - like the others, it would slow down every command
+
+    from swarm_agent.objects import backup_credentials  # noqa: PLC0415
+    from swarm_agent.objects.labels import volume_options  # noqa: PLC0415
+    from swarm_agent.volumes.restic import ResticRepository  # noqa: PLC0415
+
+    subject = "--repository"
+    try:
+        base = volume_options.parse_repository(arguments.repository)
+        subject = arguments.password_file
+        password = backup_credentials.parse_password(Path(subject).read_bytes())
+        subject = arguments.env_file
+        variables = backup_credentials.parse_variables(Path(subject).read_bytes()) if subject else {}
+    except (OSError, ValueError) as err:
+        raise Failed(f"{subject}: {err}") from err
+    with tempfile.TemporaryDirectory(dir=scratch) as cache:
+        yield ResticRepository(base, volume_options.STATE_REPOSITORY, password, variables, Path(cache))
+
+
+def restore(path: str, arguments: argparse.Namespace) -> None:
+    """Upload the images that the managers have lost from a backup target. Needs restic."""
+    from swarm_agent.volumes.image_restore import ImageRestore  # noqa: PLC0415
+    from swarm_agent.volumes.processes import VolumeError  # noqa: PLC0415
+
+    try:
+        with open_repository(arguments) as repository, open_store(path) as (store, progress):
+            job = ImageRestore(repository, store, lambda *sizes: progress.advance("images", *sizes))
+            restored, incomplete = job.run()
+            for image, cause in incomplete:
+                if not image.current:
+                    progress.note(f"warning: cannot restore {image}, which no service uses now: {cause}")
+    except (OSError, VolumeError) as err:
+        raise Failed(f"cannot restore the images: {err}") from err
+    for image in restored:
+        print(f"restored {image}")
+    if needed := [f"{image}: {cause}" for image, cause in incomplete if image.current]:
+        raise Failed(f"cannot restore {'; '.join(needed)}")
+
+
+def register(verbs: Any) -> None:
+    add_target_options(add_command(verbs, "restore", "restore lost images from a backup target", restore))

@@ -72,6 +72,10 @@ def list_images(spec: ServiceSpec) -> list[str]:
     return [one for one in (defaults.container(spec.task_template).image, step and step.image) if one]
 
 
+def names_image(spec: ServiceSpec, image: StoredImage) -> bool:
+    return not {image.id, *image.names}.isdisjoint(map(normalize, list_images(spec)))
+
+
 def check_uploaded(view: View, spec: ServiceSpec, before: ServiceSpec | None) -> None:
     """Refuse a spec with an unknown uploaded image, unless ``before`` had it: that service stays editable."""
     for reference in filter(is_uploaded, list_images(spec)):

@@ -20,9 +20,7 @@ def find_problems(view: View) -> Iterator[Finding]:
     managers, images = catalog.list_managers(view), sorted(view.images.all(), key=lambda image: image.id)
     up = {node.id for node in managers if node.status.state != NodeState.DOWN}
     copies = [(image, len(up.intersection(image.holders))) for image in images if is_uploaded(image.id)]
-    if lost := [image for image, count in copies if not count]:
-        what = f"no available manager has {_describe(lost)}"
-        yield finding("IMAGE_UNAVAILABLE", "", "images", what, degree=len(lost))
+    yield from _report_unavailable(view, [image for image, count in copies if not count])
     if few := [image for image, count in copies if 0 < count < min(catalog.COPIES, len(managers))]:
         what = f"only one available manager has {_describe(few)}"
         yield finding("IMAGE_COPIES_LOW", "", "images", what, degree=len(few))
@@ -30,6 +28,14 @@ def find_problems(view: View) -> Iterator[Finding]:
         if node.id in up and (failed := [image for image in images if node.id in image.errors]):
             what = f"it cannot store {_describe(failed)}: {failed[0].errors[node.id]}"
             yield finding("IMAGE_STORE_FULL", node.description.hostname or node.id, "images", what)
+
+
+def _report_unavailable(view: View, images: Sequence[StoredImage]) -> Iterator[Finding]:
+    specs = (service.spec for service in view.services.all()) if images else ()
+    used = {catalog.normalize(reference) for spec in specs for reference in catalog.list_images(spec)}
+    for code, is_unused in (("IMAGE_UNAVAILABLE", False), ("IMAGE_UNAVAILABLE_UNUSED", True)):
+        if lost := [one for one in images if used.isdisjoint((one.id, *one.names)) == is_unused]:
+            yield finding(code, "", "images", f"no available manager has {_describe(lost)}", degree=len(lost))
 
 
 def _describe(images: Sequence[StoredImage]) -> str:

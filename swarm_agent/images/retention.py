@@ -1,6 +1,7 @@
 """Decides which images and blobs are kept. Pure.
 
 1. An image stays while it has a tag, or while a kept revision or a restorable deployment names its digest.
+   ``swarmctl image rm`` can give it up earlier.
 2. It also stays for ``GRACE`` after its last push, because its deployment may still follow.
 3. A blob stays while a stored image has it.
 4. It also stays for ``LEASE_S`` after an upload has asked for it or written to it, unless that upload has
@@ -13,11 +14,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from collections.abc import Set as AbstractSet
 
+from swarm_agent.control.orchestrator.update import is_unfinished
 from swarm_agent.deployments.history import list_restorable_specs
-from swarm_agent.images.catalog import keeps_upstream, list_images, normalize
+from swarm_agent.deployments.watcher import is_running
+from swarm_agent.images.catalog import keeps_upstream, list_holders, list_images, names_image, normalize
+from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.images import is_uploaded
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.image_records import StoredImage
+from swarm_agent.objects.stored.records import Service
 from swarm_agent.store import View
 
 LEASE_S = 3600.0
@@ -48,6 +53,31 @@ def list_needed(view: View) -> set[str]:
     services = view.services.all()
     specs = (spec for one in services for spec in (one.spec, one.previous_spec) if spec is not None)
     return {normalize(image) for spec in specs for image in list_images(spec)}
+
+
+def find_blocker(view: View, image: StoredImage) -> str:
+    """Return why an image cannot be given up; "" if at most earlier revisions need it.
+
+    An unfinished update still runs its previous image, or may return to it, unless that is lost anyway.
+    """
+    is_held = bool(list_holders(view, image))
+    for service in view.services.all():
+        if names_image(service.spec, image):
+            return f"service {service.spec.name} uses {image.id}: update or remove it first"
+        if is_held and is_unfinished(service) and _may_run(view, service, image):
+            return f"service {service.spec.name} needs {image.id} until its update has ended"
+    for stack in view.stacks.all() if is_held else ():
+        before = stack.deployments[-1].before.values() if is_running(stack) else ()
+        if any(state and names_image(state.spec, image) for state in before):
+            return f"stack {stack.id} needs {image.id} until its deployment has ended"
+    return ""
+
+
+def _may_run(view: View, service: Service, image: StoredImage) -> bool:
+    tasks = (one for one in view.tasks.by("service", service.id) if one.desired_state <= TaskState.RUNNING)
+    revisions = filter(None, map(view.revisions.get, {task.revision_id for task in tasks}))
+    running = {normalize(defaults.container(one.template).image or "") for one in revisions}
+    return image.id in running or bool(service.previous_spec and names_image(service.previous_spec, image))
 
 
 class BlobLeases:

@@ -53,7 +53,8 @@ class Agent(http.server.BaseHTTPRequestHandler):
         if url.path == "/info":
             found = {"Swarm": {"FeatureLevel": 8, "LocalNodeState": "active", "ControlAvailable": True}}
         elif url.path == "/swarm-agent/images":
-            image = {"Repository": "swarm.internal/web", "Digest": "d", "Blobs": server.sizes, "Services": []}
+            image = {"Repository": "swarm.internal/web", "Digest": "d", "Blobs": server.sizes}
+            image |= {"Services": ["web"], "Current": server.current}
             found = [{**image, "Holders": [] if lost else ["m1"]}]
         elif self.command == "POST":
             found = {"Missing": lost}
@@ -94,6 +95,7 @@ def test_backup_is_incremental_and_reports_what_it_lacks(tmp_path):
         assert done.code == 0, done.said
         result = json.loads((tmp_path / "result").read_text())
         assert ("lacks blob" in done.said) == bool(result["incomplete"])
+        assert result["missing"] == (result["incomplete"] if server.current else [])
         return result["transferred"], result["incomplete"]
 
     with socketserver.ThreadingUnixStreamServer(str(tmp_path / "socket"), Agent) as server:
@@ -101,8 +103,9 @@ def test_backup_is_incremental_and_reports_what_it_lacks(tmp_path):
         server.sizes = {digest: len(data) for digest, data in image.blobs.items()}
         server.blobs = {digest: data for digest, data in image.blobs.items() if data != LARGE}
         total, incomplete = sum(server.sizes.values()), ["swarm.internal/web@d"]
+        server.current = []  # only an earlier revision has the image
         assert run("saved") == (total - len(LARGE), incomplete)
-        server.blobs = {}
+        server.blobs, server.current = {}, ["web"]
         assert run("restored", "--check") == (total - len(LARGE), incomplete)
         assert server.blobs == {}
         server.blobs = dict(image.blobs)

@@ -381,7 +381,7 @@ def test_collection_spares_revisions_names_and_running_uploads():
         await asyncio.sleep(170)
         for name in ("m1", "m2"):
             assert list_files(cluster[name]) == {*third.blobs, *FIRST.blobs}
-        await expect_error(409, "kept revision", remove(cluster, f"{NAME}@{third.digest}"))
+        await expect_error(409, "service web uses", remove(cluster, f"{NAME}@{third.digest}"))
 
         await upload(host, SECOND_IMAGE)  # skips the base layer
         assert await remove(cluster, NAME) == {

@@ -73,7 +73,10 @@ async def commit(backend: Backend, command: CommitImage) -> Response:
 
 
 async def remove(backend: Backend, command: RemoveImage) -> Response:
-    """Remove a tag or, given a digest, all tags. The image goes too, unless something else keeps it."""
+    """Remove a tag or, given a digest, all tags. The image goes too, unless something else keeps it.
+
+    Earlier revisions do not keep an image that is lost, or that had no tag left to remove.
+    """
     store, wanted = backend.store, catalog.normalize(command.name)
     result = ImageRemovedView(untagged=[], deleted=[])
 
@@ -84,11 +87,16 @@ async def remove(backend: Backend, command: RemoveImage) -> Response:
             for name in set(names).intersection(map(catalog.normalize, catalog.list_images(service.spec))):
                 raise HttpError(409, f"service {service.spec.name} uses {name}: update or remove it first")
         result.untagged[:], result.deleted[:] = names, ()
-        if len(names) == len(image.tags) and image.id not in dict(retention.list_references(store)):
+        is_kept = image.id in dict(retention.list_references(store))
+        blocker = retention.find_blocker(store, image) if is_kept else ""
+        if is_kept and not blocker and is_uploaded(image.id):
+            is_kept = bool(names and catalog.list_holders(store, image))
+        if len(names) == len(image.tags) and not is_kept:
             result.deleted.append(image.id)
             return [Delete("storedimage", image.id, image.version)]
         if not names:
-            raise HttpError(409, f"a kept revision of a service uses {image.id}; it is deleted after that")
+            kept = f"a kept revision of a service uses {image.id}; it is deleted after that"
+            raise HttpError(409, blocker or kept)
         return [_untag(image, {name.rpartition(":")[2] for name in names})]
 
     await write_until(backend, f"image/{wanted}", decide)

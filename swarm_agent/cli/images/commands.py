@@ -124,7 +124,7 @@ def _format_services(image: dict[str, Any]) -> str:
 
 
 def remove(path: str, arguments: argparse.Namespace) -> None:
-    """Remove the names of images. The data stays while a kept revision of a service needs it."""
+    """Remove the names of images. The data stays for rollbacks, unless it is lost or had no name."""
     for image in arguments.images:
         first, _, rest = image.partition("/")
         name = image if rest and ("." in first or ":" in first) else f"{UPLOAD_DOMAIN}/{image}"
@@ -155,6 +155,6 @@ def register(commands: Any) -> None:
         verbs, "ls", "list the stored images, their managers and their services", list_images
     )
     command.add_argument("--json", action="store_true", help="print JSON")
-    command = add_command(verbs, "rm", "remove images; those of kept revisions only lose their names", remove)
+    command = add_command(verbs, "rm", "remove names of images, or give up an unnamed or lost one", remove)
     command.add_argument("images", metavar="IMAGE", nargs="+", help="NAME[:TAG] or NAME@DIGEST")
     restore.register(verbs)

@@ -261,10 +261,16 @@ CODES: Final[dict[str, Code]] = {
     # stored images
     "IMAGE_UNAVAILABLE": Code(
         CRITICAL,
-        "No available manager has a stored image",
+        "No available manager has an image that a service uses",
         "its tasks cannot start on nodes that have not pulled it",
-        "bring back a manager that swarmctl image ls names as a holder, or push the image again. After a "
-        "restore, run restore.yml again with cluster_images_dir set to the images that backup.yml fetched",
+        "bring back a manager that swarmctl image ls names as a holder, or push the image again. "
+        "swarmctl image restore takes it from a backup target, and restore.yml also from cluster_images_dir",
+    ),
+    "IMAGE_UNAVAILABLE_UNUSED": Code(
+        WARNING,
+        "No available manager has an image that no service uses now",
+        "a rollback to it would leave the service without tasks",
+        "bring it back as for IMAGE_UNAVAILABLE, or give it up with swarmctl image rm",
     ),
     "IMAGE_COPIES_LOW": Code(
         WARNING,

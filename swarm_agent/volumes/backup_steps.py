@@ -10,6 +10,7 @@ import subprocess
 import tempfile
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO
 
@@ -23,7 +24,7 @@ from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.labels.volume_options import PREFIX, SECOND, BackupPolicy
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
-from swarm_agent.volumes import files, lookup, processes, retention, state_steps
+from swarm_agent.volumes import files, lookup, processes, repair, retention, state_steps, verification
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import (
     DUMP,
@@ -36,6 +37,7 @@ from swarm_agent.volumes.restic import (
 from swarm_agent.volumes.storage import VolumeStorage
 
 RESTORE_MOUNT = "/volume"
+ALTERNATIVES = 5  # earlier backups that a failed restore names
 _EXEC_WHILE_FROZEN = b"cannot exec in a paused container"  # runc's error; docker exec prints it to stdout
 Progress = Callable[[int, int], None]
 
@@ -61,6 +63,11 @@ async def _run_action(
 ) -> VolumeReport | None:
     if step.action == "fetch":  # no timeout: it stops nothing, and may move far more data than a backup
         return await runner.fetch()
+    if step.action == "verify":  # likewise, but these two end when they make no progress
+        return await verification.verify(runner.repository, step, runner.progress)
+    if step.action == "repair":
+        await repair.repair(runner.repository, runner.progress)
+        return None
     actions: dict[str, Callable[[], Awaitable[VolumeReport | None]]] = {
         "check": runner.check,
         "backup": runner.back_up,
@@ -86,7 +93,7 @@ class _Runner:
     def __init__(
         self, step: VolumeStep, policy: BackupPolicy, storage: VolumeStorage, progress: Progress
     ) -> None:
-        self._step, self._policy, self._storage, self._progress = step, policy, storage, progress
+        self._step, self._policy, self._storage, self.progress = step, policy, storage, progress
         try:
             password = parse_password(step.password)
         except ValueError as error:
@@ -108,6 +115,7 @@ class _Runner:
             storage.folder / "restic",
             former=former,
         )
+        self.repository.known_damaged = step.damaged_backups
 
     async def check(self) -> None:
         if self._step.operation != "backup":  # a restore must not create the repository
@@ -137,7 +145,9 @@ class _Runner:
             )
             for one in snapshots
         )
-        return VolumeReport(id=self._step.id, backups=tuple(backups))
+        unknown = ", ".join(i for i in self.repository.unreadable if i not in self._step.damaged_backups)
+        damage = f"repository {self.repository.location} is damaged: backup {unknown} cannot be listed"
+        return VolumeReport(id=self._step.id, backups=tuple(backups), damage=damage if unknown else "")
 
     async def back_up(self) -> VolumeReport:
         started = time.time_ns()
@@ -157,7 +167,7 @@ class _Runner:
                 tags["root"] = f"{status.st_uid}:{status.st_gid}:{stat.S_IMODE(status.st_mode):o}"
             watchers = [self.repository.detect_stall()] if self._policy.consistency == "stop" else []
             async with processes.supervise(*watchers):
-                saved = await self.repository.back_up(source, tags, self._progress)
+                saved = await self.repository.back_up(source, tags, self.progress)
         return VolumeReport(id=self._step.id, backups=(_describe(ResticSnapshot(saved, started, tags)),))
 
     @contextlib.asynccontextmanager
@@ -197,15 +207,31 @@ class _Runner:
     async def forget(self) -> VolumeReport:
         """Check the repository if that is due, and apply the retention policy unless it is damaged."""
         try:
-            unchecked = await self._verify() if self._step.check_number else ""
+            unchecked = await self._check_part() if self._step.check_number else ""
             deleted = await retention.delete_expired(self.repository, self._step)
+            damaged = await self._review_damaged()
         except VolumeError as error:
-            raise VolumeError(f"the backup was stored, but old ones were not deleted: {error}") from None
+            kind = RepositoryDamaged if isinstance(error, RepositoryDamaged) else VolumeError
+            raise kind(f"the backup was stored, but old ones were not deleted: {error}") from None
         if unchecked:
             raise VolumeError(f"the backup was stored, but the repository was not checked: {unchecked}")
-        return VolumeReport(id=self._step.id, check_number=self._step.check_number, deleted=deleted)
+        return VolumeReport(
+            id=self._step.id, check_number=self._step.check_number, deleted=deleted, damaged_backups=damaged
+        )
 
-    async def _verify(self) -> str:
+    async def _review_damaged(self) -> tuple[str, ...] | None:
+        """Return the damaged backups that still exist. Once there are none, complete the repair."""
+        step, remaining = self._step, None
+        if step.damaged_backups:
+            listed = {one.id[:8] for one in await self.repository.list_snapshots(kind="")}
+            remaining = tuple(
+                i for i in step.damaged_backups if i in listed or i in self.repository.unreadable
+            )
+        if step.action == "forget" and not remaining and (step.damaged_backups or step.after_damage):
+            await repair.remove_remains(self.repository)
+        return remaining
+
+    async def _check_part(self) -> str:
         """Return why the check could not be completed. It leaves half of the timeout to retention."""
         try:
             async with asyncio.timeout(self._policy.timeout / SECOND / 2):
@@ -219,9 +245,30 @@ class _Runner:
         return ""
 
     async def fetch(self) -> VolumeReport:
-        snapshot = await self.repository.find_snapshot(
-            self._step.backup_id or "latest", self._step.cluster_id
-        )
+        snapshot = None
+        try:
+            snapshot = await self.repository.find_snapshot(
+                self._step.backup_id or "latest", self._step.cluster_id
+            )
+            return await self._fetch(snapshot)
+        except RepositoryDamaged as error:
+            raise RepositoryDamaged(f"{error}{await self._name_alternatives(snapshot)}") from None
+
+    async def _name_alternatives(self, damaged: ResticSnapshot | None) -> str:
+        try:
+            snapshots = await self.repository.list_snapshots()
+        except VolumeError:
+            return ""
+        earlier = [
+            f"{one.id[:8]} of {datetime.fromtimestamp(one.at // SECOND, UTC):%FT%TZ}"
+            for one in reversed(snapshots)
+            if (damaged is None or one.order < damaged.order) and one.id[:8] not in self._step.damaged_backups
+        ]
+        if not earlier:
+            return "; there is no earlier backup"
+        return f"; choose an earlier backup with --backup: {', '.join(earlier[:ALTERNATIVES])}"
+
+    async def _fetch(self, snapshot: ResticSnapshot) -> VolumeReport:
         backup = _describe(snapshot)
         is_dump = snapshot.tags.get("consistency") == "dump"
         image = await self._prepare_loader(backup) if is_dump else ""

@@ -54,6 +54,8 @@ class VolumeExecutor:
         if step.action in ("activate", "adopt"):
             await self._install(step)
             return None
+        if step.action in ("verify", "repair"):  # they do not touch the volume
+            return await self._run_backup_step(step, progress)
         if step.volume:
             await storage.recover(step.volume)
         match step.action:

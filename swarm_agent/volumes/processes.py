@@ -139,13 +139,13 @@ async def run(
     return "\n".join(output)
 
 
-def count_io(pid: int) -> int | None:
-    """Return the bytes that a process has read and written, also on sockets; None if that is unknown."""
+def count_io(pid: int, *, written: bool = True) -> int | None:
+    """Return the bytes that a process has read and ``written``, also on sockets; None if that is unknown."""
     try:
         fields = Path(f"/proc/{pid}/io").read_text().split()
     except OSError:
         return None
-    return int(fields[fields.index("rchar:") + 1]) + int(fields[fields.index("wchar:") + 1])
+    return sum(int(fields[fields.index(name) + 1]) for name in ("rchar:", "wchar:")[: 1 + written])
 
 
 async def _read_lines(pipe: IO[bytes] | None, on_line: Callable[[str], None]) -> None:

@@ -23,7 +23,7 @@ from swarm_agent.files.state_writer import defer_cancellation
 from swarm_agent.objects.backup_credentials import build_environment, locate_repository, redact
 from swarm_agent.objects.volume_steps import DamagedBackup
 from swarm_agent.process import syscalls
-from swarm_agent.volumes import processes
+from swarm_agent.volumes import damage, processes
 from swarm_agent.volumes.processes import ProgramFailed, VolumeError
 
 TAG = "swarm-agent"
@@ -33,6 +33,7 @@ _UNPROTECTED = ("choom", "-n", "1000", "--")  # under memory pressure, restic go
 STALL_TIMEOUT_S = 120.0
 STALL_BYTES = 256 * 1024  # more than restic's own progress messages within that time
 CHECK_PARTS = 52  # weekly checks read all data in a year
+FROM_STORAGE = ("--no-lock", "--no-cache")  # as a new host would read, and beside a backup
 MAX_KEYS = 20  # restic tries no more
 _OLDEST = (0, 14)
 _EXIT_MISSING, _EXIT_LOCKED, _EXIT_PASSWORD = 10, 11, 12  # since restic 0.17.1
@@ -66,6 +67,10 @@ class RepositoryDamaged(VolumeError, DamagedBackup):
     """The storage has returned corrupt data, or has confirmed that data is missing."""
 
 
+class _PackUnreadable(VolumeError):
+    """A download has failed, which may or may not be damage."""
+
+
 class ResticSnapshot(NamedTuple):
     id: str
     at: int  # nanoseconds since the epoch: the time that is shown, by the leader's clock if that is known
@@ -95,13 +100,16 @@ class ResticRepository:
     ) -> None:
         self.location = locate_repository(base, volume)
         self._base, self._variables = base, variables
-        self._cache = cache
+        self.cache = cache
+        self.unreadable: tuple[str, ...] = ()  # the snapshots that the last listing left out, by short id
+        self.known_damaged: Sequence[str] = ()  # short ids; a search for the latest backup may skip these
+        self._damage = ""  # the first line of the latest command that shows damage
         self._password, self._former = password, [old for old in former if old != password]
         self._untried = list(self._former)
-        self._pid = 0
+        self.pid = 0
         self._retries = 0
         self._progress: object = None  # of the running backup
-        self._errors: deque[str] = deque(maxlen=200)  # of the latest command
+        self.errors: deque[str] = deque(maxlen=200)  # of the latest command
         self._environment = {
             "HOME": str(Path.home()),  # for the configuration of ssh and rclone
             "RESTIC_CACHE_DIR": str(cache),
@@ -113,7 +121,7 @@ class ResticRepository:
     def open_sibling(self, volume: str) -> ResticRepository:
         """Return another volume's repository at the same location, with the same credentials."""
         return ResticRepository(
-            self._base, volume, self._password, self._variables, self._cache, former=self._former
+            self._base, volume, self._password, self._variables, self.cache, former=self._former
         )
 
     async def prepare(self, *, create: bool = True) -> None:
@@ -131,9 +139,15 @@ class ResticRepository:
             await self._run("init")
 
     async def _check_version(self) -> None:
+        if (version := await self.read_version()) < _OLDEST:
+            raise VolumeError(
+                f"restic {version[0]}.{version[1]} is too old: install {_OLDEST[0]}.{_OLDEST[1]} or later"
+            )
+
+    async def read_version(self) -> tuple[int, int]:
+        """Return the major and minor version. An unknown one counts as the oldest that is supported."""
         version = re.search(r"restic (\d+)\.(\d+)", await self._run("version"))
-        if version and (int(version[1]), int(version[2])) < _OLDEST:
-            raise VolumeError(f"{version[0]} is too old: install {_OLDEST[0]}.{_OLDEST[1]} or later")
+        return (int(version[1]), int(version[2])) if version else _OLDEST
 
     async def add_key(self, *, limit: int = MAX_KEYS - 1) -> None:
         """Make the current password open the repository. One key stays free for ``remove_former_keys``."""
@@ -163,10 +177,19 @@ class ResticRepository:
             return ""
         return next(str(key["id"]) for key in keys if key["current"])
 
-    async def check(self, number: int) -> None:
+    async def check(self, number: int, *, lock: bool = True) -> None:
         """Check the structure, and the ``number``th part of the data. Raises RepositoryDamaged."""
         part = f"--read-data-subset={(number - 1) % CHECK_PARTS + 1}/{CHECK_PARTS}"
-        await self._run("check", "--quiet", f"--cache-dir={self._cache}", part)
+        await self._run("check", "--quiet", *([f"--cache-dir={self.cache}"] if lock else FROM_STORAGE), part)
+
+    async def check_structure(self) -> None:
+        """Check the index against the storage's listing and all snapshots. Stops at the first damage."""
+
+        def stop(line: str) -> None:
+            if damage.shows_damage(line):
+                raise self._describe_damage(line)
+
+        await self._run("check", "--quiet", *FROM_STORAGE, watch=stop)
 
     async def detect_stall(self) -> None:
         """Raise once a backup has made no progress for a while.
@@ -177,10 +200,10 @@ class ResticRepository:
         since, progress, pid, moved, retries = loop.time(), self._progress, 0, 0, 0
         while loop.time() - since < STALL_TIMEOUT_S:
             await asyncio.sleep(1)
-            now = processes.count_io(self._pid)
-            advanced = (progress, pid) != (self._progress, self._pid)
+            now = processes.count_io(self.pid)
+            advanced = (progress, pid) != (self._progress, self.pid)
             if advanced or now is None or (now - moved >= STALL_BYTES and retries == self._retries):
-                since, progress, pid, moved = loop.time(), self._progress, self._pid, now or 0
+                since, progress, pid, moved = loop.time(), self._progress, self.pid, now or 0
                 retries = self._retries
         raise VolumeError(
             f"repository {self.location} has accepted no data for {STALL_TIMEOUT_S:g} s"
@@ -188,8 +211,11 @@ class ResticRepository:
         )
 
     async def list_snapshots(self, kind: str = TAG) -> list[ResticSnapshot]:
-        """Return the snapshots with the tag ``kind``, oldest first."""
-        rows = json.loads(await self._query("snapshots", "--no-lock", "--json", "--tag", kind))
+        """Return the snapshots with the tag ``kind``, or all if that is empty, oldest first."""
+        rows = json.loads(
+            await self._query("snapshots", "--no-lock", "--json", *["--tag", kind] * bool(kind))
+        )
+        self.unreadable = damage.list_damaged_snapshots(self.errors)
         return sorted(map(_parse_snapshot, rows or ()), key=lambda snapshot: snapshot.order)
 
     async def _add_order(self, tags: Mapping[str, str], kind: str) -> Mapping[str, str]:
@@ -206,6 +232,9 @@ class ResticRepository:
         snapshots = await self.list_snapshots()
         own = [s for s in snapshots if s.tags.get("swarm") == swarm] or snapshots
         found = own[-1:] if wanted == "latest" else [s for s in snapshots if s.id.startswith(wanted)]
+        for id_ in self.unreadable:  # its time is unknown, so it may be the latest
+            if id_.startswith(wanted[:8]) or (wanted == "latest" and id_ not in self.known_damaged):
+                raise self._describe_damage(f"the file snapshots/{id_}* of backup {id_} is corrupt")
         if len(found) != 1:
             count = "more than one" if found else "no"
             raise VolumeError(f"repository {self.location} has {count} backup {wanted!r}")
@@ -255,10 +284,10 @@ class ResticRepository:
             raise VolumeError("restic reported no snapshot")
         return saved
 
-    async def forget(self, snapshots: Sequence[str]) -> None:
-        """Delete these snapshots, and the data that only they use."""
+    async def forget(self, snapshots: Sequence[str], *, prune: bool = True) -> None:
+        """Delete these snapshots and, with ``prune``, the data that only they use."""
         if snapshots:
-            await self._run("forget", "--quiet", "--prune", *snapshots)
+            await self._run("forget", "--quiet", *["--prune"] * prune, *snapshots)
 
     async def restore(self, snapshot: str, target: Path) -> None:
         """Fill an empty directory. Takes no lock, because a lost host may have left one."""
@@ -275,9 +304,13 @@ class ResticRepository:
         async with processes.supervise(self.detect_stall()):
             await self._run(command, "--no-lock", *argv, **options)
 
+    async def execute(self, *argv: str, **options: Any) -> str:
+        """Run any command without a timeout. The option ``watch`` receives each line of its error output."""
+        return await self._run(*argv, **options)
+
     def format_last_errors(self) -> str:
         """Describe the end of the latest command's error output, as the suffix of a timeout's message."""
-        lines = [line[: processes.ERROR_WIDTH] for line in self._errors][-2:]
+        lines = [line[: processes.ERROR_WIDTH] for line in self.errors][-2:]
         return f"; restic's last errors: {redact('; '.join(lines), self._environment)}" if lines else ""
 
     async def _query(self, *argv: str) -> str:
@@ -294,10 +327,24 @@ class ResticRepository:
         while True:
             try:
                 return await self._run_unlocked(*argv, **options)
+            except _PackUnreadable:
+                if argv[0] in ("dump", "restore", "ls", "stats", "forget", "prune"):
+                    await self._detect_missing_packs()
+                raise
             except WrongPassword:
                 if not self._untried:
                     raise
                 self._environment["RESTIC_PASSWORD"] = self._untried.pop(0)
+
+    async def _detect_missing_packs(self) -> None:
+        """Each backend has its own errors for a missing or truncated file, so ask for its listing."""
+        try:
+            async with asyncio.timeout(OPEN_TIMEOUT_S):
+                await self.check_structure()
+        except RepositoryDamaged:
+            raise
+        except (VolumeError, TimeoutError):
+            return
 
     async def _run_unlocked(self, *argv: str, **options: Any) -> str:
         try:
@@ -306,18 +353,25 @@ class ResticRepository:
             await self._run_once("unlock")  # only stale locks: an operator may be using the repository
             return await self._run_once(*argv, **options)
 
-    async def _run_once(self, *argv: str, password: str = "", **options: Any) -> str:
+    async def _run_once(
+        self, *argv: str, password: str = "", watch: Callable[[str], None] | None = None, **options: Any
+    ) -> str:
         ca = self._environment.get("RESTIC_CACERT")  # restic 0.14 has only the flag
         command = ["restic", *([f"--cacert={ca}"] if ca else []), *argv]
         environment = self._environment | ({"RESTIC_PASSWORD": password} if password else {})
-        self._errors.clear()
+        self.errors.clear()
+        self._damage = ""
 
         def read_error(line: str) -> None:
-            self._errors.append(line)
+            self.errors.append(line)
             self._retries += "retrying after" in line
+            if not self._damage and damage.shows_damage(line):
+                self._damage = line
+            if watch is not None:
+                watch(line)
 
         def keep_pid(pid: int) -> None:
-            self._pid = pid
+            self.pid = pid
 
         try:
             return await processes.run(
@@ -333,7 +387,7 @@ class ResticRepository:
 
     def _translate(self, error: ProgramFailed) -> VolumeError:
         """Classify by all of the error output, because ssh can print a banner before restic's message."""
-        text = "\n".join(self._errors)
+        text = "\n".join(self.errors)
         if error.exit_code == _EXIT_PASSWORD or "wrong password" in text:
             return WrongPassword(f"wrong password for repository {self.location}")
         if error.exit_code == _EXIT_LOCKED or "already locked" in text:
@@ -350,11 +404,17 @@ class ResticRepository:
                 "creation was interrupted: delete its directory keys. Otherwise restore the config file"
             )
         detail = redact(str(error), self._environment)
-        if re.search("repository contains errors|LoadIndex returned errors", text):
-            return RepositoryDamaged(f"repository {self.location} is damaged: {detail}")
+        if self._damage:
+            return self._describe_damage(self._damage)
+        if "Load(<data/" in text:
+            return _PackUnreadable(detail)
         if "unable to open config file" in text:
             return VolumeError(f"cannot open repository {self.location}: {detail}")
         return VolumeError(detail)
+
+    def _describe_damage(self, line: str) -> RepositoryDamaged:
+        detail = redact(line, self._environment).strip().removeprefix("ignoring ")[: processes.ERROR_WIDTH]
+        return RepositoryDamaged(f"repository {self.location} is damaged: {detail}")
 
 
 def _read_number(tags: Mapping[str, str], key: str) -> int:
@@ -362,7 +422,7 @@ def _read_number(tags: Mapping[str, str], key: str) -> int:
 
 
 def _parse_snapshot(row: Mapping[str, Any]) -> ResticSnapshot:
-    tags = dict(tag.partition("=")[::2] for tag in row["tags"])
+    tags = dict(tag.partition("=")[::2] for tag in row.get("tags") or ())
     by_node = round(datetime.fromisoformat(row["time"]).timestamp() * 1e6) * 1000
     return ResticSnapshot(row["id"], _read_number(tags, "started") or by_node, tags)
 

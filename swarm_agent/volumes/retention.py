@@ -54,7 +54,7 @@ async def delete_expired(repository: ResticRepository, step: VolumeStep) -> tupl
     for one in expired:  # beforehand, because restic can fail after the deletion
         at = datetime.fromtimestamp(one.at // SECOND, ZoneInfo("UTC"))
         log.info("deleting backup %s of %s from %s", one.id[:8], f"{at:%FT%TZ}", repository.location)
-    await repository.forget([one.id for one in expired])
+    await repository.forget([one.id for one in expired], prune=not step.damaged_backups)
     return tuple(VolumeBackup(id=one.id[:8], at=one.at) for one in expired)
 
 

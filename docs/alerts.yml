@@ -174,6 +174,7 @@ groups:
           or swarm_doctor_findings{code=~"STATE_BACKUP_OVERDUE|VOLUME_BACKUP_MISSING"} > 0
           or swarm_doctor_findings{code=~"VOLUME_MOVED|VOLUME_READER_MISPLACED|VOLUME_DRAIN_BLOCKED"} > 0
           or swarm_doctor_findings{code=~"VOLUME_COPY_DIVERGED|VOLUME_BACKUP_OLD_PASSWORD|LABEL_IGNORED"} > 0
+          or swarm_doctor_findings{code="VOLUME_BACKUP_UNVERIFIED"} > 0
           or swarm_doctor_findings{code=~"IMAGE_COPIES_LOW|IMAGE_NOT_KEPT|IMAGE_STORE_FULL"} > 0
           or swarm_doctor_findings{code=~"VOLUME_OPTIONS_DIFFER|NOTIFICATION_FAILED"} > 0
         for: 2m

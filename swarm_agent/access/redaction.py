@@ -96,8 +96,14 @@ def hide_in_secret(spec: SecretSpec) -> SecretSpec:
 
 
 def hide_in_volume(volume: ManagedVolume) -> ManagedVolume:
+    if known := volume.repository:
+        health = replace(
+            known.health, error=hide_in_text(known.health.error), damage=hide_in_text(known.health.damage)
+        )
+        volume = replace(volume, repository=replace(known, health=health))
     return replace(
         volume,
+        verification=volume.verification and replace(volume.verification, backup=None),
         operations=tuple(replace(op, error=hide_in_text(op.error), backup=None) for op in volume.operations),
         results={
             kind: replace(op, error=hide_in_text(op.error), backup=None)

@@ -167,6 +167,7 @@ _TABLE: Final = {
         POST ~/volumes/{id}/move
         POST ~/volumes/{id}/failover
         POST ~/volumes/{id}/backup
+        POST ~/volumes/{id}/verify
         POST ~/volumes/{id}/rekey
         POST ~/volumes/{id}/restore
         POST ~/volumes/{id}/prune

@@ -221,6 +221,8 @@ CALLS: dict[tuple[str, str], Operation] = {
         "Promote a standby of a lost volume", VolumeStartedView, volume_operations.FailoverVolumeRequest),
     ("POST", "/swarm-agent/volumes/{id}/backup"): Operation(
         "Back up a volume now", VolumeStartedView, volume_operations.VolumeOperationRequest),
+    ("POST", "/swarm-agent/volumes/{id}/verify"): Operation(
+        "Read a whole backup of a volume", VolumeStartedView, volume_operations.VerifyVolumeRequest),
     ("POST", "/swarm-agent/volumes/{id}/rekey"): Operation(
         "Update the keys of a volume's repository", VolumeStartedView, volume_operations.RekeyVolumeRequest),
     ("POST", "/swarm-agent/volumes/{id}/restore"): Operation(

@@ -211,6 +211,7 @@ ROUTES: tuple[ApiRoute, ...] = (
     _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/move", volume_operations.parse_move),
     _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/failover", volume_operations.parse_failover),
     _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/backup", volume_operations.parse_backup),
+    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/verify", volume_operations.parse_verify),
     _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/rekey", volume_operations.parse_rekey),
     _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/restore", volume_operations.parse_restore),
     _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/prune", volume_operations.parse_prune),

@@ -11,11 +11,12 @@ from msgspec.structs import replace
 from swarm_agent.api.answers import ApiAnswer
 from swarm_agent.api.views import time_text
 from swarm_agent.control.diagnostics import volume_data
-from swarm_agent.control.volumes import claims, lookups, managed
+from swarm_agent.control.volumes import claims, lookups, managed, verification
 from swarm_agent.objects.backup_credentials import locate_repository
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import VolumeClaim
 from swarm_agent.objects.stored.volume_records import (
+    BackupHealth,
     ManagedVolume,
     VolumeBackup,
     VolumeOperation,
@@ -75,12 +76,29 @@ class KeptCopyView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class VolumeBackupView(ApiAnswer, frozen=True, kw_only=True):
-    """``History``: in a list of backups, the group that retention applies to."""
+    """``History``: in a list of backups, the group that retention applies to.
+
+    ``Damaged``: in that list, whether it is known to lack data.
+    """
 
     id: str = msgspec.field(name="ID")
     at: str
     size: int
     history: str = ""
+    damaged: bool = False
+
+
+class BackupHealthView(ApiAnswer, frozen=True, kw_only=True):
+    """``Verified``: the newest backup that was read completely. ``Error``: why the last attempt failed.
+
+    ``Damage`` is set until a new backup has been verified. ``DamagedBackups`` cannot be restored completely.
+    """
+
+    verified: VolumeBackupView | None
+    verified_at: str | None
+    error: str
+    damage: str
+    damaged_backups: tuple[str, ...]
 
 
 class BackupPolicyView(ApiAnswer, frozen=True, kw_only=True):
@@ -100,10 +118,12 @@ class VolumeOperationView(ApiAnswer, frozen=True, kw_only=True):
     """``Transferred``, ``Total``: bytes of the current step. ``LossSeconds``: of a failover, at most.
 
     ``DeletedBackups``: the newest of the ``DeletedCount`` backups that retention deleted after a backup.
+    ``Backup``: the one that it restores or verifies.
     """
 
     id: str = msgspec.field(name="ID")
     kind: str
+    backup: str = ""
     node: str
     step: str
     transferred: int
@@ -154,12 +174,24 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
     kept: tuple[KeptCopyView, ...] = ()
     backup: BackupPolicyView | None = None
     last_backup: VolumeBackupView | None = None
+    backup_health: BackupHealthView | None = None
     operation: VolumeOperationView | None = None
+    verification: VolumeOperationView | None = None
     results: tuple[VolumeOperationView, ...] = ()
 
 
 def show_backup(backup: VolumeBackup) -> VolumeBackupView:
     return VolumeBackupView(id=backup.id, at=time_text(backup.at), size=backup.size, history=backup.history)
+
+
+def show_health(health: BackupHealth) -> BackupHealthView:
+    return BackupHealthView(
+        verified=show_backup(health.verified) if health.verified else None,
+        verified_at=time_text(health.verified_at) if health.verified else None,
+        error=health.error,
+        damage=health.damage,
+        damaged_backups=health.damaged_backups,
+    )
 
 
 def _show_backup_policy(store: Store, name: str) -> BackupPolicyView | None:
@@ -176,6 +208,7 @@ def _show_operation(
     return VolumeOperationView(
         id=operation.id,
         kind=operation.kind,
+        backup=operation.backup_id,
         node=managed.get_hostname(store, operation.target),
         step=next(iter(operation.steps), ""),
         transferred=progress.transferred if progress else 0,
@@ -204,7 +237,10 @@ def _show_standby(store: Store, volume: ManagedVolume, standby: VolumeStandby, n
 def _add_record(
     store: Store, view: SwarmVolumeView, volume: ManagedVolume, live: LiveVolumes, now: int
 ) -> SwarmVolumeView:
-    policy = managed.find_policy(store, volume.id)
+    policy, backup = managed.find_policy(store, volume.id), managed.find_backup(store, volume.id)
+    if reading := volume.verification:
+        progress = live.progress.get(verification.make_step_id(reading))
+        view = replace(view, verification=_show_operation(store, reading, progress))
     return replace(
         view,
         copies=[replace(c, state="current") if c.node_id == volume.owner else c for c in view.copies],
@@ -230,6 +266,7 @@ def _add_record(
         ),
         backup=_show_backup_policy(store, volume.id),
         last_backup=show_backup(volume.last_backup) if volume.last_backup else None,
+        backup_health=show_health(verification.get_health(volume, backup)) if backup else None,
         operation=_show_operation(store, volume.operation, live.progress.get(volume.id))
         if volume.operation
         else None,

@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import functools
 import logging
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 
 import msgspec
@@ -87,6 +88,7 @@ class Dispatcher:
         new_id: Callable[[], str],
         confirm: Callable[[], Awaitable[None]],
         own: str = "",
+        now: Callable[[], int] = time.time_ns,
     ) -> None:
         """``confirm``: see ``Fence``. ``own``: id of the node on which this manager runs."""
         self._liveness = Liveness(own)
@@ -100,7 +102,7 @@ class Dispatcher:
         self._paces: dict[str, claims.Pace] = {}  # node id -> how fast its messages are taken
         self._pacer = SendPacer(self.sessions)
         self.networks = NetworkFeeds(store)
-        self.volumes = VolumeDispatcher(store, propose, self.sessions)
+        self.volumes = VolumeDispatcher(store, propose, self.sessions, now)
         self._usage = UsageHistory(store, asyncio.get_running_loop().time())
         self._fence = Fence(store, confirm, self.sessions.get, self.change_node)
         self._identities = IdentityGuard(store, self.sessions, self._liveness, self.change_node)

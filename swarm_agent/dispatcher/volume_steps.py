@@ -8,7 +8,15 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from swarm_agent.control.volumes import backup_retention, backups, lookups, managed, operations, surveys
+from swarm_agent.control.volumes import (
+    backup_retention,
+    backups,
+    lookups,
+    managed,
+    operations,
+    surveys,
+    verification,
+)
 from swarm_agent.control.volumes.claims import sketch_task
 from swarm_agent.control.volumes.planning import read_secret
 from swarm_agent.control.volumes.steps import get_rule
@@ -25,19 +33,29 @@ from swarm_agent.store import ApplyResult, Change, Group, Put, Store
 log = logging.getLogger(__name__)
 
 RENEWAL_S = 600.0  # how often a transfer that makes progress postpones its deadline
+MAX_DAMAGED = 10_000  # ids of damaged backups in a report
 
 
 def add_credentials(store: Store, step: VolumeStep, backup: BackupPolicy) -> VolumeStep:
     password, environment = (read_secret(store, name) or b"" for name in (backup.secret, backup.env_secret))
     cluster_id = store.cluster.id if store.cluster else ""
     step = replace(step, former_passwords=backups.list_former_passwords(store, backup))
-    return replace(step, cluster_id=cluster_id, backup=backup, password=password, environment=environment)
+    step = replace(step, cluster_id=cluster_id, backup=backup, password=password, environment=environment)
+    source = store.volumes.get(step.backup_of or step.volume)
+    return (
+        replace(step, damaged_backups=verification.get_health(source, backup).damaged_backups)
+        if source
+        else step
+    )
 
 
 def list_steps(store: Store, node_id: str) -> Iterator[VolumeStep]:
     for volume in store.volumes.all():
         if surveys.is_due(store, volume, node_id):
             yield VolumeStep(id=surveys.make_step_id(volume, node_id), action="survey", volume=volume.id)
+        if (reading := volume.verification) and reading.backup and reading.target == node_id:
+            step = add_credentials(store, verification.build_step(volume, reading), reading.backup)
+            yield verification.complete_step(volume, step)
         for operation in volume.operations:
             name = operation.steps[0]
             if operation.done or operation.error or get_rule(operation).executor == "leader":
@@ -106,6 +124,7 @@ def _build_step(
     if operation.backup is not None and name not in ("image", "snapshot", "seal", "activate"):
         step = backups.complete_step(store, volume, operation, add_credentials(store, step, operation.backup))
         step = backup_retention.complete_step(store, operation, step)
+        step = verification.complete_step(volume, step) if operation.kind == "backup" else step
         return replace(step, container=_find_container(store, volume))
     return step
 
@@ -125,7 +144,14 @@ def _find_container(store: Store, volume: ManagedVolume) -> str:
 
 
 def _list_step_ids(volume: ManagedVolume | None) -> set[str]:
-    return {operations.make_step_id(volume, o) for o in volume.operations} if volume else set()
+    if volume is None:
+        return set()
+    ids = {operations.make_step_id(volume, o) for o in volume.operations}
+    return ids | {verification.make_step_id(volume.verification)} if volume.verification else ids
+
+
+def _list_reported_ids(ids: tuple[str, ...] | None) -> tuple[str, ...] | None:
+    return ids and tuple(claims.line(id_)[:8] for id_ in ids[-MAX_DAMAGED:])
 
 
 class VolumeDispatcher:
@@ -136,23 +162,31 @@ class VolumeDispatcher:
         store: Store,
         propose: Callable[[tuple[Group, ...]], Awaitable[ApplyResult]],
         sessions: Mapping[str, NodeSession],
+        now: Callable[[], int],
     ) -> None:
+        self._now = now
         self._store = store
         self._propose = propose
         self._sessions = sessions
         self._queries: dict[str, tuple[str, VolumeStep, asyncio.Future[VolumeReport]]] = {}
         self._renewals: dict[str, tuple[float, int]] = {}  # by step: the last one's time and bytes
-        self.progress: dict[str, VolumeReport] = {}  # by volume
+        self.progress: dict[str, VolumeReport] = {}  # by volume; of a verification, by the id of its step
 
     def apply(self, change: Change) -> None:
         for volume in filter(None, (change.old, change.new)):
-            for operation in volume.operations:
+            for operation in filter(None, (*volume.operations, volume.verification)):
                 self._wake(volume.owner)
                 self._wake(operation.target)
             for node_id in self._sessions if volume.lost_at else [c.node_id for c in volume.copies]:
                 self._wake(node_id)  # it may have to be surveyed
         for step_id in _list_step_ids(change.old) - _list_step_ids(change.new):
             self._renewals.pop(step_id, None)
+            self.progress.pop(step_id, None)
+        if change.old and change.old.verification and change.new and not change.new.verification:
+            result = change.new.results.get("verify")
+            if result and result.id == change.old.verification.id:
+                level = logging.WARNING if result.error else logging.INFO
+                log.log(level, "volume %s: verify: %s", change.row.id, result.error or "complete")
         old, new = change.old and change.old.operation, change.new and change.new.operation
         if old and old.steps[0] == "forget":
             for node_id in backup_retention.list_reading_nodes(self._store, change.row):
@@ -193,9 +227,16 @@ class VolumeDispatcher:
             report = replace(
                 report, deleted=tuple(VolumeBackup(id=claims.line(b.id), at=b.at) for b in raw.deleted)
             )
+            report = replace(
+                report,
+                damage=claims.line(raw.damage),
+                damaged_backups=_list_reported_ids(raw.damaged_backups),
+            )
+            if report.damage:
+                await self._store_damage(step, report)
             if not report.done and not report.error:
                 if step.operation not in ("", "replicate") and step.action != "serve":
-                    self.progress[step.volume] = VolumeReport(
+                    self.progress[step.id if step.operation == "verify" else step.volume] = VolumeReport(
                         id=step.id, transferred=raw.transferred, total=raw.total
                     )
                 await self._renew(step, raw.transferred)
@@ -212,15 +253,30 @@ class VolumeDispatcher:
         since, before = self._renewals.setdefault(step.id, (now, transferred))
         if now < since + RENEWAL_S or transferred == before:
             return
-        changed = operations.postpone(volume, step.id, int((now - since) * defaults.SECOND))
+        period = int((now - since) * defaults.SECOND)
+        changed = verification.postpone(operations.postpone(volume, step.id, period), step.id, period)
         write = Group(f"volume/{volume.id}", (Put(changed, volume.version),))
         if changed != volume and (await self._propose((write,))).accepted[0] and step.id in self._renewals:
             self._renewals[step.id] = (now, transferred)
 
+    async def _store_damage(self, step: VolumeStep, report: VolumeReport) -> None:
+        """Before the step's result, and in the record of the volume that the repository belongs to."""
+        await self._change(
+            step.backup_of or step.volume,
+            lambda volume: verification.record_damage(self._store, volume, step, report, self._now()),
+        )
+
     async def _store_result(self, name: str, node_id: str, report: VolumeReport) -> None:
+        def apply(volume: ManagedVolume) -> ManagedVolume:
+            volume = operations.apply_report(self._store, volume, node_id, report, now=self._now())
+            volume = verification.apply_report(volume, node_id, report, self._now())
+            return surveys.apply_report(self._store, volume, node_id, report)
+
+        await self._change(name, apply)
+
+    async def _change(self, name: str, apply: Callable[[ManagedVolume], ManagedVolume]) -> None:
         while volume := self._store.volumes.get(name):
-            changed = operations.apply_report(self._store, volume, node_id, report)
-            changed = surveys.apply_report(self._store, changed, node_id, report)
+            changed = apply(volume)
             if changed == volume:
                 return
             result = await self._propose((Group(f"volume/{name}", (Put(changed, volume.version),)),))

@@ -58,7 +58,7 @@ class Leadership:
         self._supervisor = Supervisor()
         with contextlib.ExitStack() as parts:  # they watch the store until they are closed
             self.control = parts.enter_context(contextlib.closing(ControlLoop(store, propose, new_id, now)))
-            self.dispatcher = Dispatcher(store, propose, new_id, self._confirm, own)
+            self.dispatcher = Dispatcher(store, propose, new_id, self._confirm, own, now)
             parts.callback(self.dispatcher.close)
             self.doctor = Doctor(
                 store, lambda: self.control.controllers.usage, self.dispatcher, now, self._supervisor, own=own

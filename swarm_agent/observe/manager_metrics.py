@@ -6,7 +6,7 @@ from collections import Counter
 
 from prometheus_client import Metric as Family
 
-from swarm_agent.control.volumes import managed
+from swarm_agent.control.volumes import managed, verification
 from swarm_agent.manager.manager import Manager
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.labels.http_routes import ANY_HOST
@@ -82,8 +82,14 @@ def collect_backups(store: Store) -> list[Family]:
     last = {v.id: v.last_backup for v in store.volumes.all() if managed.find_backup(store, v.id)}
     times = {name: backup.at // 10**9 if backup else 0 for name, backup in last.items()}
     sizes = {name: backup.size for name, backup in last.items() if backup}
+    verified = {
+        volume.id: backup.at // 10**9 if (backup := verification.get_health(volume, policy).verified) else 0
+        for volume in store.volumes.all()
+        if (policy := managed.find_backup(store, volume.id))
+    }
     return [
         metrics.VOLUME_LAST_BACKUP.sample_by("volume", times),
+        metrics.VOLUME_LAST_VERIFIED.sample_by("volume", verified),
         metrics.VOLUME_BACKUP_SIZE.sample_by("volume", sizes),
     ]
 

@@ -184,6 +184,10 @@ VOLUME_LAST_BACKUP = _gauge(
     "swarm_volume_last_backup_timestamp_seconds",
     "When the last successful backup began, by volume with backup labels, as Unix time; 0 if never",
 )
+VOLUME_LAST_VERIFIED = _gauge(
+    "swarm_volume_last_verified_backup_timestamp_seconds",
+    "When the last verified backup began, by volume with backup labels, as Unix time; 0 if there is none",
+)
 VOLUME_BACKUP_SIZE = _gauge(
     "swarm_volume_last_backup_size_bytes", "Size of the data in the last successful backup, by volume"
 )

@@ -1,7 +1,7 @@
-"""Removes damaged data from a repository's index, so that the next backup stores it again: the step ``repair``.
+"""The step ``repair``: removes damaged data from the index, so that the next backup stores it again.
 
-No backup is changed or deleted, and the intact blobs of a damaged pack stay available. A backup that lacks data
-afterwards lacked it before, and is complete again once a later backup has stored the same data.
+No backup is changed or deleted, and the intact blobs of a damaged pack stay available. A backup that lacks
+data afterwards lacked it before, and is complete once a later backup has stored the same data.
 
 restic 0.17 and later have ``repair packs``. For earlier ones, see ``pack_headers``.
 """
@@ -56,7 +56,7 @@ async def remove_remains(repository: ResticRepository) -> None:
 
 
 async def _find_damaged_packs(repository: ResticRepository, *, read_data: bool) -> set[str] | None:
-    """Return the packs that are truncated or, with ``read_data``, corrupt; None if the index is unreadable."""
+    """Return the packs that are truncated or, with ``read_data``, corrupt; None: the index is corrupt."""
     packs: set[str] = set()
     has_index = True
 

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.volume_records import VolumeBackup
-from swarm_agent.objects.volume_steps import VolumeReport
+from swarm_agent.objects.volume_steps import DamagedBackup, VolumeReport
 
 STEP_S = 0.3
 WRITE_INTERVAL_S = 0.1
@@ -126,10 +126,19 @@ class SimStorage:
             case "backup":
                 backup = VolumeBackup(id=f"{self.world.count_backups():08x}", at=step.started_at)
                 listed = replace(backup, group=step.operation_id, history=step.history, swarm=step.cluster_id)
+                self.world.note_stored(name, backup.id)
                 backups[name].append((listed, list(await self._read_for_backup(step))))
                 return VolumeReport(id=step.id, backups=(backup,))
             case "forget":
-                return VolumeReport(id=step.id, deleted=tuple(self._forget(step)))
+                deleted = tuple(self._forget(step))
+                left = tuple(one.id for one, _ in backups[name] if one.id in step.damaged_backups)
+                return VolumeReport(
+                    id=step.id, deleted=deleted, damaged_backups=left if step.damaged_backups else None
+                )
+            case "repair":
+                self.world.poisoned.discard(name)
+            case "verify":
+                return self._verify(step)
             case "list-backups":
                 return VolumeReport(id=step.id, backups=tuple(backup for backup, _ in backups[name]))
             case "lookup":
@@ -138,11 +147,30 @@ class SimStorage:
                 return VolumeReport(id=step.id, backups=found, inaccessible=self.world.rejects_password)
             case "fetch":
                 found = [one for one in backups[step.backup_of] if step.backup_id in ("latest", one[0].id)]
+                self._check_intact(found[-1][0])
                 backup, self.staged[name] = found[-1]
                 return VolumeReport(id=step.id, backups=(backup,))
             case "measure":
                 return VolumeReport(id=step.id, sizes={n: len(self.read(n)) for n in step.names})
         return None
+
+    def _check_intact(self, backup):
+        if backup.id in self.world.damaged:
+            raise DamagedBackup(f"the repository is damaged: backup {backup.id} lacks a blob")
+
+    def _verify(self, step):
+        stored = [backup for backup, _ in self.world.backups[step.volume]]
+        found = [backup for backup in stored if step.backup_id in ("latest", backup.id)]
+        if not found:
+            raise SwarmError(f"the repository has no backup {step.backup_id}")
+        self._check_intact(found[-1])
+        damaged = tuple(backup.id for backup in stored if backup.id in self.world.damaged)
+        return VolumeReport(
+            id=step.id,
+            backups=(VolumeBackup(id=found[-1].id, at=found[-1].at),),
+            check_number=step.check_number,
+            damaged_backups=damaged if step.after_damage else None,
+        )
 
     def _take_set(self, step):
         if not all(step.snapshot in self.snapshots[name] for name in step.names):
@@ -262,6 +290,8 @@ class SimVolumes:
         self.cluster = cluster
         self.storages = {}
         self.backups = defaultdict(list)
+        self.damaged = set()  # ids of backups
+        self.poisoned = set()  # volumes whose new backups reuse damaged data, until a repair
         self.history = defaultdict(list)  # the acknowledged rows of the present data
         self.lost = defaultdict(list)
         self.max_loss_s = 0.0
@@ -280,6 +310,16 @@ class SimVolumes:
 
     def _equip(self, host):
         host.volumes = self.storages[host.name] = SimStorage(self, host)
+
+    def damage_backup(self, name):
+        """Damage the latest backup, in data that later ones share."""
+        with self.accept_loss():
+            self.damaged.update(backup.id for backup, _ in self.backups[name][-1:])
+        self.poisoned.add(name)
+
+    def note_stored(self, name, backup_id):
+        if name in self.poisoned:
+            self.damaged.add(backup_id)
 
     def count_backups(self):
         return next(self._backup_ids)
@@ -302,7 +342,10 @@ class SimVolumes:
             self._surveyed = {(v.id, node_id) for v in store.volumes.all() for node_id in v.surveyed}
         known = (self._standbys, self._kept, self._surveyed)
         copies = [rows for storage in self.storages.values() for rows in storage.list_copies(*known)]
-        return set().union(*copies, *(rows for stored in self.backups.values() for _, rows in stored))
+        intact = (
+            rows for stored in self.backups.values() for one, rows in stored if one.id not in self.damaged
+        )
+        return set().union(*copies, *intact)
 
     @contextlib.contextmanager
     def accept_loss(self, accepted=True):

@@ -109,7 +109,7 @@ async def retry_a_scheduled_backup(world):
 async def change_the_password(world):
     source, _ = await world.deploy(LABELS)
     steps = record_steps(world)
-    assert (await back_up(world, steps))["forget"].check_number == 1
+    assert (await back_up(world, steps))["forget"].check_number == 0, "the verification checks"
     steps.clear()
     world.storages[source].errors["rekey"] = "connection refused"
     await world.cluster.api("POST", "/swarm-agent/secrets/password/versions", {"Data": "eQ=="})

@@ -25,6 +25,8 @@ ON_REQUEST = BACKED_UP | {f"{PREFIX}backup.schedule": "@yearly", f"{PREFIX}backu
 SNAPSHOT_BACKUPS = REPLICATED | {f"{PREFIX}backup.consistency": "snapshot"}
 WORKERS = ("w1", "w2", "w3")
 ACTIONS = (
+    "verify",
+    "repair",
     "check",
     "pull",
     "stage",
@@ -447,6 +449,19 @@ class User:
     async def back_up(self):
         await self.world.request("backup")
 
+    async def verify(self):
+        await self.world.request("verify")
+
+    async def damage_backup(self):
+        """Damage an additional, older backup and verify it. The latest stays usable for the recovery."""
+        world, name = self.world, self.rng.choice(self.names)
+        if world.backups[name]:
+            backup, rows = world.backups[name][-1]
+            extra = replace(backup, id=f"{world.count_backups():08x}")
+            world.backups[name].insert(0, (extra, rows))
+            world.damaged.add(extra.id)
+            await self.cluster.api("POST", f"/swarm-agent/volumes/{name}/verify", {"Backup": extra.id})
+
     async def prune(self):
         await self.world.request("prune", Force=self.rng.random() < 0.25)
 
@@ -583,7 +598,7 @@ def test_random_commands_lose_no_data(seed, monkeypatch):
             *(user.move, user.back_up, user.relabel, user.delete_volumes, user.interrupt, user.reject_tasks)
             * 2,
             *(user.cancel, user.fail_over, user.scale, user.drain, user.rotate_password, user.destroy_host),
-            user.restore_copy,
+            *(user.restore_copy, user.verify, user.damage_backup),
         )
         if seed % 4 > 1:  # also without labels, and with commands that choose other data
             world.is_pinned = False

@@ -391,7 +391,9 @@ def reuse_step_ids(patch):
 
 def ignore_errors(patch):
     apply = operations.apply_report
-    patch.setattr(operations, "apply_report", lambda *a: apply(*a[:-1], replace(a[-1], error="", done=True)))
+    patch.setattr(
+        operations, "apply_report", lambda *a, **k: apply(*a[:-1], replace(a[-1], error="", done=True), **k)
+    )
 
 
 def underestimate_loss(patch):

@@ -12,7 +12,7 @@ from weakref import WeakKeyDictionary
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.dashboard.serving import answered_with_a_page, headed
 from swarm_agent.api.extensions.volumes import load_volumes
-from swarm_agent.api.volume_views import SwarmVolumeView, VolumeCopyView
+from swarm_agent.api.volume_views import SwarmVolumeView, VolumeBackupView, VolumeCopyView
 from swarm_agent.dashboard.layout import age, filter_rows, render
 from swarm_agent.http.server import Request, Response
 from swarm_agent.manager.overview import SwarmFacts
@@ -35,6 +35,7 @@ class VolumeRow(NamedTuple):
     size: int | None
     others: list[str]
     backup_age: str
+    verified_age: str
     problems: list[str]
 
 
@@ -80,7 +81,6 @@ def _build_row(volume: SwarmVolumeView, sizes: _Sizes, problems: list[str], fact
         state = "healthy"
     else:
         state = "never backed up" if volume.backup else "no backup"
-    backup = volume.last_backup
     return VolumeRow(
         volume,
         state,
@@ -88,9 +88,14 @@ def _build_row(volume: SwarmVolumeView, sizes: _Sizes, problems: list[str], fact
         services,
         sum(measured) if measured else None,
         _describe_others(volume, main),
-        age(int(datetime.fromisoformat(backup.at).timestamp() * 1e9), facts.at) if backup else "",
+        _format_age(volume.last_backup, facts),
+        _format_age(volume.backup_health.verified if volume.backup_health else None, facts),
         problems,
     )
+
+
+def _format_age(backup: VolumeBackupView | None, facts: SwarmFacts) -> str:
+    return age(int(datetime.fromisoformat(backup.at).timestamp() * 1e9), facts.at) if backup else ""
 
 
 def _describe_others(volume: SwarmVolumeView, main: list[VolumeCopyView]) -> list[str]:

@@ -54,6 +54,12 @@ class RekeyVolumeRequest(DryRunVolumeRequest, frozen=True, kw_only=True):
     remove_old: bool | None = None
 
 
+class VerifyVolumeRequest(DryRunVolumeRequest, frozen=True, kw_only=True):
+    """``Backup``: latest, or the id of a backup."""
+
+    backup: str | None = None
+
+
 class RestoreVolumeRequest(ForceVolumeRequest, frozen=True, kw_only=True):
     """``Backup``: latest, the id of a backup, or ``copy:`` and the ``ID`` of a kept copy."""
 
@@ -94,6 +100,17 @@ async def parse_rekey(backend: Backend, request: Request, wanted: str) -> StartV
     if backend.store.feature_level < features.LEVEL_6:
         raise Unimplemented("changing a repository's keys needs feature level 6: upgrade every manager")
     return msgspec.structs.replace(_build(wanted, "rekey", body), force=bool(body.remove_old))
+
+
+async def parse_verify(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
+    body = await _read(backend, request, VerifyVolumeRequest)
+    if backend.store.feature_level < features.LEVEL_10:
+        raise Unimplemented("verifying a backup needs feature level 10: upgrade every manager")
+    if body.backup and not _BACKUP_ID.fullmatch(body.backup):
+        raise HttpError(
+            400, f"backup {body.backup!r} is neither latest nor an id from swarmctl volume backups"
+        )
+    return _build(wanted, "verify", body, backup_id=body.backup or "latest")
 
 
 async def parse_restore(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:

@@ -38,7 +38,7 @@ class UseVolumeRequest(AcceptVolumeRequest, frozen=True, kw_only=True):
 async def load_volumes(backend: Backend, name: str = "", *, sizes: bool = False) -> list[SwarmVolumeView]:
     """With progress and sizes if the leader responds. ``name``: measure only this volume."""
     store, live = backend.store, LiveVolumes()
-    wanted = sizes or any(volume.operation for volume in store.volumes.all())
+    wanted = sizes or any(volume.operation or volume.verification for volume in store.volumes.all())
     if wanted and store.feature_level >= features.LEVEL_5 and not backend.leaderless_s():
         with contextlib.suppress(SwarmError, TimeoutError):
             async with asyncio.timeout(LEADER_TIMEOUT_S):

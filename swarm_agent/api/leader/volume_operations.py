@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.volume_views import LiveVolumes, VolumeStartedView, show_backup
-from swarm_agent.control.volumes import kept_copies, managed, planning, restores, state_backups
+from swarm_agent.control.volumes import kept_copies, managed, planning, restores, state_backups, verification
 from swarm_agent.dispatcher.volume_steps import add_credentials
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects import features
@@ -35,6 +35,8 @@ async def start(backend: Backend, command: StartVolumeOperation) -> Response:
         if (await backend.propose((Group(f"volume/{command.volume}", writes),))).accepted[0]:
             break
     operation = changed[0].operation if changed else None
+    if command.operation == "verify":
+        operation = changed[0].verification
     view = VolumeStartedView(
         id=operation.id if operation else "",
         changed=bool(changed),
@@ -82,6 +84,8 @@ def _plan(
             return planner.plan_failover(planner.load(name), node_id, command.max_loss, force=force)
         case "backup":
             return planner.plan_backup(planner.load(name), force=force)
+        case "verify":
+            return planner.plan_verification(planner.load(name), command.backup_id)
         case "rekey":
             changed = planner.plan_rekey(planner.load(name), remove=force)
             if force and not command.dry_run:  # swarmctl first backs up the state, but not for a dry run
@@ -144,10 +148,13 @@ async def query(backend: Backend, command: QueryVolumes) -> Response:
 
 
 async def list_backups(backend: Backend, command: ListVolumeBackups) -> Response:
-    found = await _list(
-        backend, command.volume, _complete_backup(backend.store, command.backup, command.volume)
+    backup = _complete_backup(backend.store, command.backup, command.volume)
+    found = await _list(backend, command.volume, backup)
+    volume = backend.store.volumes.get(command.volume)
+    damaged = verification.get_health(volume, backup).damaged_backups if volume else ()
+    return json_response(
+        msgspec.to_builtins([replace(show_backup(one), damaged=one.id in damaged) for one in found])
     )
-    return json_response(msgspec.to_builtins([show_backup(one) for one in found]))
 
 
 async def _list(backend: Backend, name: str, backup: BackupPolicy) -> tuple[VolumeBackup, ...]:

@@ -1,4 +1,4 @@
-"""``swarmctl volume backup``, ``backups``, ``rekey`` and ``restore``."""
+"""``swarmctl volume backup``, ``backups``, ``verify``, ``rekey`` and ``restore``."""
 
 from __future__ import annotations
 
@@ -28,6 +28,23 @@ def back_up(path: str, arguments: argparse.Namespace) -> None:
         print(f"stored as {backup['ID']} ({format_bytes(backup['Size'])})")
         for line in _describe_deleted(volumes, arguments.volume):
             print(line)
+        warn_of_damage(volumes[arguments.volume])
+
+
+def verify(path: str, arguments: argparse.Namespace) -> None:
+    if run_operation(path, arguments, "verify", {"Backup": arguments.backup}):
+        volume = call(path, "GET", _build_target(arguments))
+        result = next(one for one in volume["Results"] if one["Kind"] == "verify")
+        print(f"all data of backup {result['Backup']} was read, and is intact")
+        warn_of_damage(volume)
+
+
+def warn_of_damage(volume: dict[str, Any]) -> None:
+    health = volume.get("BackupHealth") or {}  # released agents do not send it
+    if health.get("Damage"):
+        print(f"warning: {volume['Name']}: {health['Damage']}", file=sys.stderr)
+    if ids := ", ".join(health.get("DamagedBackups", ())):
+        print(f"warning: {volume['Name']}: these backups lack data: {ids}", file=sys.stderr)
 
 
 def _describe_deleted(volumes: dict[str, Any], name: str) -> Iterator[str]:
@@ -71,6 +88,9 @@ def list_backups(path: str, arguments: argparse.Namespace) -> None:
             for one in backups
         )
         print_table(("ID", "CREATED", "SIZE", "HISTORY"), rows)
+    for one in backups:
+        if one.get("Damaged"):
+            print(f"warning: {one['ID']} lacks data, and cannot be restored completely", file=sys.stderr)
     for earlier, later in pairwise(backups):
         if earlier["At"][:19] > later["At"][:19]:
             print(
@@ -105,6 +125,11 @@ def register(verbs: Any) -> None:
     verb.add_argument("volume", metavar="VOLUME", help="name of the volume")
     verb.add_argument("--json", action="store_true", help="print the response as JSON")
     _add_repository(verb)
+    verb = add_command(
+        verbs, "verify", "read a whole backup from the storage; the service keeps running", verify
+    )
+    add_operation_arguments(verb)
+    verb.add_argument("--backup", metavar="ID", help="the backup to read; by default the latest")
     verb = add_command(verbs, "rekey", "add the newest password to a volume's repository", rekey)
     add_operation_arguments(verb)
     verb.add_argument(

@@ -27,21 +27,31 @@ def list_(path: str, arguments: argparse.Namespace) -> None:
         return
     kept = {(copy["Name"], copy["NodeID"]): copy["Reason"] for v in volumes for copy in v.get("Kept", ())}
     rows = (row for volume in volumes for row in _list_rows(volume, kept))
-    print_table(("VOLUME", "NODE", "STATE", "SERVICES", "SIZE", "LAST BACKUP", "DETAILS"), rows)
+    print_table(("VOLUME", "NODE", "STATE", "SERVICES", "SIZE", "LAST BACKUP", "VERIFIED", "DETAILS"), rows)
     for volume in volumes:
         for warning in volume["Warnings"]:
             print(f"warning: {warning}", file=sys.stderr)
+        backups.warn_of_damage(volume)
 
 
 def _list_rows(volume: dict[str, Any], kept: dict[tuple[str, str], str]) -> Iterator[tuple[str, ...]]:
     """Released agents send none of the keys of managed volumes."""
-    name, backup, operation = volume["Name"], volume.get("LastBackup"), volume.get("Operation")
+    name, backup, operation = (
+        volume["Name"],
+        volume.get("LastBackup"),
+        volume.get("Operation") or volume.get("Verification"),
+    )
+    verified = _format_verified(volume.get("BackupHealth") or {})
     last_backup = f"{backup['At'][:19]}Z" if backup else "-"
     activity = f"{operation['Kind']} ({operation['Node']}): {operation['Step']}" if operation else ""
     for copy in volume["Copies"]:
         reason = kept.get((name, copy["NodeID"]), "")
         state = "kept" if reason and copy["State"] == "unused" else copy["State"]
-        details = (last_backup, activity) if copy["NodeID"] == volume.get("OwnerID") else ("-", reason)
+        details = (
+            (last_backup, verified, activity)
+            if copy["NodeID"] == volume.get("OwnerID")
+            else ("-", "-", reason)
+        )
         yield (
             name,
             copy["Node"],
@@ -56,7 +66,7 @@ def _list_rows(volume: dict[str, Any], kept: dict[tuple[str, str], str]) -> Iter
         missing = [(volume["Owner"], "-")]
     absence = "new" if volume.get("Lookup") and not volume["Epoch"] else "missing"
     for node, service in missing:
-        yield name, node, absence, service, "-", last_backup, activity
+        yield name, node, absence, service, "-", last_backup, verified, activity
     for standby in volume.get("Standbys", ()):
         lag = "no snapshot yet" if standby["LagSeconds"] is None else f"{standby['LagSeconds']:.0f} s behind"
         yield (
@@ -66,12 +76,20 @@ def _list_rows(volume: dict[str, Any], kept: dict[tuple[str, str], str]) -> Iter
             "-",
             "-",
             "-",
+            "-",
             "; ".join(filter(None, (lag, standby["Error"]))),
         )
     for copy in volume.get("Kept", ()):
         if not copy["Name"]:
             snapshot = f": snapshot {copy['ID']} of {at[:19]}Z" if (at := copy.get("SnapshotAt")) else ""
-            yield name, copy["Node"], "kept", "-", "-", "-", copy["Reason"] + snapshot
+            yield name, copy["Node"], "kept", "-", "-", "-", "-", copy["Reason"] + snapshot
+
+
+def _format_verified(health: dict[str, Any]) -> str:
+    """Return the time of the last verified backup."""
+    if health.get("Damage"):
+        return "damaged"
+    return f"{health['Verified']['At'][:19]}Z" if health.get("Verified") else "-"
 
 
 def inspect(path: str, arguments: argparse.Namespace) -> None:

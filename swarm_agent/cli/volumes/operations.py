@@ -26,6 +26,8 @@ _STEPS = {
     "start": "waiting for the task",
     "return": "returning to the source",
     "backup": "backing up",
+    "repair": "repairing the repository",
+    "verify": "reading the backup",
     "forget": "applying the retention policy",
     "rekey": "updating the repository's keys",
     "fetch": "downloading",
@@ -71,7 +73,10 @@ def _follow(path: str, name: str, started: dict[str, Any]) -> dict[str, Any] | N
     while True:
         volumes = {volume["Name"]: volume for volume in _poll(path) if volume["OwnerID"]}
         running = {
-            n: v["Operation"] for n, v in volumes.items() if (v["Operation"] or {}).get("ID") == started["ID"]
+            n: o
+            for n, v in volumes.items()
+            for o in (v["Operation"], v.get("Verification"))
+            if o and o["ID"] == started["ID"]
         }
         rows = [_format_progress(*item) for item in running.items()]
         if live is not None:

@@ -212,9 +212,15 @@ CODES: Final[dict[str, Code]] = {
     ),
     "VOLUME_BACKUP_DAMAGED": Code(
         CRITICAL,
-        "A volume's repository did not pass its check",
+        "A volume's repository has corrupt or missing data",
         "some backups may not be restorable, and retention is suspended",
-        "run restic check on the repository and follow its advice, then: swarmctl volume backup {name}",
+        "check the storage; the next backup repairs the repository: swarmctl volume backup {name}",
+    ),
+    "VOLUME_BACKUP_UNVERIFIED": Code(
+        WARNING,
+        "The verification of a volume's newest backup could not finish",
+        "damage would go unnoticed; the verification is retried",
+        "fix the cause, then: swarmctl volume verify {name}",
     ),
     "VOLUME_BACKUP_OLD_PASSWORD": Code(
         WARNING,

@@ -14,6 +14,7 @@ from swarm_agent.control.volumes import (
     managed,
     operations,
     state_backups,
+    verification,
 )
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import InvalidSpec
@@ -148,8 +149,16 @@ def _list_backup_problems(view: View, volume: ManagedVolume, now: int) -> Iterat
         return
     if error := backups.get_error(volume):
         yield "VOLUME_BACKUP_FAILED", f'the last backup of volume "{volume.id}" failed: {error}'
-    if backups.DAMAGED in error:
+    health = verification.get_health(volume, backup)
+    if health.damage:
+        yield "VOLUME_BACKUP_DAMAGED", f'the backups of volume "{volume.id}" have damage: {health.damage}'
+    elif backups.DAMAGED in error and not health.attempted_at:  # from an earlier release
         yield "VOLUME_BACKUP_DAMAGED", f'the repository of volume "{volume.id}" did not pass its check'
+    elif health.error and backup.verify:
+        yield (
+            "VOLUME_BACKUP_UNVERIFIED",
+            f'the newest backup of volume "{volume.id}" was not verified: {health.error}',
+        )
     if (
         (rekey := volume.results.get("rekey"))
         and rekey.error

@@ -17,7 +17,7 @@ import msgspec
 
 from swarm_agent.control.model import ClusterModel
 from swarm_agent.control.tasks import live
-from swarm_agent.control.volumes import claims, lookups, managed, operations
+from swarm_agent.control.volumes import claims, lookups, managed, operations, verification
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.leases import FENCE_S
 from swarm_agent.objects.spec import defaults
@@ -249,11 +249,21 @@ def _add_recovery(
             f"it would fail over to {stranded.after}" if stranded.after else f"the rest is on standby {host}"
         )
         text = f'{stranded.node} would take the last {seconds} s of volume "{volume.id}" with it; {then}'
-        return msgspec.structs.replace(stranded, text=text, loss_seconds=seconds)
+        stranded = msgspec.structs.replace(stranded, text=text, loss_seconds=seconds)
     if volume.last_backup is not None:
         seconds = max(0, round((now - volume.last_backup.at) / SECOND))
-        return msgspec.structs.replace(stranded, text=f"{stranded.text}; its last backup is {seconds} s old")
+        text = f"{stranded.text}; its last backup is {seconds} s old, {_describe_proof(store, volume, now)}"
+        return msgspec.structs.replace(stranded, text=text)
     return stranded
+
+
+def _describe_proof(store: Store, volume: ManagedVolume, now: int) -> str:
+    health = verification.get_health(volume, managed.find_backup(store, volume.id))
+    if health.damage:
+        return "and its repository is damaged"
+    if health.verified is None:
+        return "and none is verified"
+    return f"and the last verified one {max(0, round((now - health.verified.at) / SECOND))} s"
 
 
 def _has_data_on(claim: VolumeClaim, node_ids: set[str]) -> bool:

@@ -43,10 +43,10 @@ def complete_step(view: View, operation: VolumeOperation, step: VolumeStep) -> V
 
 
 def spare_readers(view: View, volume: ManagedVolume, operation: VolumeOperation) -> VolumeOperation:
-    """Return the operation for its next step: without retention if a restore is reading the repository."""
+    """Return the operation for its next step: without retention if the repository is being read."""
     if operation.steps[1:2] != ("forget",) or operation.backup is None:
         return operation
-    if list_reading_nodes(view, volume):
+    if volume.verification or list_reading_nodes(view, volume):
         return replace(operation, backup=replace(operation.backup, keep=()))
     return operation
 

@@ -49,6 +49,8 @@ def find_retry_time(volume: ManagedVolume, policy: BackupPolicy, now: int) -> in
     if stored or last.started_at < volume.backup_due:
         return 0
     failed = FailedBackup(volume.backup_due, last.started_at, last.finished_at, last.holds)
+    if policy.consistency != "stop" and volume.repository and volume.repository.health.damage:
+        return 0  # ``verification.find_repair_time`` waits longer, because each attempt reads all data
     return compute_retry_time(policy, failed, now)
 
 

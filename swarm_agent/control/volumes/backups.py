@@ -21,7 +21,12 @@ from swarm_agent.objects.labels.volume_options import (
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import Mount
 from swarm_agent.objects.stored.records import Content, Service
-from swarm_agent.objects.stored.volume_records import BackupRepository, ManagedVolume, VolumeOperation
+from swarm_agent.objects.stored.volume_records import (
+    BackupHealth,
+    BackupRepository,
+    ManagedVolume,
+    VolumeOperation,
+)
 from swarm_agent.objects.timetable import Timetable
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.store import View
@@ -32,7 +37,7 @@ CHECK_INTERVAL = 7 * 24 * HOUR - HOUR  # a weekly backup does not start on the s
 REKEY_RETRY = 10 * MINUTE
 FORMER_PASSWORDS = 20
 _SHELL_OPERATORS = ("|", "||", "&&", ">", ">>", "<", "2>&1")
-DAMAGED = " is damaged: "  # in the error of ``forget``
+DAMAGED = " is damaged: "  # in the error of ``forget``; below feature level 10, damage has no field
 
 
 def build_policy(
@@ -85,7 +90,10 @@ def check_targets(view: View, swarm_labels: Mapping[str, str]) -> None:
         return
     if not has_level_6(view):
         raise Unimplemented("backup targets need feature level 6: upgrade every manager")
+    level = view.cluster.feature_level if view.cluster else 0
     for settings in targets.values():
+        if "verify" in settings and level < features.LEVEL_10:
+            raise Unimplemented("a backup target's verify needs feature level 10: upgrade every manager")
         Timetable.parse(settings.get("schedule", "@daily").strip(), settings.get("timezone", "UTC").strip())
     for service in view.services.all():
         if name := service.spec.labels.get(TARGET_LABEL):
@@ -171,6 +179,14 @@ def has_level_10(view: View) -> bool:
     return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_10
 
 
+def can_verify(view: View, node_id: str) -> bool:
+    """Whether a node has the steps ``verify`` and ``repair``. Otherwise ``forget`` checks the repository."""
+    node = view.nodes.get(node_id)
+    return bool(
+        node and view.cluster and min(node.feature_level, view.cluster.feature_level) >= features.LEVEL_10
+    )
+
+
 def assign_history(view: View, volume: ManagedVolume, operation_id: str) -> ManagedVolume:
     """Begin a history with the first backup of a volume's present data."""
     return replace(volume, history=volume.history or operation_id[:8]) if has_level_6(view) else volume
@@ -197,9 +213,10 @@ def complete_step(
     # An earlier release did not record the location.
     exists = known.location == backup.repository if known else volume.last_backup is not None
     known = known or BackupRepository(location="")
+    checks = operation.started_at >= known.checked_at + CHECK_INTERVAL and not can_verify(view, volume.owner)
     return replace(
         step,
-        check_number=known.checks + 1 if operation.started_at >= known.checked_at + CHECK_INTERVAL else 0,
+        check_number=known.checks + 1 if checks else 0,
         history=volume.history,
         repository_exists=exists and not operation.forced,
         started_at=operation.started_at,
@@ -231,23 +248,32 @@ def apply_report(
 ) -> ManagedVolume:
     """Record what a successful step has stored."""
     known = volume.repository
-    if operation.steps[0] == "forget" and report.check_number and known is not None:
-        return replace(
-            volume, repository=replace(known, checks=known.checks + 1, checked_at=operation.started_at)
-        )
+    if operation.steps[0] == "forget":
+        return record_check(volume, report, operation.started_at)
     if operation.backup is not None and operation.kind == "rekey" and volume.backup_secret:
         is_known = known is not None and known.location == operation.backup.repository
         return replace(volume, backup_secret=operation.backup.secret) if is_known else volume
     if operation.backup is None or operation.steps[0] != "backup" or not report.backups:
         return volume
-    volume = replace(volume, last_backup=replace(report.backups[0], at=operation.started_at))
+    if not operation.backup_id:  # otherwise it has yet to be verified
+        volume = replace(volume, last_backup=replace(report.backups[0], at=operation.started_at))
     location = operation.backup.repository
     if has_level_6(view) and (known is None or known.location != location or operation.forced):
-        volume = replace(volume, repository=BackupRepository(location=location), backup_secret="")
+        # after --new-repository, it may still be the damaged one
+        health = known.health if known and known.location == location else BackupHealth()
+        new = BackupRepository(location=location, health=replace(health, verified=None, attempted_at=0))
+        volume = replace(volume, repository=new, backup_secret="")
     if has_level_10(view):
         secret = volume.backup_secret or operation.backup.secret
         volume = replace(volume, backup_secret=secret, awaits_first_backup=False)
     return volume
+
+
+def record_check(volume: ManagedVolume, report: VolumeReport, at: int) -> ManagedVolume:
+    known = volume.repository
+    if known is None or not report.check_number:
+        return volume
+    return replace(volume, repository=replace(known, checks=known.checks + 1, checked_at=at))
 
 
 def list_versions(view: View, name: str) -> list[Content]:

@@ -118,9 +118,11 @@ def is_unplaced(view: View, volume: ManagedVolume) -> bool:
 
 
 def is_busy(volume: ManagedVolume) -> bool:
-    """Whether a request has to wait. An automatic ``rekey`` or ``lookup`` gives way, and begins again."""
+    """Whether a request has to wait. An automatic operation gives way at some steps, and begins again."""
     operation = volume.operation
-    return operation is not None and not (operation.kind in ("lookup", "rekey") and operation.automatic)
+    if operation is None or not operation.automatic:
+        return operation is not None
+    return operation.kind not in ("lookup", "rekey") and operation.steps[0] not in ("repair", "verify")
 
 
 def is_held(volume: ManagedVolume) -> bool:

@@ -12,7 +12,7 @@ from hashlib import blake2b
 from msgspec.structs import replace
 
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.control.volumes import arrival, backup_retention, backups, lookups, managed
+from swarm_agent.control.volumes import arrival, backup_retention, backups, lookups, managed, verification
 from swarm_agent.control.volumes.steps import compute_deadline, get_rule
 from swarm_agent.objects import features
 from swarm_agent.objects.stored.volume_records import (
@@ -40,7 +40,7 @@ STEPS = {
 }
 STAGED_ADOPTION = ("check", "copy", "stop", "seal", "sync", "adopt")  # feature level 6
 RETURN = ("stop", "seal", "return")
-CANCELLED = "cancelled"
+CANCELLED = verification.CANCELLED
 TRANSFERS = ("copy", "sync")
 NEW_EPOCH = ("move", "adopt", "failover", "restore")
 
@@ -93,23 +93,27 @@ def plan_set(volumes: Sequence[ManagedVolume], now: int) -> dict[str, object]:
     return {"group": tuple(sorted(volume.id for volume in volumes)), "snapshot": number}
 
 
-def apply_report(view: View, volume: ManagedVolume, node_id: str, report: VolumeReport) -> ManagedVolume:
+def apply_report(
+    view: View, volume: ManagedVolume, node_id: str, report: VolumeReport, *, now: int = 0
+) -> ManagedVolume:
     """Record a step's result. One for another step, operation or epoch, or from another node, is ignored."""
     for operation in volume.operations:
         if report.id != make_step_id(volume, operation) or operation.done or operation.error:
             continue
         executes = node_id == get_executor(volume, operation)
-        if report.error and (executes or node_id == volume.owner):
+        continues = executes and operation.steps[0] == "repair"
+        if report.error and (executes or node_id == volume.owner) and not continues:
             error = f"{operation.steps[0]} on {managed.get_hostname(view, node_id)}: {report.error}"
             return update(volume, replace(operation, error=error))
-        if report.done and executes:
-            volume = backups.apply_report(view, volume, operation, report)
+        if executes and (report.done or report.error):
+            volume, changed = verification.apply_backup_report(volume, operation, report, now)
+            volume = backups.apply_report(view, volume, changed, report)
             volume, refusal = lookups.apply_report(volume, operation, report)
             if refusal:
                 return update(volume, replace(operation, error=refusal))
             if operation.steps[0] == "fetch" and report.backups:
                 volume = _note_fetched(view, volume, operation, report.backups[0])
-            done = replace(operation, done=True, size=max(operation.size, report.total))
+            done = replace(changed, done=True, size=max(operation.size, report.total))
             return update(volume, backup_retention.record_deleted(view, done, report))
     return volume
 
@@ -156,6 +160,10 @@ def _enter(
     operation = replace(
         operation, steps=steps, done=steps[0] == "snapshot" and volume.id != operation.group[0]
     )
+    if verification.is_skipped(volume, operation):
+        operation = replace(operation, done=True)
+    elif steps[0] == "repair":
+        volume = verification.cancel(volume, now, "a backup has begun to repair the repository")
     hold = get_rule(operation).hold
     holds = operation.holds if hold == "unchanged" else hold == "begins"
     operation = replace(operation, holds=holds, deadline=compute_deadline(operation, now))
@@ -408,7 +416,7 @@ def protect_copies(volume: ManagedVolume, since: int = 0) -> ManagedVolume:
 def reset_restored(volume: ManagedVolume) -> ManagedVolume:
     """A backup of the swarm lacks later moves and snapshots, so any other copy may be the newer one."""
     volume = volume if volume.epoch else lookups.set_state(volume, "due")
-    return replace(mark_diverged(volume), operations=(), surveyed=())
+    return replace(mark_diverged(volume), operations=(), surveyed=(), verification=None)
 
 
 def change_owner(view: View, volume: ManagedVolume, node_id: str, reason: str, now: int) -> ManagedVolume:

@@ -13,7 +13,15 @@ from swarm_agent.control.orchestrator.slot import is_current
 from swarm_agent.control.scheduler.feasibility import demand_of, options_of, static_refusal
 from swarm_agent.control.tasks import MINUTE, aim, at_work, lost_node, make, same_for_tasks, shifted
 from swarm_agent.control.transaction import RESCHEDULE, Key, KeyKind, Transaction
-from swarm_agent.control.volumes import arrival, claims, location, managed, operations, replication
+from swarm_agent.control.volumes import (
+    arrival,
+    claims,
+    location,
+    managed,
+    operations,
+    replication,
+    verification,
+)
 from swarm_agent.control.volumes.policies import VolumePolicyPass
 from swarm_agent.control.volumes.steps import RETRY, compute_deadline
 from swarm_agent.objects.enums import TaskState
@@ -129,7 +137,7 @@ def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Member
     if volume.operation is None and _is_obsolete(tx, volume):
         tx.delete(volume)
         return True
-    if replication.advance(tx, volume):
+    if replication.advance(tx, volume) or verification.advance(tx, volume):
         return True
     store, changed = tx.view.base, volume
     if volume.operation is None and not managed.is_unplaced(store, volume):

@@ -14,7 +14,16 @@ from swarm_agent.control.scheduler.feasibility import demand_of, options_of, pre
 from swarm_agent.control.scheduler.rejections import reasons, refusal_of
 from swarm_agent.control.scheduler.usage import ClusterUsage, takes_tasks
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.control.volumes import arrival, backups, claims, lookups, managed, operations, state_backups
+from swarm_agent.control.volumes import (
+    arrival,
+    backups,
+    claims,
+    lookups,
+    managed,
+    operations,
+    state_backups,
+    verification,
+)
 from swarm_agent.objects import features
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
@@ -252,12 +261,19 @@ class VolumePlanner:
             steps = ("check", "snapshot", *steps[1:])
             fields |= operations.plan_set(members, self._now)
         fields["steps"] = (*lookups.list_first_steps(self._view, members), *steps)
+        if any(verification.needs_repair(self._view, member, backup) for member in members):
+            middle = ("snapshot",) * ("group" in fields) + steps[1:-1]
+            fields["steps"] = ("check", "repair", *middle, "verify", "forget")
         changed = []
         for member in members:
             self._check_source(member, "restic")
             begun = self._begin(member, target=member.owner, **fields)
             changed.append(backups.assign_history(self._view, begun, self._blank.id))
         return changed
+
+    def plan_verification(self, volume: ManagedVolume, backup_id: str) -> list[ManagedVolume]:
+        operation = replace(self._blank, backup=self._require_backup(volume), backup_id=backup_id)
+        return [verification.begin(self._view, volume, operation, self._now)]
 
     def plan_restore(
         self,
@@ -387,7 +403,7 @@ class VolumePlanner:
         volume = self._view.volumes.get(name) or self.load(name)
         operation = volume.operation
         if operation is None:
-            return []
+            return [verification.cancel(volume, self._now)] if volume.verification else []
         members = operations.list_group(self._view, volume)
         if any(operations.is_irrevocable(*member) for member in members):
             working = any(not other.done and not other.error for _, other in members)
@@ -404,8 +420,11 @@ class VolumePlanner:
 
     def _begin(self, volume: ManagedVolume, **fields: object) -> ManagedVolume:
         self._check_idle(volume)
-        volume = replace(volume, operations=tuple(o for o in volume.operations if o.kind == "replicate"))
         operation = replace(self._blank, **fields)
+        if (other := volume.operation) and other.kind == "backup":
+            error = f"{other.steps[0]}: it gave way to another operation ({operation.kind})"
+            volume = operations.finish(volume, replace(other, error=error), self._now)
+        volume = replace(volume, operations=tuple(o for o in volume.operations if o.kind == "replicate"))
         last = volume.results.get(operation.kind)
         if last and last.error and self._now < last.finished_at + FAILURE_MEMORY and self._has_level_6():
             operation = replace(operation, failures=last.failures + 1)

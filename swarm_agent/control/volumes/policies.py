@@ -16,6 +16,7 @@ from swarm_agent.control.volumes import (
     managed,
     new_volumes,
     operations,
+    verification,
 )
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.control.volumes.replication import ReplicationPass
@@ -105,9 +106,13 @@ class VolumePolicyPass:
             self._evacuate,
             self._adopt,
             self._back_up,
+            self._repair,
             self._rekey,
+            self._verify,
         ):
-            if self._volume.operation is None:
+            if self._volume.operation is None or (
+                part == self._evacuate and not managed.is_busy(self._volume)
+            ):
                 part()
         if self._volume.replicated:
             ReplicationPass(self._tx, self._name, self._policy, self._planner, self._is_due).run()
@@ -217,6 +222,16 @@ class VolumePolicyPass:
         if busy or volume.lost_at or (starting and backup.consistency == "dump"):
             return self._is_due(tx.now + RETRY)
         return True
+
+    def _repair(self) -> None:
+        view, volume = self._tx.view, self._volume
+        backup = managed.find_backup(view, self._name)
+        at = verification.find_repair_time(view, volume, backup) if backup else 0
+        if backup and at and self._is_due(at) and self._can_back_up(backup):
+            self._start("backup", self._planner.plan_backup)
+
+    def _verify(self) -> None:
+        verification.start_if_due(self._tx, self._volume, self._id, self._is_due)
 
     def _rekey(self) -> None:
         view, volume = self._tx.view, self._volume

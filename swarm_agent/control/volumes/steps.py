@@ -38,6 +38,8 @@ RULES = {
     "start": StepRule("leader", "ends", 10 * MINUTE),
     "return": StepRule("leader", "unchanged", 3 * MINUTE),
     "backup": StepRule("target", "unchanged", 3 * MINUTE),
+    "repair": StepRule("target", "unchanged", HOUR, renewable=True),
+    "verify": StepRule("target", "ends", HOUR, renewable=True),
     "forget": StepRule("target", "ends", 3 * MINUTE),
     "lookup": StepRule("owner", "unchanged", 30 * SECOND),
     "rekey": StepRule("owner", "unchanged", 3 * MINUTE),

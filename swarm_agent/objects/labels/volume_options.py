@@ -77,8 +77,7 @@ def parse_interval(value: str) -> int:
 
 
 def parse_verify(value: str) -> int:
-    """YAML reads a bare ``off`` as false."""
-    if value.strip().lower() in ("off", "false"):
+    if value.strip() == "off":
         return 0
     try:
         interval = parse_duration(value)

@@ -122,7 +122,7 @@ def test_every_change_has_one() -> None:
         "/swarm-agent/volumes/x/accept",
         # these take DryRun in their body
         *(f"/swarm-agent/volumes/x/{verb}" for verb in ("move", "failover", "backup", "restore")),
-        *(f"/swarm-agent/volumes/x/{verb}" for verb in ("prune", "remove", "cancel", "rekey")),
+        *(f"/swarm-agent/volumes/x/{verb}" for verb in ("prune", "remove", "cancel", "rekey", "verify")),
         "/swarm-agent/certificates/x/renew",
         "/swarm-agent/notifications/test",
         "/swarm-agent/notifications/silences",

@@ -88,7 +88,7 @@ def test_failed_and_overdue_backups_are_reported(tmp_path):
         failed = VolumeOperation(id="1", kind="backup", target="", error="wrong password")
         assert find(25, results={"backup": failed}) == ["FAILED"]
         assert find(26) == ["FAILED", "OVERDUE"]
-        assert [family.samples[0].value for family in collect_backups(store)] == [MIDNIGHT // SECOND, 7]
+        assert [family.samples[0].value for family in collect_backups(store)] == [MIDNIGHT // SECOND, 0, 7]
 
     play(tmp_path, scenario)
 

@@ -15,12 +15,13 @@ from swarm_agent.volumes import verification
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import RepositoryDamaged
 from tests.lib import fake_s3
-from tests.unit.volumes.test_backup_steps import Node, node, release  # noqa: F401
+from tests.unit.volumes import test_backup_steps
 
 pytestmark = pytest.mark.part("volume-backups")
+node, release = test_backup_steps.node, test_backup_steps.release
 
 
-class DirectoryNode(Node):
+class DirectoryNode(test_backup_steps.Node):
     """Its repository is a directory. The first backup has the files a and b, in that order in one pack."""
 
     def __init__(self, root, s3):
@@ -150,7 +151,7 @@ def test_corrupt_snapshot_file_is_not_skipped_in_silence(local):
     assert latest in local.run("list-backups").damage
     report = local.recover()
     assert report.damaged_backups == (latest,)
-    local.policy = replace(local.policy, keep=(("last", 1),))
+    local.policy = replace(local.policy, keep=(("last", 1),), schedule="@daily")
     assert [one.id for one in local.run("forget", damaged_backups=(latest,)).deleted] == [local.first]
     assert local.run("verify", damaged_backups=(latest,)).backups == report.backups
 

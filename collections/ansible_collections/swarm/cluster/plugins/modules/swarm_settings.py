@@ -66,6 +66,8 @@ options:
       - Backup targets by name, for the service label C(swarm-agent.volume.backup.target). They replace the existing ones.
       - Each has C(repository) and C(secret), and optionally C(env_secret), C(schedule), C(timezone), C(keep) and C(timeout), with the values of the
         service labels of these names. The secrets must exist before a service uses the target.
+      - C(verify) is the time between verifications of the newest backup, such as V(720h), or V(off) in quotes. It is a week by default,
+        and needs feature level 10.
       - One target may have C(state_secret), a secret with another password. The swarm's own state is then backed up to it on its C(schedule), which is required, and after changes.
       - Needs feature level 6.
     type: dict

@@ -52,7 +52,8 @@ argument_specs:
       swarm_backup_targets:
         description: >-
           Backup targets for volumes, by name, as the option C(backup_targets) of the module C(swarm_settings)
-          takes them. They replace the swarm's; if this is unset, those stay.
+          takes them. They replace the swarm's; if this is unset, those stay. A target's C(verify) is the
+          time between verifications of the newest backup, or C(off).
         type: dict
       swarm_identities:
         description: >-

@@ -74,6 +74,12 @@ def find_status(path: str) -> dict[str, Any] | None:
     return None
 
 
+def print_status(path: str) -> None:
+    """Print the age of the state's backup in its target, if there is such a target."""
+    if status := find_status(path):
+        print(f"swarm state: {status['Summary']}")
+
+
 def _write_file(path: str, arguments: argparse.Namespace) -> None:
     """Write an encrypted backup of the whole swarm to a file. If that fails, no incomplete file is left."""
     key = _backup_key(arguments.key_file, make=True)

@@ -8,6 +8,7 @@ import sys
 from typing import Any
 from urllib.parse import urlencode
 
+from swarm_agent.cli import backups
 from swarm_agent.cli.client import Failed, add_command, call
 from swarm_agent.cli.terminal import print_table
 from swarm_agent.objects.limits import WHAT_IF_S
@@ -39,6 +40,8 @@ def lose(path: str, arguments: argparse.Namespace) -> None:
     else:
         _table(outcomes)
         print(f"{len(outcomes) - len(harmful)} of {len(outcomes)} failures would be tolerated")
+    if not arguments.json:
+        backups.print_status(path)
     if harmful:
         sys.exit(EXIT_HARM)
 

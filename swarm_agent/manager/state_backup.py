@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from msgspec.structs import replace
 
 from swarm_agent.control.diagnostics.findings import Finding, finding
-from swarm_agent.control.volumes import backups, state_backups, state_changes
+from swarm_agent.control.volumes import backups, state_backups, state_changes, state_health
 from swarm_agent.control.volumes.backup_schedule import FailedBackup
 from swarm_agent.dispatcher.volume_steps import VolumeDispatcher, add_credentials
 from swarm_agent.manager.role_manager import Propose
@@ -29,6 +29,7 @@ RETRY_S = 60.0
 RESTORING_S = 1.0
 LONGEST_SLEEP_S = 600.0  # the wall clock can be set meanwhile
 ROWS_PER_PAUSE = 200
+READING_S = 72 * 3600.0  # the node ends a verification or repair that makes no progress
 
 
 class StateBackupScheduler:
@@ -52,12 +53,15 @@ class StateBackupScheduler:
         self._changed_at = 0  # the first change since the last attempt began
         self._behind_since = 0  # the first change that the target lacks
         self._failed: FailedBackup | None = None
+        self._reading: asyncio.Task[None] | None = None  # a verification or repair
+        self._read_location = ""
 
     async def run(self) -> None:
         """Until cancelled."""
         with contextlib.ExitStack() as watches:
             watches.callback(self._store.watch(lambda *_: self._wake.set(), Cluster, Secret))
             watches.callback(self._ignore_changes)
+            watches.callback(self._cancel_reading)
             while True:
                 self._wake.clear()
                 try:
@@ -77,6 +81,11 @@ class StateBackupScheduler:
     async def _back_up_if_due(self) -> float | None:
         """Return the seconds until the next look; None: until the settings change."""
         policy = state_backups.resolve_policy(self._store)
+        if self._reading is not None and self._reading.done():
+            reading, self._reading = self._reading, None
+            reading.result()
+        if policy is None or policy.repository != self._read_location:
+            self._cancel_reading()
         if policy is None:
             self._ignore_changes()
             return None
@@ -87,10 +96,18 @@ class StateBackupScheduler:
             return 0
         now = self._now()
         due = state_backups.find_due_time(self._store, policy, now, self._changed_at, self._failed)
-        if due > now:
-            return min((due - now) / SECOND, LONGEST_SLEEP_S)
-        await self._back_up(policy, now)
-        return 0
+        if due <= now:
+            await self._back_up(policy, now)
+            return 0
+        if self._reading is None and backups.has_level_10(self._store):
+            action, at = state_health.find_next_action(state_backups.load_status(self._store, policy), policy)
+            if 0 < at <= now:  # here, because no backup is pruning the repository now
+                self._reading = asyncio.create_task(self._read(policy, action), name="state verification")
+                self._reading.add_done_callback(lambda _: self._wake.set())
+                self._read_location = policy.repository
+            elif at:
+                due = min(due, at)
+        return min((due - now) / SECOND, LONGEST_SLEEP_S)
 
     async def _watch_changes(self, status: StateBackup) -> None:
         """Begin to watch, and detect the changes that an earlier leader has not backed up."""
@@ -120,35 +137,65 @@ class StateBackupScheduler:
 
     async def _back_up(self, policy: BackupPolicy, now: int) -> None:
         status = state_backups.load_status(self._store, policy)
-        status = replace(status, history=status.history or self._new_id()[:8])
-        step = state_backups.build_step(self._store, policy, status, self._new_id(), now)
+        history = status.history or self._new_id()[:8]
+        step = state_backups.build_step(
+            self._store, policy, replace(status, history=history), self._new_id(), now
+        )
+        if self._reading is not None:  # it takes no lock
+            step = replace(step, backup=replace(policy, keep=()))
         self._changed_at = 0
         index, digest = (self._store.index, await self._compute_digest()) if self._unwatch else (0, "")
-        report = await self._run_step(step, status)
+        report = await self._run_step(step, status, policy.timeout / SECOND + MARGIN_S)
         if report.error:
             log.warning("the backup of the swarm's state failed: %s", report.error)
         else:
             log.info("the swarm's state was backed up to %s", policy.repository)
         if report.backups:
             self._behind_since = self._changed_at
-        # After a change meanwhile, the backup may have either state.
-        result = state_backups.record_attempt(status, step, report, index, "" if self._changed_at else digest)
+        digest = (
+            "" if self._changed_at else digest
+        )  # after a change meanwhile, the backup may have either state
         due = self._failed.due if self._failed and status.failures else now
         self._failed = FailedBackup(due, now, self._now())
-        await self._store_status(result)
+        await self._update_status(
+            policy,
+            lambda known: state_backups.record_attempt(
+                replace(known, history=history), step, report, index, digest
+            ),
+        )
 
-    async def _run_step(self, step: VolumeStep, status: StateBackup) -> VolumeReport:
+    async def _read(self, policy: BackupPolicy, action: str) -> None:
+        status = state_backups.load_status(self._store, policy)
+        step = state_health.build_step(status, policy, action, self._new_id(), self._now())
+        report = await self._run_step(step, status, READING_S)
+        if action == "verify" and step.after_damage and not report.error and not report.damaged_backups:
+            intact = replace(status, health=replace(status.health, damaged_backups=()))
+            last = state_health.build_step(intact, policy, "forget", self._new_id(), self._now())
+            ended = await self._run_step(last, status, policy.timeout / SECOND + MARGIN_S)
+            report = replace(report, error=ended.error)
+        level = logging.WARNING if report.error else logging.INFO
+        log.log(level, "the repository of the swarm's state: %s: %s", action, report.error or "complete")
+        await self._update_status(
+            policy, lambda known: state_health.record_result(known, step, report, self._now())
+        )
+
+    def _cancel_reading(self) -> None:
+        if self._reading is not None:
+            self._reading.cancel()
+        self._reading = None
+
+    async def _run_step(self, step: VolumeStep, status: StateBackup, timeout_s: float) -> VolumeReport:
         assert step.backup is not None
         if problem := state_backups.find_password_problem(self._store, step.backup):
             return VolumeReport(id="", error=problem)
-        timeout_s = step.backup.timeout / SECOND + MARGIN_S
         step = add_credentials(self._store, step, step.backup)
         step = backups.add_former_secret(self._store, step, status.secret)
         return await self._steps.query(self._own, step, timeout_s)
 
-    async def _store_status(self, status: StateBackup) -> None:
+    async def _update_status(
+        self, policy: BackupPolicy, change: Callable[[StateBackup], StateBackup]
+    ) -> None:
         while cluster := self._store.cluster:
-            requested = cluster.state_backup.requested_index if cluster.state_backup else 0
-            changed = replace(cluster, state_backup=replace(status, requested_index=requested))
+            changed = replace(cluster, state_backup=change(state_backups.load_status(self._store, policy)))
             if (await self._propose((Group("cluster", (Put(changed, cluster.version),)),))).accepted[0]:
                 return

@@ -54,7 +54,9 @@ async def back_up(
         if step.with_images and step.backup and step.backup.keep:
             await image_snapshots.delete_unused(repository, step.cluster_id)
     except VolumeError as error:
-        return replace(report, error=str(error))
+        return replace(
+            report, error=str(error), damage=str(error) if isinstance(error, RepositoryDamaged) else ""
+        )
     return report
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.volume_records import VolumeBackup
-from swarm_agent.objects.volume_steps import VolumeReport
+from swarm_agent.objects.volume_steps import DamagedBackup, VolumeReport
 from tests.lib.sim_host import ApiError
 from tests.sim.test_sim_backups import LABELS, declare, record_steps
 from tests.sim.test_sim_volumes import PREFIX, simulate
@@ -24,6 +24,7 @@ class Target:
     def __init__(self, world):
         self.world, self.cluster = world, world.cluster
         self.steps, self.stored, self.error, self.hangs, self.report = [], [], "", False, {}
+        self.actions, self.damage, self.reading_hangs = [], "", False
 
     async def start(self, managers=1, workers=0, **settings):
         await self.cluster.start(managers, workers)
@@ -37,8 +38,11 @@ class Target:
 
     def _wrap(self, original):
         async def execute(step, progress):
-            if step.action != "back-up-state":
+            if step.backup_of != "_swarm":
                 return await original(step, progress)
+            self.actions.append((step.action, step.after_damage, bool(step.backup.keep)))
+            if step.action != "back-up-state":
+                return await self._read(step)
             self.steps.append(step)
             store = self.cluster.store
             content = {row.spec.name: row for row in (*store.services.all(), *store.secrets.all())}
@@ -51,6 +55,15 @@ class Target:
             return VolumeReport(id=step.id, backups=backups, check_number=step.check_number, **self.report)
 
         return execute
+
+    async def _read(self, step):
+        while self.reading_hangs:
+            await asyncio.sleep(1)
+        if step.action == "repair":
+            self.damage = ""
+        if self.damage:
+            raise DamagedBackup(self.damage)
+        return VolumeReport(id=step.id, backups=(VolumeBackup(id=f"{len(self.stored):08x}"),))
 
     async def declare(self, **settings):
         await declare(self.world, **{"state_secret": "state", "schedule": "@yearly", **settings})
@@ -157,6 +170,34 @@ async def report_a_target_that_is_behind(world):
     target.hangs = False
     await asyncio.sleep(10)
     assert await target.list_codes() == set()
+
+
+async def repair_a_damaged_repository(world):
+    target = await Target(world).start(verify="1m", keep="last=1")
+    target.damage = "a pack is missing"
+    await asyncio.sleep(70)
+    assert await target.list_codes() == {"STATE_BACKUP_DAMAGED"}
+    assert (await target.back_up())["Damage"] == "a pack is missing"
+    await asyncio.sleep(70)
+    assert target.actions[1:] == [
+        ("verify", False, False),
+        ("back-up-state", True, False),
+        ("repair", True, False),
+        ("back-up-state", True, False),
+        ("verify", True, False),
+        ("forget", True, False),
+    ]
+    status = await world.cluster.api("GET", PATH)
+    assert (status["Damage"], bool(status["VerifiedAt"]), await target.list_codes()) == ("", True, set())
+
+
+async def back_up_during_a_verification(world):
+    target = await Target(world).start(verify="1m", keep="last=1", schedule="* * * * *")
+    target.reading_hangs = True
+    await asyncio.sleep(200)
+    began = target.actions.index(("verify", False, False))
+    assert set(target.actions[:began]) == {("back-up-state", False, True)}
+    assert set(target.actions[began + 1 :]) == {("back-up-state", False, False)}
 
 
 async def keep_old_keys_until_the_state_has_the_password(world):
@@ -266,9 +307,11 @@ async def add_labels_to_a_running_service(world):
         answer_a_request_with_a_later_backup,
         keep_old_keys_until_the_state_has_the_password,
         name_another_secret_for_the_state,
-        name_another_secret_for_a_volume,
+        pytest.param(name_another_secret_for_a_volume, marks=slow),
         back_up_a_new_volume,
-        add_labels_to_a_running_service,
+        repair_a_damaged_repository,
+        pytest.param(back_up_during_a_verification, marks=slow),
+        pytest.param(add_labels_to_a_running_service, marks=slow),
         pytest.param(follow_a_steady_stream, marks=slow),
         pytest.param(detect_a_removal_after_a_leader_change, marks=slow),
         pytest.param(complete_a_request_after_a_leader_change, marks=slow),

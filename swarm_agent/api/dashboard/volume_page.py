@@ -12,6 +12,7 @@ from weakref import WeakKeyDictionary
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.dashboard.serving import answered_with_a_page, headed
 from swarm_agent.api.extensions.volumes import load_volumes
+from swarm_agent.api.state_backup_views import show_state_backup
 from swarm_agent.api.volume_views import SwarmVolumeView, VolumeBackupView, VolumeCopyView
 from swarm_agent.dashboard.layout import age, filter_rows, render
 from swarm_agent.http.server import Request, Response
@@ -61,6 +62,7 @@ async def volumes(backend: Backend, request: Request, facts: SwarmFacts) -> Resp
         rows, query, lambda r: (r.volume.name, r.state, *r.nodes, *r.services), lambda r: not r.problems
     )
     values = {"rows": shown, "total": len(rows), "unhealthy": sum(bool(row.problems) for row in rows)}
+    values["state_backup"] = show_state_backup(store, facts.at)
     return headed(await asyncio.to_thread(render, "volumes", facts, notice=notice, query=query, **values))
 
 

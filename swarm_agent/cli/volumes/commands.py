@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from typing import Any
 from urllib.parse import quote, urlencode
 
+from swarm_agent.cli.backups import print_status
 from swarm_agent.cli.client import add_command, call
 from swarm_agent.cli.terminal import print_table
 from swarm_agent.cli.volumes import backups
@@ -28,6 +29,7 @@ def list_(path: str, arguments: argparse.Namespace) -> None:
     kept = {(copy["Name"], copy["NodeID"]): copy["Reason"] for v in volumes for copy in v.get("Kept", ())}
     rows = (row for volume in volumes for row in _list_rows(volume, kept))
     print_table(("VOLUME", "NODE", "STATE", "SERVICES", "SIZE", "LAST BACKUP", "VERIFIED", "DETAILS"), rows)
+    print_status(path)
     for volume in volumes:
         for warning in volume["Warnings"]:
             print(f"warning: {warning}", file=sys.stderr)

@@ -242,9 +242,15 @@ CODES: Final[dict[str, Code]] = {
     ),
     "STATE_BACKUP_FAILED": Code(
         WARNING,
-        "The last backup of the swarm's state to its backup target failed",
+        "The last backup of the swarm's state to its backup target, or its verification, failed",
         "a restore from the backup target may lack recent services and secrets",
         "fix the cause, then: swarmctl backup",
+    ),
+    "STATE_BACKUP_DAMAGED": Code(
+        CRITICAL,
+        "The repository of the swarm's state has corrupt or missing data",
+        "the swarm may not be restorable from its backup target, and retention is suspended",
+        "check the storage; the repository is repaired automatically. Until then, run backup.yml for a copy",
     ),
     "STATE_BACKUP_OVERDUE": Code(
         WARNING,

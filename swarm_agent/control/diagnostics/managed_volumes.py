@@ -64,10 +64,20 @@ def _list_hosts(view: View, volume: ManagedVolume, code: str) -> list[str]:
 
 def find_state_problems(view: View) -> Iterator[Finding]:
     policy = state_backups.resolve_policy(view)
-    if policy is not None and (error := state_backups.load_status(view, policy).error):
-        yield finding(
-            "STATE_BACKUP_FAILED", "", "state backup", f"the last backup of the swarm's state failed: {error}"
-        )
+    if policy is None:
+        return
+    status = state_backups.load_status(view, policy)
+    health, text = status.health, ""
+    if status.error:
+        text = f"the last backup of the swarm's state failed: {status.error}"
+    elif health.error and (policy.verify or health.damage):
+        verb = "repaired" if health.damage else "verified"
+        text = f"the backups of the swarm's state could not be {verb}: {health.error}"
+    if text:
+        yield finding("STATE_BACKUP_FAILED", "", "state backup", text)
+    if health.damage:
+        text = f"the backups of the swarm's state have damage: {health.damage}"
+        yield finding("STATE_BACKUP_DAMAGED", "", "state backup", text)
 
 
 def list_notes(view: View, service: Service, now: int) -> list[str]:

@@ -2,7 +2,7 @@
 
 A backup is due at the earliest of these times:
 
-1. At once for a new location, new credentials or a request.
+1. At once for a new location, new credentials or a request, and after a repair.
 2. At the target's scheduled time.
 3. At the time of a retry, if the last attempt stored nothing, or lacks an image or the newest key.
 4. ``CHANGE_DELAY`` after a change, but ``CHANGE_INTERVAL`` after the last attempt at the earliest.
@@ -17,7 +17,7 @@ from collections.abc import Iterable, Mapping
 from msgspec.structs import replace
 
 from swarm_agent.control.references import references
-from swarm_agent.control.volumes import backup_schedule, backups, managed
+from swarm_agent.control.volumes import backup_health, backup_schedule, backups, managed, state_health
 from swarm_agent.control.volumes.backup_schedule import FailedBackup
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.objects.labels.options import options
@@ -80,7 +80,7 @@ def find_due_time(
     status = load_status(view, policy)
     secrets = (backups.list_versions(view, name) for name in (policy.secret, policy.env_secret))
     renewed = any(versions and versions[0].created_at > status.attempted_at for versions in secrets)
-    if not status.attempted_at or renewed or is_requested(status):
+    if not status.attempted_at or renewed or is_requested(status) or state_health.needs_backup(status):
         return 0
     times = [backup_schedule.find_scheduled_time(policy, status.attempted_at)]
     if status.failures:
@@ -92,7 +92,7 @@ def find_due_time(
 
 
 def build_step(view: View, policy: BackupPolicy, status: StateBackup, id_: str, now: int) -> VolumeStep:
-    """Return the step without its credentials. Only a scheduled backup takes the time for a check."""
+    """Return the step without its credentials."""
     step = VolumeStep(
         id=id_,
         action="back-up-state",
@@ -103,14 +103,21 @@ def build_step(view: View, policy: BackupPolicy, status: StateBackup, id_: str, 
         started_at=now,
         with_images=backups.has_level_10(view),
     )
-    if not backups.has_level_10(view) or now >= backup_schedule.find_scheduled_time(
-        policy, status.scheduled_at
+    if backups.has_level_10(view) and now < backup_schedule.find_scheduled_time(policy, status.scheduled_at):
+        keep = UNSCHEDULED_KEEP if now >= status.pruned_at + PRUNE_INTERVAL else ()
+        history = status.history + UNSCHEDULED
+        step = replace(step, unscheduled=True, history=history, backup=replace(policy, keep=keep))
+    elif now >= status.checked_at + backups.CHECK_INTERVAL and not _is_checked_elsewhere(
+        view, policy, status
     ):
-        is_due = now >= status.checked_at + backups.CHECK_INTERVAL
-        return replace(step, check_number=status.checks + 1 if is_due else 0)
-    keep = UNSCHEDULED_KEEP if now >= status.pruned_at + PRUNE_INTERVAL else ()
-    history = status.history + UNSCHEDULED
-    return replace(step, unscheduled=True, history=history, backup=replace(policy, keep=keep))
+        step = replace(step, check_number=status.checks + 1)
+    return backup_health.complete_step(status.health, step)
+
+
+def _is_checked_elsewhere(view: View, policy: BackupPolicy, status: StateBackup) -> bool:
+    """A verification includes the check, and delays no backup. Known damage would fail every check."""
+    health = status.health
+    return backups.has_level_10(view) and bool(policy.verify or health.damage or health.damaged_backups)
 
 
 def record_attempt(
@@ -122,6 +129,9 @@ def record_attempt(
     """
     started_at = step.started_at
     status = replace(status, attempted_at=started_at, attempted_index=index, error=report.error)
+    if index:
+        health = backup_health.record_damage(status.health, step, report, started_at)
+        status = replace(status, health=backup_health.record_retention(health, report))
     is_incomplete = bool(index) and (report.lacks_key or report.lacks_images)
     failures = status.failures + 1 if is_incomplete or not report.backups else 0
     if not report.backups:

@@ -174,3 +174,27 @@ def test_target_follows_a_new_password(db, tmp_path, capsys):
     assert not old.exists()
     assert "stored as" in db.ctl("backup")
     assert len(list((tmp_path / "shop_data/snapshots").iterdir())) == 1
+
+
+def test_backup_after_a_damaged_restore_is_restorable(db, tmp_path):
+    host = db.lab[1]
+    assert "stored as" in db.ctl("backup")
+    db.wait_for_restart()
+    assert "was read, and is intact" in db.ctl("verify")
+    verified = db.inspect()["BackupHealth"]["Verified"]
+    assert host.ctl("volume", "ls").count(verified["At"][:19]) == 2
+    with max((tmp_path / "shop_data/data").glob("*/*"), key=lambda p: p.stat().st_size).open("r+b") as pack:
+        for offset in range(1000, 2_000_000, 100_000):
+            pack.seek(offset)
+            pack.write(b"XXXX")
+
+    host.ctl("volume", "restore", "trial", "--backup-of=shop_data", check=False)
+    assert "VOLUME_BACKUP_DAMAGED" in host.ctl("doctor", check=False)
+    assert "is damaged" in db.ctl("verify")
+    assert "repairing the repository" in db.ctl("backup")
+    db.wait_for_restart()
+    assert "VOLUME_BACKUP" not in host.ctl("doctor", check=False)
+    db.query("delete from orders")
+    assert "restore to" in db.ctl("restore")
+    db.wait_for_restart()
+    assert db.query() == "100"

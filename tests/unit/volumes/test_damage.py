@@ -195,3 +195,11 @@ def test_dump_that_skips_a_directory_proves_nothing(node, tmp_path, monkeypatch,
     repository = verification.ResticRepository(str(tmp_path), "db", "secret", {}, tmp_path)
     with pytest.raises(VolumeError, match="was not read to its end"):
         asyncio.run(verification.read_backup(repository, "0123abcd"))
+
+
+def test_retention_that_meets_damage_reports_it(local):
+    local.policy = replace(local.policy, keep=(("last", 1),), schedule="@daily")
+    local.back_up()
+    local.packs["data"].unlink()
+    with pytest.raises(RepositoryDamaged, match="old ones were not deleted"):
+        local.run("forget")

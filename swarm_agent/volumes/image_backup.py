@@ -1,6 +1,6 @@
 """Stores the uploaded images with a backup of the swarm's state.
 
-1. Nothing is read if the repository has a snapshot with the same blobs.
+1. Nothing is read if the repository has a snapshot with the same blobs, unless it is damaged.
 2. restic reads a directory of hard links, so garbage collection cannot take a blob away from it.
 3. It skips the files that its latest snapshot has with the same size and time. The others are hashed first.
 4. A blob that this manager lacks, or that is damaged here, is read from the other managers.
@@ -99,6 +99,7 @@ class ImageStaging:
         if not blobs:
             return SavedImages()
         earlier = [] if again else await image_snapshots.list_snapshots(repository, swarm)
+        earlier = [one for one in earlier if one.id[:8] not in repository.known_damaged]
         existing = {one.tags.get(CONTENT) for one in earlier}
         if (content := image_snapshots.hash_content(blobs)) in existing:
             return SavedImages(content)

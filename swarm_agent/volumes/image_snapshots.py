@@ -24,8 +24,7 @@ from swarm_agent.files.state_writer import defer_cancellation
 from swarm_agent.images.manifests import is_digest
 from swarm_agent.objects.images import is_uploaded
 from swarm_agent.volumes import processes
-from swarm_agent.volumes.processes import VolumeError
-from swarm_agent.volumes.restic import ResticRepository, ResticSnapshot
+from swarm_agent.volumes.restic import RepositoryDamaged, ResticRepository, ResticSnapshot
 
 KIND = "swarm-agent-images"
 CONTENT = "images"
@@ -66,6 +65,18 @@ def hash_content(digests: Iterable[str]) -> str:
 async def list_snapshots(repository: ResticRepository, swarm: str) -> list[ResticSnapshot]:
     """Return one swarm's snapshots of images, oldest first."""
     return [one for one in await repository.list_snapshots(KIND) if one.tags.get("swarm") == swarm]
+
+
+async def find_named(repository: ResticRepository, state: ResticSnapshot) -> ResticSnapshot | None:
+    """Return the snapshot of the images that a backup refers to, if it does. Raises RepositoryDamaged."""
+    if CONTENT not in state.tags:
+        return None
+    for one in reversed(await list_snapshots(repository, state.tags.get("swarm", ""))):
+        if one.tags.get(CONTENT) == state.tags[CONTENT]:
+            return one
+    raise RepositoryDamaged(
+        f"repository {repository.location} is damaged: the images of backup {state.id[:8]} are missing"
+    )
 
 
 async def list_blobs(repository: ResticRepository, snapshot: str) -> dict[str, StoredBlob]:
@@ -125,9 +136,10 @@ async def delete_unused(repository: ResticRepository, swarm: str) -> None:
     if not own:
         return
     named = {one.tags.get(CONTENT) for one in await repository.list_snapshots()}
+    if unknown := set(repository.unreadable).difference(repository.known_damaged):  # it may name any
+        raise RepositoryDamaged(
+            f"repository {repository.location} is damaged: backup {min(unknown)} cannot be listed"
+        )
     latest = {one.tags.get(CONTENT): one.id for one in own}
     kept = {snapshot for content, snapshot in latest.items() if content in named}
-    try:
-        await repository.forget([one.id for one in own if one.id not in kept])
-    except VolumeError as error:
-        raise VolumeError(f"the backup was stored, but old images were not deleted: {error}") from None
+    await repository.forget([one.id for one in own if one.id not in kept], prune=not repository.known_damaged)

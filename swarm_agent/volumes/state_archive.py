@@ -21,7 +21,7 @@ from swarm_agent.files.state_writer import defer_cancellation
 from swarm_agent.objects.backup_key import new_backup_key, shown
 from swarm_agent.process import syscalls
 from swarm_agent.volumes.processes import VolumeError
-from swarm_agent.volumes.restic import RepositoryDamaged, ResticRepository, ResticSnapshot
+from swarm_agent.volumes.restic import DUMP, RepositoryDamaged, ResticRepository, ResticSnapshot
 
 FILES = ("swarm.backup", "swarm.key")
 MAX_SUGGESTED = 5
@@ -57,10 +57,11 @@ async def fetch(repository: ResticRepository, wanted: str, directory: Path) -> R
     if wanted == "latest" and len(latest) > 1:
         choices = ", ".join(f"{snapshot.id[:8]} of swarm {swarm}" for swarm, snapshot in latest.items())
         raise VolumeError(f"repository {repository.location} has backups of several swarms: choose {choices}")
-    snapshot = await repository.find_snapshot(wanted)
+    snapshot = None
     with open_buffer() as buffer:
         try:
-            await repository.read_dump(snapshot.id, buffer.fileno())
+            snapshot = await repository.find_snapshot(wanted)
+            await repository.read("dump", "--quiet", snapshot.id, f"/{DUMP}", stdout=buffer.fileno())
         except RepositoryDamaged as error:
             raise RepositoryDamaged(f"{error}. {_suggest_earlier(snapshots, snapshot)}") from None
         await asyncio.to_thread(_unpack, buffer, directory)
@@ -71,17 +72,18 @@ def format_time(snapshot: ResticSnapshot) -> str:
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(snapshot.at // 10**9))
 
 
-def _suggest_earlier(snapshots: list[ResticSnapshot], damaged: ResticSnapshot) -> str:
-    own = [one for one in snapshots if one.tags.get("swarm") == damaged.tags.get("swarm")]
-    earlier = [one for one in reversed(own) if one.order < damaged.order]
+def _suggest_earlier(snapshots: list[ResticSnapshot], damaged: ResticSnapshot | None) -> str:
+    """``damaged``: None if not even its time and swarm can be read."""
+    earlier = snapshots[::-1]
+    if damaged is not None:
+        swarm = damaged.tags.get("swarm")
+        earlier = [one for one in earlier if one.order < damaged.order and one.tags.get("swarm") == swarm]
     if not earlier:
-        return f"Backup {damaged.id[:8]} cannot be read, and this swarm has no earlier one"
+        return "There is no earlier backup"
     names = ", ".join(f"{one.id[:8]} of {format_time(one)}" for one in earlier[:MAX_SUGGESTED])
     more = f" and {len(earlier) - MAX_SUGGESTED} more" if len(earlier) > MAX_SUGGESTED else ""
-    return (
-        f"Backup {damaged.id[:8]} cannot be read. Choose an earlier one with --backup ID, or with "
-        f"-e cluster_backup_id=ID for restore.yml: {names}{more}"
-    )
+    how = "with --backup ID, or with cluster_backup_id=ID for restore.yml"
+    return f"Choose an earlier backup {how}: {names}{more}"
 
 
 def _unpack(source: IO[bytes], directory: Path) -> None:

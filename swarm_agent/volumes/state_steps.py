@@ -46,18 +46,24 @@ async def back_up(
     try:
         await repository.add_key()
     except VolumeError as error:
-        return replace(report, error="; ".join(filter(None, (report.error, str(error)))), lacks_key=True)
+        return replace(_add_error(report, error), lacks_key=True)
     if report.error:
         return report
     try:
         report = replace(await forget(), backups=report.backups)
+    except VolumeError as error:
+        return _add_error(report, error)
+    try:
         if step.with_images and step.backup and step.backup.keep:
             await image_snapshots.delete_unused(repository, step.cluster_id)
     except VolumeError as error:
-        return replace(
-            report, error=str(error), damage=str(error) if isinstance(error, RepositoryDamaged) else ""
-        )
+        return _add_error(report, error, "the backup was stored, but old images were not deleted: ")
     return report
+
+
+def _add_error(report: VolumeReport, error: VolumeError, prefix: str = "") -> VolumeReport:
+    damage = str(error) if isinstance(error, RepositoryDamaged) else report.damage
+    return replace(report, error="; ".join(filter(None, (report.error, f"{prefix}{error}"))), damage=damage)
 
 
 async def _store(
@@ -94,10 +100,9 @@ async def _store_images(
             content, errors = await staging.save(repository, step.cluster_id, again=step.after_damage)
     except TimeoutError:
         cause = f"they take more than {duration_text(limit)}, half of the target's timeout"
-        cause += repository.format_last_errors()
+        failure = VolumeError(cause + repository.format_last_errors())
     except VolumeError as error:
-        cause = str(error)
-        report = replace(report, damage=cause if isinstance(error, RepositoryDamaged) else "")
+        failure = error
     else:
         lacking = [one for one in staging.images if one.current and errors.keys() & one.blobs]
         if not lacking:
@@ -107,5 +112,5 @@ async def _store_images(
         names += f" and {len(lacking) - MAX_NAMED} more images" if len(lacking) > MAX_NAMED else ""
         problem = f"the state was stored without {names}. Push or deploy it again: {cause}"
         return content, replace(report, error=problem, lacks_images=True)
-    problem = f"the state was stored without the uploaded images: {cause}"
-    return "", replace(report, error=problem, lacks_images=True)
+    report = _add_error(report, failure, "the state was stored without the uploaded images: ")
+    return "", replace(report, lacks_images=True)

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
-from swarm_agent.volumes import damage, processes
+from swarm_agent.volumes import damage, image_snapshots, processes
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import (
     FROM_STORAGE,
@@ -32,6 +32,8 @@ async def verify(repository: ResticRepository, step: VolumeStep, progress: Progr
     async with watch_progress(repository, progress):
         snapshot = await repository.find_snapshot(step.backup_id or "latest", step.cluster_id)
         await read_backup(repository, snapshot.id)
+        if images := await image_snapshots.find_named(repository, snapshot):
+            await read_backup(repository, images.id)
         if step.after_damage and step.operation != "verify":
             damaged = await list_damaged_backups(repository)
         # The data that damaged backups lack would fail every check.

@@ -21,7 +21,7 @@ from swarm_agent.objects.labels.volume_options import SECOND, BackupPolicy
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.volumes import backup_steps, image_backup
-from swarm_agent.volumes.restic import ResticRepository
+from swarm_agent.volumes.restic import RepositoryDamaged, ResticRepository
 from tests.lib.sim_images import MadeImage, digest_of, make_layer
 from tests.unit.api.backend_double import NODE_ID, play
 from tests.unit.api.test_image_use import NAME, make_spec
@@ -70,6 +70,9 @@ class Site:
             NODE_ID, backend.store, backend.now, backend.read_barrier, bool, backend.ask_leader, None
         )
         return ImageService(context, BlobDisk(self.root / name))
+
+    def run_step(self, action, **fields):
+        return self.back_up(action=action, **fields)
 
     async def back_up(self, **fields):
         step = VolumeStep(
@@ -250,5 +253,88 @@ def test_state_is_stored_if_the_images_take_too_long(run, monkeypatch):
         report = await site.back_up(backup=replace(site.policy, timeout=3600 * SECOND))
         assert "without the uploaded images: they take more than 30m" in report.error
         assert (report.lacks_images, site.count_snapshots()) == (True, (2, 0))
+
+    run(story)
+
+
+def test_restore_gets_past_damage_and_names_it(run):
+    async def story(site):
+        await site.add(MadeImage(BASE), "broken")
+        await site.back_up()
+        damage(site.list_packs())
+        intact = MadeImage(OLD_LAYER, NEW_LAYER)
+        await site.add(intact, "web")
+        await site.back_up()
+        site.lose_images()
+        with pytest.raises(
+            Failed, match=f"of service broken: blob {digest_of(BASE)}: .* is damaged"
+        ) as caught:
+            await site.restore()
+        assert "service web" not in str(caught.value)
+        assert (site.has(intact), site.locate(BASE).exists()) == (True, False)
+
+    run(story)
+
+
+def test_damaged_state_names_the_earlier_backups(run):
+    async def story(site):
+        async def make_archive(_key):
+            return iter([os.urandom(100_000)])
+
+        site.home.backend.backup = make_archive
+        first, before = (await site.back_up()).backups[0].id, site.list_packs()
+        second = (await site.back_up()).backups[0].id
+        damage(site.list_packs() - before)
+        with pytest.raises(Failed, match=f"cluster_backup_id=ID for restore.yml: {first} of 20"):
+            await asyncio.to_thread(
+                backups.fetch, "", site.make_arguments(backup="latest", directory=site.root)
+            )
+        await asyncio.to_thread(backups.fetch, "", site.make_arguments(backup=first, directory=site.root))
+
+        (newest,) = site.repository.glob(f"snapshots/{second}*")
+        damage([newest])
+        with pytest.raises(Failed, match=f"{second} is corrupt.*restore.yml: {first} of 20"):
+            await asyncio.to_thread(
+                backups.fetch, "", site.make_arguments(backup="latest", directory=site.root)
+            )
+
+    run(story)
+
+
+def test_damaged_image_is_found_and_stored_again(run):
+    async def story(site):
+        await site.add(NEW, "web")
+        await site.back_up()
+        damage(site.list_packs())
+        with pytest.raises(RepositoryDamaged):
+            await site.run_step("verify")
+        await site.run_step("repair")
+        latest = (await site.back_up(after_damage=True)).backups[0].id
+        report = await site.run_step("verify", after_damage=True)
+        assert (report.backups[0].id, report.damaged_backups) == (latest, ())
+        site.lose_images()
+        await site.restore()
+        assert site.has(NEW)
+
+    run(story)
+
+
+def test_deleted_or_damaged_snapshot_of_images_is_not_relied_on(run):
+    async def story(site):
+        def list_ids():
+            rows = json.loads(site.run_restic("snapshots", "--json", "--tag=swarm-agent-images"))
+            return tuple(row["id"][:8] for row in rows)
+
+        await site.add(NEW, "web")
+        await site.back_up()
+        next(site.repository.glob(f"snapshots/{list_ids()[0]}*")).unlink()
+        with pytest.raises(RepositoryDamaged, match=r"the images of backup \w+ are missing"):
+            await site.run_step("verify")
+        await site.back_up()
+        damaged = list_ids()
+        report = await site.back_up(damaged_backups=damaged, backup=replace(site.policy, keep=(("last", 9),)))
+        assert not report.error
+        assert len(list_ids()) == len(damaged) == 1
+        assert list_ids() != damaged
 
     run(story)

@@ -133,6 +133,7 @@ class VolumeOperationView(ApiAnswer, frozen=True, kw_only=True):
     loss_seconds: float
     started_at: str
     finished_at: str | None
+    omitted: tuple[str, ...] = ()  # paths in the task's container whose data it leaves out
     deleted_backups: list[DeletedBackupView] = []
     deleted_count: int = 0
 
@@ -214,6 +215,7 @@ def _show_operation(
         transferred=progress.transferred if progress else 0,
         total=progress.total if progress else 0,
         error=operation.error,
+        omitted=operation.omitted,
         automatic=operation.automatic,
         loss_seconds=operation.loss / SECOND,
         started_at=time_text(operation.started_at),

@@ -343,6 +343,7 @@ class Dispatcher:
             match change.row:
                 case Task():
                     self._task_changed(change)
+                    self.volumes.apply_task(change)
                 case Node() as node:
                     self._fence.changed(node.id, change.new)
                     if change.old is None or change.new is None:

@@ -14,6 +14,7 @@ from swarm_agent.control.volumes import (
     lookups,
     managed,
     operations,
+    outside_data,
     surveys,
     verification,
 )
@@ -25,7 +26,12 @@ from swarm_agent.dispatcher.node_session import NodeSession
 from swarm_agent.objects import features
 from swarm_agent.objects.labels.volume_options import BackupPolicy
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeBackup, VolumeOperation
+from swarm_agent.objects.stored.volume_records import (
+    ManagedVolume,
+    OutsideData,
+    VolumeBackup,
+    VolumeOperation,
+)
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.rpc.messages import VolumeSteps
 from swarm_agent.store import ApplyResult, Change, Group, Put, Store
@@ -56,6 +62,9 @@ def list_steps(store: Store, node_id: str) -> Iterator[VolumeStep]:
         if (reading := volume.verification) and reading.backup and reading.target == node_id:
             step = add_credentials(store, verification.build_step(volume, reading), reading.backup)
             yield verification.complete_step(volume, step)
+        if node_id == volume.owner and (container := outside_data.find_uninspected(store, volume)):
+            step_id = outside_data.make_step_id(volume, container)
+            yield VolumeStep(id=step_id, action="inspect", volume=volume.id, container=container)
         for operation in volume.operations:
             name = operation.steps[0]
             if operation.done or operation.error or get_rule(operation).executor == "leader":
@@ -117,6 +126,8 @@ def _build_step(
         return replace(step, names=tuple(names), retain=tuple(sorted(kept)))
     if name == "clone" and operation.copy is not None:
         return replace(step, snapshot=operation.copy.snapshot, names=(operation.copy.name,))
+    if name == "check" and outside_data.is_supported(store, volume):
+        step = replace(step, inspects=True, container=managed.find_container(store, volume))
     if name == "lookup":
         step = replace(step, final=not lookups.is_waiting(volume))
     if name in ("image", "fetch"):
@@ -125,7 +136,7 @@ def _build_step(
         step = backups.complete_step(store, volume, operation, add_credentials(store, step, operation.backup))
         step = backup_retention.complete_step(store, operation, step)
         step = verification.complete_step(volume, step) if operation.kind == "backup" else step
-        return replace(step, container=_find_container(store, volume))
+        return replace(step, container=managed.find_container(store, volume))
     return step
 
 
@@ -137,10 +148,9 @@ def _add_image(store: Store, step: VolumeStep) -> VolumeStep:
     return step
 
 
-def _find_container(store: Store, volume: ManagedVolume) -> str:
-    writers = {user.service.id for user in managed.list_writers(store, volume.id)}
-    running = (t for t in managed.list_tasks(store, volume) if t.ready and t.service_id in writers)
-    return next((task.status.container.container_id for task in running if task.status.container), "")
+def _bound(place: OutsideData) -> OutsideData:
+    texts = {field: claims.line(getattr(place, field)) for field in ("path", "kind", "relation", "source")}
+    return replace(place, **texts)
 
 
 def _list_step_ids(volume: ManagedVolume | None) -> set[str]:
@@ -179,6 +189,8 @@ class VolumeDispatcher:
                 self._wake(operation.target)
             for node_id in self._sessions if volume.lost_at else [c.node_id for c in volume.copies]:
                 self._wake(node_id)  # it may have to be surveyed
+        if change.new is not None and outside_data.find_uninspected(self._store, change.new):
+            self._wake(change.new.owner)
         for step_id in _list_step_ids(change.old) - _list_step_ids(change.new):
             self._renewals.pop(step_id, None)
             self.progress.pop(step_id, None)
@@ -198,6 +210,13 @@ class VolumeDispatcher:
         elif old and not new and (result := change.row.results.get(old.kind)):
             level = logging.WARNING if result.error else logging.INFO
             log.log(level, "volume %s: %s: %s", change.row.id, old.kind, result.error or "complete")
+
+    def apply_task(self, change: Change) -> None:
+        """A task that has started may have to be inspected."""
+        task = change.new
+        started = task is not None and task.ready and not (change.old and change.old.ready)
+        if started and len(self._store.volumes) and managed.list_mounted(self._store, task):
+            self._wake(task.node_id)
 
     def _wake(self, node_id: str) -> None:
         if session := self._sessions.get(node_id):
@@ -234,6 +253,8 @@ class VolumeDispatcher:
             )
             if report.damage:
                 await self._store_damage(step, report)
+            if raw.outside:
+                report = replace(report, outside=tuple(map(_bound, raw.outside[: outside_data.MAX_PLACES])))
             if not report.done and not report.error:
                 if step.operation not in ("", "replicate") and step.action != "serve":
                     self.progress[step.id if step.operation == "verify" else step.volume] = VolumeReport(
@@ -270,6 +291,7 @@ class VolumeDispatcher:
         def apply(volume: ManagedVolume) -> ManagedVolume:
             volume = operations.apply_report(self._store, volume, node_id, report, now=self._now())
             volume = verification.apply_report(volume, node_id, report, self._now())
+            volume = outside_data.apply_inspection(self._store, volume, report)
             return surveys.apply_report(self._store, volume, node_id, report)
 
         await self._change(name, apply)

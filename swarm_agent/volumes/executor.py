@@ -14,7 +14,7 @@ from swarm_agent.agent.volume_support import FOLDER
 from swarm_agent.config import AgentConfig
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
-from swarm_agent.volumes import files, snapshot_sets, transfers
+from swarm_agent.volumes import files, inspection, snapshot_sets, transfers
 from swarm_agent.volumes.processes import VolumeError, require
 from swarm_agent.volumes.storage import VolumeStorage, check_plain
 from swarm_agent.volumes.transfers import Identity, Progress, TransferServer
@@ -47,6 +47,8 @@ class VolumeExecutor:
         storage = self._storage
         if step.action == "measure":
             return await self._measure(step)
+        if step.action == "inspect":
+            return VolumeReport(id=step.id, outside=await inspection.inspect(step, storage))
         if step.action == "survey":
             return await self._survey(step)
         if not self._enabled and step.action not in ("seal", "prune"):
@@ -62,7 +64,9 @@ class VolumeExecutor:
             case "check":
                 await self._check(step)
                 if step.backup is not None:
-                    return await self._run_backup_step(step, progress)
+                    await self._run_backup_step(step, progress)
+                if step.inspects:  # last, so that little time passes until the task is stopped
+                    return VolumeReport(id=step.id, outside=await inspection.inspect(step, storage))
             case "seal":
                 await storage.check_stopped(step.volume)
             case "reattach":

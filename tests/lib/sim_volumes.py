@@ -141,6 +141,8 @@ class SimStorage:
                 return self._verify(step)
             case "list-backups":
                 return VolumeReport(id=step.id, backups=tuple(backup for backup, _ in backups[name]))
+            case "check" | "inspect" if step.action == "inspect" or (step.inspects and step.container):
+                return VolumeReport(id=step.id, outside=self.world.outside.get(name, ()))
             case "lookup":
                 has_data = not step.final and name in self.host.engine.volumes and self.read(name)
                 found = () if has_data else tuple(backup for backup, _ in backups[name][-1:])
@@ -289,6 +291,7 @@ class SimVolumes:
     def __init__(self, cluster):
         self.cluster = cluster
         self.storages = {}
+        self.outside = {}  # by volume: what an inspection finds
         self.backups = defaultdict(list)
         self.damaged = set()  # ids of backups
         self.poisoned = set()  # volumes whose new backups reuse damaged data, until a repair

@@ -16,6 +16,7 @@ _TARGET = "/swarm-agent/volumes"
 POLL_S = 0.2
 RECONNECT_S = 30.0
 _STEPS = {
+    "lookup": "looking for earlier backups",
     "check": "checking",
     "image": "pulling the image",
     "copy": "copying",
@@ -62,8 +63,16 @@ def run_operation(path: str, arguments: argparse.Namespace, verb: str, body: dic
             raise Failed(f"{subject} has ended with an unknown result: see swarmctl volume inspect {name}")
         if result["Error"]:
             raise Failed(f"{subject} failed: {result['Error']}")
-    print(f"{subject} complete")
+    if omitted := _list_omitted(path, started) if verb in ("backup", "move") else ():
+        print(f"{subject} has ended, but left out the data in {', '.join(omitted)}: see swarmctl volume ls")
+    else:
+        print(f"{subject} complete")
     return True
+
+
+def _list_omitted(path: str, started: dict[str, Any]) -> list[str]:
+    results = (r for volume in _poll(path) for r in volume.get("Results", ()) if r["ID"] == started["ID"])
+    return sorted({place for result in results for place in result.get("Omitted", ())})
 
 
 def _follow(path: str, name: str, started: dict[str, Any]) -> dict[str, Any] | None:

@@ -192,6 +192,12 @@ CODES: Final[dict[str, Code]] = {
         "export what you need from that Docker volume, or return to it with swarmctl volume restore {name} "
         "--copy; then: swarmctl volume prune {name} --force",
     ),
+    "VOLUME_DATA_OUTSIDE": Code(
+        WARNING,
+        "A task stores data outside its managed volume",
+        "backups, standbys and moves lack that data, and a restart empties an anonymous volume",
+        "copy the data into a named volume and mount that; if it is of no value, mount a tmpfs there",
+    ),
     "VOLUME_HAS_BACKUPS": Code(
         CRITICAL,
         "A new, empty volume has backups in its repository",

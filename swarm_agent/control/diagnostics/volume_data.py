@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import PurePosixPath
+
+from msgspec.structs import replace
 
 from swarm_agent.control.diagnostics.findings import Finding, finding
-from swarm_agent.control.volumes import lookups, managed
+from swarm_agent.control.scheduler.feasibility import options_of
+from swarm_agent.control.volumes import backups, lookups, managed, outside_data
+from swarm_agent.objects.findings import INFO
+from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.stored.volume_records import ManagedVolume
-from swarm_agent.objects.volumes import list_mounts
+from swarm_agent.objects.volumes import is_shared, list_mounts
 from swarm_agent.store import View
 
 
@@ -19,9 +25,18 @@ def _list_written(view: View, service: Service) -> list[ManagedVolume]:
     return list(filter(None, map(view.volumes.get, names)))
 
 
-def find_in_volume(view: View, volume: ManagedVolume, service: str = "") -> Iterator[Finding]:  # noqa: ARG001
+def find_in_volume(view: View, volume: ManagedVolume, service: str = "") -> Iterator[Finding]:
     for code, text in lookups.list_problems(volume):
         yield finding(code, volume.hostname, f"volume {volume.id}", text, service=service, name=volume.id)
+    for place in outside_data.list_places(view, volume) if managed.is_pinned(view, volume) else ():
+        yield finding(
+            "VOLUME_DATA_OUTSIDE",
+            volume.hostname,
+            f"{place.path} beside volume {volume.id}",
+            outside_data.describe(volume, place),
+            severity=None if outside_data.is_serious(volume, place) else INFO,
+            service=service,
+        )
 
 
 def find_problems(view: View, service: Service) -> Iterator[Finding]:
@@ -36,7 +51,56 @@ def describe_decision(view: View, service: Service) -> str:
 
 
 def list_warnings(view: View, service: Service) -> list[str]:
-    return [one.what for one in find_problems(view, service)] + _list_renamed(view, service)
+    """For a deployment and ``why``: the findings, and what the spec alone shows."""
+    if options_of(service).volume is None:
+        return []
+    mounted = {str(PurePosixPath(mount.target or "")) for mount in list_mounts(service.spec.task_template)}
+    found = []
+    for volume in _list_written(view, service):
+        # the spec may be about to fix what the last task's inspection has shown
+        outside = tuple(p for p in volume.outside if p.kind != "anonymous" or p.path not in mounted)
+        found += [one.what for one in find_in_volume(view, replace(volume, outside=outside))]
+    return [
+        *found,
+        *_list_anonymous(view, service),
+        *_list_left_out(view, service),
+        *_list_renamed(view, service),
+    ]
+
+
+def _list_anonymous(view: View, service: Service) -> Iterator[str]:
+    """The spec's own anonymous volumes inside a named one, until a task has been inspected."""
+    template = service.spec.task_template
+    known = {place.path for volume in _list_written(view, service) for place in volume.outside}
+    for mount in defaults.container(template).mounts or ():
+        path = PurePosixPath(mount.target or "")
+        if mount.type != "volume" or mount.source or mount.read_only or str(path) in known:
+            continue
+        for named in list_mounts(template):
+            if not named.read_only and path.is_relative_to(named.target or "/"):
+                yield (
+                    f'{path} is not part of volume "{named.source}": it is an anonymous volume, which '
+                    f"copies of the volume lack; mount a named volume at {path} ({outside_data.MANUAL})"
+                )
+
+
+def _list_left_out(view: View, service: Service) -> Iterator[str]:
+    """The named volumes that a service with backup labels writes to, but that are not backed up."""
+    if backups.resolve_policy(view, service) is None:
+        return
+    user = managed.list_slots(view, service)[0]
+    names = {mount.source: name for name, mount in user.mounts.items()}
+    for mount in list_mounts(service.spec.task_template):
+        name = names.get(mount.source)
+        if mount.read_only:
+            continue
+        if name is None or any(is_shared(node, name) for node in view.nodes.all()):
+            yield (
+                f"backups leave out volume {mount.source}, because it has a driver or shared storage, or is "
+                "named after a node or task: back it up by other means"
+            )
+        elif not managed.is_backed_up(view, user, name):
+            yield f"backups leave out volume {mount.source}, because backup.volumes does not list it"
 
 
 def _list_renamed(view: View, service: Service) -> list[str]:

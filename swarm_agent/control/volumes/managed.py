@@ -165,6 +165,13 @@ def list_tasks(view: View, volume: ManagedVolume) -> list[Task]:
     ]
 
 
+def find_container(view: View, volume: ManagedVolume) -> str:
+    """The id of the container of the volume's running writer; "" if there is none."""
+    writers = {user.service.id for user in list_writers(view, volume.id)}
+    running = (t for t in list_tasks(view, volume) if t.ready and t.service_id in writers)
+    return next((task.status.container.container_id for task in running if task.status.container), "")
+
+
 def find_copy_user(view: View, volume: ManagedVolume, copies: Iterable[KeptCopy]) -> str:
     """An error if a task has fallen back to one of these copies. Its claim follows only once it runs."""
     for copy in copies:

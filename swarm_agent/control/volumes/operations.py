@@ -12,7 +12,15 @@ from hashlib import blake2b
 from msgspec.structs import replace
 
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.control.volumes import arrival, backup_retention, backups, lookups, managed, verification
+from swarm_agent.control.volumes import (
+    arrival,
+    backup_retention,
+    backups,
+    lookups,
+    managed,
+    outside_data,
+    verification,
+)
 from swarm_agent.control.volumes.steps import compute_deadline, get_rule
 from swarm_agent.objects import features
 from swarm_agent.objects.stored.volume_records import (
@@ -109,11 +117,12 @@ def apply_report(
             volume, changed = verification.apply_backup_report(volume, operation, report, now)
             volume = backups.apply_report(view, volume, changed, report)
             volume, refusal = lookups.apply_report(volume, operation, report)
-            if refusal:
+            volume, checked = outside_data.apply_check(view, volume, changed, report)
+            if refusal := refusal or checked.error:
                 return update(volume, replace(operation, error=refusal))
             if operation.steps[0] == "fetch" and report.backups:
                 volume = _note_fetched(view, volume, operation, report.backups[0])
-            done = replace(changed, done=True, size=max(operation.size, report.total))
+            done = replace(checked, done=True, size=max(operation.size, report.total))
             return update(volume, backup_retention.record_deleted(view, done, report))
     return volume
 

@@ -138,6 +138,7 @@ class VolumeOperation(_Part, frozen=True, kw_only=True):
     size: int = 0  # bytes in the first pass
     source: str = ""  # move: the node to return to if the task cannot start (feature level 6)
     failures: int = 0  # of the attempts just before this one (feature level 6)
+    omitted: tuple[str, ...] = ()  # paths in the container whose data it leaves out (feature level 10)
     deadline: int = 0  # of the current step; 0 in records of earlier releases
     started_at: int = 0
     finished_at: int = 0
@@ -169,7 +170,7 @@ class ManagedVolume(Record, frozen=True, kw_only=True, tag="managedvolume"):
     backup_secret: str = ""  # Level 10. The name of the last secret that is known to open ``repository``.
     lookup: BackupLookup | None = None  # Level 10. Until the volume is known to displace no backups.
     outside: tuple[OutsideData, ...] = ()  # Level 10, as is the next. The result of the last inspection.
-    inspected: str = ""  # the id of the revision whose task was inspected
+    inspected: str = ""  # the id of the container that was inspected when it started
 
     @property
     def operation(self) -> VolumeOperation | None:

@@ -84,9 +84,19 @@ class VolumeClient:
             errors = [one["Error"] for one in volume.get("Results", ()) if one["ID"] == started["ID"]]
             if errors != [""]:
                 raise ApiError(errors[0] if errors else f"the result of the {verb} is no longer known")
+            self._warn_of_omissions(verb, started)
         if started["Changed"]:
             self.changed += started["Volumes"]
         return started
+
+    def _warn_of_omissions(self, verb: str, started: Json) -> None:
+        for name in started["Volumes"]:
+            for result in self.find(name).get("Results", ()):
+                if result["ID"] == started["ID"] and result.get("Omitted"):
+                    paths = ", ".join(result["Omitted"])
+                    self.module.warn(
+                        f"the {verb} of {name} left out the data in {paths}: see swarmctl doctor"
+                    )
 
     def _wait(self, name: str, condition: Callable[[Json], bool]) -> Json:
         deadline = time.monotonic() + self.module.params["wait_timeout"]

@@ -1,0 +1,119 @@
+"""Judges the data that a volume's task stores outside the volume (feature level 10). Pure.
+
+The owner inspects each task once it runs, and again in the step ``check``. Then:
+
+1. An operation that stops the task is refused if an anonymous volume inside the volume has data, because the
+   next task would get a new one. A move or adoption is also refused for a mount point on the node.
+2. A backup of files names the places with data that it leaves out. A dump does not depend on mounts.
+3. All other places are only reported: the task may keep nothing of value there.
+"""
+
+from __future__ import annotations
+
+from hashlib import blake2b
+
+from msgspec.structs import replace
+
+from swarm_agent.control.volumes import backups, managed
+from swarm_agent.objects import features
+from swarm_agent.objects.stored.volume_records import ManagedVolume, OutsideData, VolumeOperation
+from swarm_agent.objects.volume_steps import VolumeReport
+from swarm_agent.store import View
+
+MAX_PLACES = 16
+MANUAL = "docs/volumes.md#data-outside-a-volume"
+
+
+def is_supported(view: View, volume: ManagedVolume) -> bool:
+    owner = view.nodes.get(volume.owner)
+    equipped = owner is not None and owner.feature_level >= features.LEVEL_10
+    return equipped and backups.has_level_10(view) and volume.epoch > 0
+
+
+def find_uninspected(view: View, volume: ManagedVolume) -> str:
+    """The id of the running writer's container, if that has to be inspected."""
+    if not is_supported(view, volume) or managed.find_policy(view, volume.id) is None:
+        return ""
+    container = managed.find_container(view, volume)
+    return "" if container == volume.inspected else container
+
+
+def make_step_id(volume: ManagedVolume, container: str) -> str:
+    return f"inspect-{blake2b(f'{volume.id}/{container}'.encode(), digest_size=8).hexdigest()}"
+
+
+def apply_inspection(view: View, volume: ManagedVolume, report: VolumeReport) -> ManagedVolume:
+    container = find_uninspected(view, volume) if report.outside is not None else ""
+    if not container or report.id != make_step_id(volume, container):
+        return volume
+    return replace(volume, outside=report.outside, inspected=container)
+
+
+def apply_check(
+    view: View, volume: ManagedVolume, operation: VolumeOperation, report: VolumeReport
+) -> tuple[ManagedVolume, VolumeOperation]:
+    """The records after a successful step. The operation has an error if it is refused."""
+    if operation.steps[0] != "check" or not is_supported(view, volume):
+        return volume, operation
+    if report.outside is not None:
+        volume = replace(volume, outside=report.outside)
+    places = [place for place in list_places(view, volume) if place.has_data]
+    if operation.backup is None or operation.backup.consistency != "snapshot":
+        places = [place for place in places if place.kind != "host" or operation.backup is None]
+    refusing = (p for p in places if p.kind in ("anonymous", "host") and p.relation == "inside")
+    if report.outside and "stop" in operation.steps and (place := next(refusing, None)):
+        error = f"refused before the task was stopped, because {describe(volume, place)}"
+        return volume, replace(operation, error=error)
+    if operation.backup is not None and operation.backup.consistency == "dump":
+        return volume, operation
+    return volume, replace(operation, omitted=tuple(place.path for place in places))
+
+
+def list_places(view: View, volume: ManagedVolume) -> list[OutsideData]:
+    """The inspected places that the volume's backups, standbys or moves lack."""
+    if not volume.outside:
+        return []
+    backup, policy = managed.find_backup(view, volume.id), managed.find_policy(view, volume.id)
+    is_copied = policy is None or policy.standbys > 0 or policy.on_drain == "move"
+    is_dumped = backup is not None and backup.consistency == "dump" and not is_copied
+    siblings = managed.list_siblings(view, volume.id)
+    covered = [name for name in siblings if backup is None or managed.find_backup(view, name)]
+    places = [place for place in volume.outside if place.kind != "volume" or place.source not in covered]
+    if is_dumped:  # it would be restored beneath such a volume
+        return [p for p in places if p.kind == "anonymous" and p.relation == "inside" and p.has_data]
+    return places
+
+
+def is_serious(volume: ManagedVolume, place: OutsideData) -> bool:
+    """Whether the place probably has, or is about to get, the data that the volume was meant for."""
+    if place.relation != "inside":
+        return place.replaces
+    return place.has_data or volume.last_backup is None  # a task that has just started has written nothing
+
+
+def describe(volume: ManagedVolume, place: OutsideData) -> str:
+    """The place, and how to bring its data into a volume."""
+    name, path = f'volume "{volume.id}"', place.path
+    if place.kind == "host":
+        return (
+            f"{path} is not part of the snapshots and moves of {name}: {place.source} is a mount point on "
+            f"{volume.hostname}; copy its files into the volume, and unmount it"
+        )
+    if place.kind == "bind":
+        return (
+            f"{path} is not part of {name}: it is a bind mount of {place.source}; copy its files into a "
+            "named volume and mount that (docs/volumes.md), or mount it read-only"
+        )
+    if place.kind == "volume":
+        return (
+            f"{path} is not part of {name}: it is volume {place.source}, which is not backed up or moved "
+            "with it; use a local volume there, and list it in backup.volumes"
+        )
+    state = "has data" if place.has_data else "was empty when last inspected"
+    state += f", while {name} is empty" if place.replaces and place.relation != "inside" else ""
+    return (
+        f"{path} is not part of {name}: it is an anonymous volume, as an image's VOLUME creates, and "
+        f"{state}. Copies of the volume lack it, and each restart of the task empties it: mount a named "
+        f"volume at {path}, after copying the data from Docker volume {place.source} on {volume.hostname} "
+        f"({MANUAL})"
+    )

@@ -21,6 +21,7 @@ from swarm_agent.config import IMAGE_FOLDER
 from swarm_agent.files.state_writer import defer_cancellation
 from swarm_agent.objects.backup_credentials import parse_password, parse_variables
 from swarm_agent.objects.durations import duration_text
+from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.labels.volume_options import PREFIX, SECOND, BackupPolicy
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
@@ -293,7 +294,13 @@ class _Runner:
                 f"restic -r {self.repository.location} dump {backup.id} {DUMP}"
             )
         await self._remove_loader()  # it survives a killed agent
-        return await self._storage.images.ensure(self._step.image, self._step.logins)
+        try:
+            return await self._storage.images.ensure(self._step.image, self._step.logins)
+        except SwarmError as error:
+            raise VolumeError(
+                f"backup {backup.id} is a dump, and its restore-command needs the service's image ({error}): "
+                "deploy the service with an image that is available, then restore again"
+            ) from None
 
     async def _load_dump(self, snapshot: ResticSnapshot, target: Path, image: str) -> None:
         uid, gid, mode = snapshot.tags.get("root", "0:0:755").split(":")

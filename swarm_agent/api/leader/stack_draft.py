@@ -13,7 +13,7 @@ from swarm_agent.api.leader.secret_writes import version_of
 from swarm_agent.api.resolve import content_of
 from swarm_agent.control.diagnostics import volumes
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
-from swarm_agent.control.orchestrator import dependencies
+from swarm_agent.control.orchestrator import dependencies, update_volumes
 from swarm_agent.control.orchestrator.dependencies import is_paused_at_gate
 from swarm_agent.control.references import dealt_with, references
 from swarm_agent.control.replica_count import keep_live_count
@@ -287,6 +287,7 @@ class StackDraft:
             service, revision = service_rows.updated(backend, view, there, spec, auth, versions=versions)
             fields = service_diff(there.spec, keep_live_count(spec, there.spec))
             resumes = rerun or is_paused_at_gate(view, there)  # its job may have been repaired
+            resumes = resumes or update_volumes.may_resume(view, there)
             if not fields and revision.id == there.revision_id and not resumes:
                 if registry_auth.is_new(auth, there):
                     there = msgspec.structs.replace(there, registry_auth=auth)

@@ -154,7 +154,7 @@ def apply_fallback(p: Transaction, service: Service) -> Service:
     A revision that has never run is held back while it waits for a job, or is paused for lack of a node.
     The result is for decisions about tasks and must not be stored.
     """
-    if not (_list_awaited(service) or _is_unplaceable(service)) or defaults.is_job(service.spec):
+    if not (_list_awaited(service) or is_unplaceable(service)) or defaults.is_job(service.spec):
         return service
     if service.revision_id not in p.fallbacks:
         p.fallbacks[service.revision_id] = _find_fallback(p, service)
@@ -165,15 +165,25 @@ def apply_fallback(p: Transaction, service: Service) -> Service:
     return replace(service, spec=spec, revision_id=revision.id, update_status=None)
 
 
-def _is_unplaceable(service: Service) -> bool:
+def is_unplaceable(service: Service) -> bool:
+    """Return whether an update is paused because its task found no node."""
     status = service.update_status
     return status is not None and status.message.startswith(f"update paused because {NO_NODE}")
+
+
+def has_older_task(view: View, service: Service) -> bool:
+    """Return whether a task of an earlier revision still has a node."""
+    tasks = view.tasks.by("service", service.id)
+    return any(live(task) and task.node_id and task.revision_id != service.revision_id for task in tasks)
 
 
 def _find_fallback(p: Transaction, service: Service) -> str:
     view = p.view
     _charge(p, service)
-    waiting = _is_unplaceable(service) or any(
+    status = service.update_status
+    if status is not None and status.awaits_volume and not has_older_task(view, service):
+        return ""  # nothing serves, and the earlier revision lacks the volume too
+    waiting = is_unplaceable(service) or any(
         _unmet(view, service, wanted) for wanted in _list_awaited(service)
     )
     if not (waiting or p.now < get_settle_time(view, service, p.now)) or not _is_gated(view, service):
@@ -227,7 +237,7 @@ def describe_failure(view: View, service: Service) -> str:
 def is_paused_at_gate(view: View, service: Service) -> bool:
     """Return whether an update was paused before its revision could pass the condition ``completed``."""
     paused = service.update_status is not None and service.update_status.state == "paused"
-    if not paused or _is_unplaceable(service) or not _list_awaited(service) or not _is_gated(view, service):
+    if not paused or is_unplaceable(service) or not _list_awaited(service) or not _is_gated(view, service):
         return False
     ended = (
         t for t in _list_current(view, service) if t.status.state in (TaskState.FAILED, TaskState.REJECTED)

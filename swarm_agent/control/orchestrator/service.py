@@ -260,6 +260,7 @@ def reconcile_service(p: Transaction, service_id: str) -> None:
     if defaults.is_job(stored.spec):
         jobs.reconcile(p, stored)
         return
+    stored = update.resume_with_volume(p, stored)
     service = dependencies.apply_fallback(p, stored)
     seen = survey(p, service)
     if seen is None:

@@ -11,10 +11,15 @@ from collections.abc import Collection, Mapping
 import msgspec
 
 from swarm_agent.control.admission import must_be_free
-from swarm_agent.control.orchestrator import dependencies, global_
+from swarm_agent.control.orchestrator import dependencies, global_, update_volumes
 from swarm_agent.control.orchestrator.slot import decisive, given_up, keeps_apart_from_itself
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
-from swarm_agent.control.orchestrator.update_placement import UNPLACED, classify_unplaced, describe_unplaced
+from swarm_agent.control.orchestrator.update_placement import (
+    GRACE,
+    UNPLACED,
+    classify_unplaced,
+    describe_unplaced,
+)
 from swarm_agent.control.orchestrator.update_progress import (
     PAUSED,
     Rules,
@@ -89,6 +94,20 @@ def advance(p: Transaction, service: Service, seen: SlotIndex) -> list[int | str
 
 def _begin(p: Transaction, service: Service) -> Service:
     return _say(p, service, UpdateStatus(state="updating", message="update in progress", started_at=p.now))
+
+
+def resume_with_volume(p: Transaction, service: Service) -> Service:
+    """Continue an update that is paused for a volume, once the volume is available."""
+    status = service.update_status
+    if status is None or not status.awaits_volume:
+        return service
+    if update_volumes.lacks_volume(p.view, service):
+        p.wake(Key(KeyKind.SERVICE, service.id), p.now + GRACE)
+        return service
+    if status.state == "paused":
+        return _begin(p, service)
+    resumed = UpdateStatus(state="rollback_started", message="rollback in progress", started_at=p.now)
+    return _say(p, service, resumed)
 
 
 def await_jobs(p: Transaction, service: Service) -> None:
@@ -175,6 +194,11 @@ def _stopped(
     cause = f"due to failure or early termination of task {task.id}"
     if task.status.state == TaskState.PENDING:
         cause = f"because {describe_unplaced(p, service, task)}"
+        if update_volumes.waits_for_volume(p.view, service, task) and (
+            config.failure_action == "pause" or not dependencies.has_older_task(p.view, service)
+        ):
+            _pause(p, service, msgspec.structs.replace(status, awaits_volume=True), rules, cause)
+            return True
     elif not task.status.state.terminal:
         cause = f"because task {task.id} made no progress within {duration_text(rules.deadline)}"
     _fail(p, service, status, rules, cause)
@@ -197,6 +221,10 @@ def _fail(p: Transaction, service: Service, status: UpdateStatus, rules: Rules, 
             else:
                 _roll_back(p, service, before, cause)
                 return
+    _pause(p, service, status, rules, cause)
+
+
+def _pause(p: Transaction, service: Service, status: UpdateStatus, rules: Rules, cause: str) -> None:
     word = "rollback" if rules.back else "update"
     state = "rollback_paused" if rules.back else "paused"
     _say(p, service, msgspec.structs.replace(status, state=state, message=f"{word} paused {cause}"))

@@ -109,6 +109,8 @@ def apply_report(
         if report.id != make_step_id(volume, operation) or operation.done or operation.error:
             continue
         executes = node_id == get_executor(volume, operation)
+        if report.error and executes and (operation.kind, operation.steps[0]) == ("restore", "image"):
+            return update(volume, replace(operation, done=True))  # the data matters even without an image
         continues = executes and operation.steps[0] == "repair"
         if report.error and (executes or node_id == volume.owner) and not continues:
             error = f"{operation.steps[0]} on {managed.get_hostname(view, node_id)}: {report.error}"
@@ -117,12 +119,12 @@ def apply_report(
             volume, changed = verification.apply_backup_report(volume, operation, report, now)
             volume = backups.apply_report(view, volume, changed, report)
             volume, refusal = lookups.apply_report(volume, operation, report)
-            volume, checked = outside_data.apply_check(view, volume, changed, report)
-            if refusal := refusal or checked.error:
+            volume, changed = outside_data.apply_check(view, volume, changed, report)
+            if refusal:
                 return update(volume, replace(operation, error=refusal))
             if operation.steps[0] == "fetch" and report.backups:
                 volume = _note_fetched(view, volume, operation, report.backups[0])
-            done = replace(checked, done=True, size=max(operation.size, report.total))
+            done = replace(changed, done=True, size=max(operation.size, report.total))
             return update(volume, backup_retention.record_deleted(view, done, report))
     return volume
 

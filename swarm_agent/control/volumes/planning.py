@@ -362,11 +362,14 @@ class VolumePlanner:
 
     def _list_restore_steps(self, volume: ManagedVolume) -> tuple[str, ...]:
         """A lost owner cannot seal. Its volume waits instead, to stay in step with the rest of its group."""
-        owner = self._view.nodes.get(volume.owner)
+        owner, steps = self._view.nodes.get(volume.owner), operations.STEPS["restore"]
+        tasks = managed.list_slot_tasks(self._view, managed.list_writers(self._view, volume.id))
+        if not any(task.ready for task in tasks):  # the image only shortens the stop of a running task
+            steps = tuple(step for step in steps if step != "image")
         if owner is None or lost_node(owner):
-            return tuple("stop" if step == "seal" else step for step in operations.STEPS["restore"])
+            return tuple("stop" if step == "seal" else step for step in steps)
         check_tool(owner, "")
-        return operations.STEPS["restore"]
+        return steps
 
     def plan_prune(self, volume: ManagedVolume, node_id: str, *, force: bool) -> list[ManagedVolume]:
         self._check_source(volume, "")  # otherwise a kept copy may be the only one

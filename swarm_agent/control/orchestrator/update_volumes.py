@@ -1,0 +1,56 @@
+"""Updates that wait for a volume: they pause without a return to the old revision, and resume by themselves.
+
+Going back would not help, because the old revision needs the same volume, and its image may be lost with it.
+"""
+
+from __future__ import annotations
+
+from swarm_agent.control.orchestrator import dependencies
+from swarm_agent.control.tasks import lost_node
+from swarm_agent.control.volumes import claims, lookups, managed
+from swarm_agent.objects import features
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.stored.records import Service, Task
+from swarm_agent.objects.volumes import list_mounts
+from swarm_agent.store import View
+
+
+def lacks_volume(view: View, service: Service) -> bool:
+    """Whether a volume that a slot needs is lost, missing or held."""
+    for user in managed.list_slots(view, service):
+        own = view.volume_claims.by("slot", (service.spec.name, user.slot))
+        copies = {claim.volume: claim.current for claim in own}
+        for name in user.mounts:
+            volume = view.volumes.get(name)
+            if volume is None or not managed.is_pinned(view, volume):
+                copy = copies.get(name) if claims.is_tracked(service) else None
+                if copy is not None and (copy.deleted or lost_node(view.nodes.get(copy.node_id))):
+                    return True
+            elif (
+                lookups.is_waiting(volume)
+                or managed.is_held(volume)
+                or (
+                    managed.is_lost(view, volume)
+                    and not (managed.may_start_empty(view, volume) or managed.is_unplaced(view, volume))
+                )
+            ):
+                return True
+    return False
+
+
+def waits_for_volume(view: View, service: Service, task: Task) -> bool:
+    """Whether a new task has no node because its volume is unavailable (feature level 10)."""
+    if view.cluster is None or view.cluster.feature_level < features.LEVEL_10:
+        return False
+    waits = task.status.state == TaskState.PENDING and any(r.code == "volume" for r in task.reasons)
+    return waits and lacks_volume(view, service)
+
+
+def may_resume(view: View, service: Service) -> bool:
+    """Whether a deployment resumes a paused update. Earlier releases did not record the cause of a pause."""
+    status = service.update_status
+    if status is None or not list_mounts(service.spec.task_template):
+        return False
+    names = (name for user in managed.list_slots(view, service) for name in user.mounts)
+    unrecorded = dependencies.is_unplaceable(service) and any(map(view.volumes.get, names))
+    return (status.awaits_volume or unrecorded) and not lacks_volume(view, service)

@@ -228,7 +228,8 @@ class _Runner:
             remaining = tuple(
                 i for i in step.damaged_backups if i in listed or i in self.repository.unreadable
             )
-        if step.action == "forget" and not remaining and (step.damaged_backups or step.after_damage):
+        is_repaired = step.action == "forget" or not step.after_damage  # the state is backed up meanwhile
+        if is_repaired and not remaining and (step.damaged_backups or step.after_damage):
             await repair.remove_remains(self.repository)
         return remaining
 

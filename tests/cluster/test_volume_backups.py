@@ -1,6 +1,7 @@
 """Backups and restores of a PostgreSQL on one host, through swarmctl and the modules."""
 
 import functools
+import os
 import subprocess
 import sys
 
@@ -53,7 +54,7 @@ def module(db, capsys):
     return lambda verb, **options: run_module(capsys, db.lab[1].socket, f"swarm_volume_{verb}", **options)
 
 
-def test_restore_keeps_the_data_that_it_replaces(db, module):
+def test_restore_keeps_the_data_that_it_replaces(db, module, tmp_path):
     host = db.lab[1]
     assert module("backup", check=True)["volumes"] == ["shop_data"]
     assert db.inspect()["LastBackup"] is None
@@ -85,7 +86,11 @@ def test_restore_keeps_the_data_that_it_replaces(db, module):
             == "15\n"
         )
 
-    db.label(secret="wrong")
+    assert "wrong password for repository" in db.ctl("restore", "--secret=wrong")
+    (tmp_path / "other").write_text("other")
+    restic = ("restic", "--no-cache", "-r", tmp_path / "shop_data", "key", "passwd")
+    environment = os.environ | {"RESTIC_PASSWORD": "hunter2-right"}
+    subprocess.run([*restic, "--new-password-file", tmp_path / "other"], env=environment, check=True)
     assert "wrong password for repository" in db.ctl("backup")
     assert "wrong password for repository" in db.ctl("restore")
     assert "BACKUP_FAILED" in host.ctl("doctor", check=False)

@@ -199,11 +199,8 @@ def complete_step(
     node, backup = view.nodes.get(volume.owner), step.backup
     if operation.kind == "rekey" and operation.forced:
         step = replace(_drop_later_passwords(view, step, operation.started_at), remove_keys=True)
-    if (
-        backup is not None
-        and has_other_secret(volume, backup)
-        and not _is_state_secret(view, volume.backup_secret)
-    ):
+    is_renamed = backup is not None and operation.kind != "restore" and has_other_secret(volume, backup)
+    if is_renamed and not _is_state_secret(view, volume.backup_secret):
         step = add_former_secret(view, step, volume.backup_secret)
     if operation.kind != "backup" or backup is None or not has_level_6(view):
         return step

@@ -17,7 +17,14 @@ from collections.abc import Iterable, Mapping
 from msgspec.structs import replace
 
 from swarm_agent.control.references import references
-from swarm_agent.control.volumes import backup_health, backup_schedule, backups, managed, state_health
+from swarm_agent.control.volumes import (
+    backup_health,
+    backup_retention,
+    backup_schedule,
+    backups,
+    managed,
+    state_health,
+)
 from swarm_agent.control.volumes.backup_schedule import FailedBackup
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.objects.labels.options import options
@@ -102,6 +109,7 @@ def build_step(view: View, policy: BackupPolicy, status: StateBackup, id_: str, 
         repository_exists=status.last_backup is not None,
         started_at=now,
         with_images=backups.has_level_10(view),
+        protected_backups=backup_retention.list_protected(status.health, policy),
     )
     if backups.has_level_10(view) and now < backup_schedule.find_scheduled_time(policy, status.scheduled_at):
         keep = UNSCHEDULED_KEEP if now >= status.pruned_at + PRUNE_INTERVAL else ()

@@ -10,6 +10,7 @@ from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import DamagedBackup, VolumeReport
 from tests.lib.sim_host import ApiError
 from tests.sim.test_sim_backups import LABELS, declare, record_steps
+from tests.sim.test_sim_stack_rollback import deploy, service
 from tests.sim.test_sim_volumes import PREFIX, simulate
 
 slow = pytest.mark.slow
@@ -277,6 +278,22 @@ async def wait_for_an_update_before_the_first_backup(world):
     await world.settle()
 
 
+async def wait_for_the_stack_before_the_first_backup(world):
+    await world.cluster.start(1, 1)
+    await world.cluster.api("POST", "/secrets/create", {"Name": "password", "Data": "eA=="})
+    db = service("db", "web:1", LABELS)
+    db["TaskTemplate"]["ContainerSpec"]["Mounts"] = [{"Type": "volume", "Source": "data", "Target": "/data"}]
+    await deploy(world.cluster, db, service("web", "web:1", UpdateConfig={"Monitor": 120 * 10**9}))
+    await asyncio.sleep(110)
+    assert "backup" not in world.record.results  # the deployment is being judged
+    nowhere = {"Placement": {"Constraints": ["node.hostname==absent"]}}
+    await deploy(world.cluster, db, service("late", "web:1", TaskTemplate=nowhere), guarded=False)
+    await asyncio.sleep(100)
+    assert "backup" not in world.record.results
+    await deploy(world.cluster, db, guarded=False)
+    await world.cluster.until("the first backup", lambda: "" if world.record.last_backup else "none")
+
+
 async def leave_a_volume_without_a_schedule_alone(world):
     await world.deploy({key: value for key, value in LABELS.items() if "schedule" not in key})
     await asyncio.sleep(100)
@@ -317,6 +334,7 @@ async def add_labels_to_a_running_service(world):
         pytest.param(complete_a_request_after_a_leader_change, marks=slow),
         pytest.param(report_a_target_that_is_behind, marks=slow),
         pytest.param(wait_for_an_update_before_the_first_backup, marks=slow),
+        pytest.param(wait_for_the_stack_before_the_first_backup, marks=slow),
         pytest.param(leave_a_volume_without_a_schedule_alone, marks=slow),
     ],
 )

@@ -2,6 +2,7 @@
 
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
@@ -17,6 +18,7 @@ from swarm_agent.objects.stored import records, volume_records
 from swarm_agent.objects.stored.identity_records import ClientTrust, Identity
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.notification_records import NotificationJournal, Notifications
+from swarm_agent.objects.stored.scaling_records import ScalingStatus
 from swarm_agent.objects.stored.volume_records import ManagedVolume, StateBackup, VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.store import Change
@@ -28,6 +30,7 @@ TOKENS = records.JoinTokens(worker="1", manager="1")
 CLUSTER = records.Cluster(id="c", spec=ClusterSpec(), root_ca=ROOT, join_tokens=TOKENS)
 NODE = records.Node(id="n", spec=NodeSpec())
 SERVICE = records.Service(id="s", spec=ServiceSpec())
+SCALED = msgspec.convert({"Mode": {"Replicated": {"Replicas": 3}}}, ServiceSpec)
 IMAGE = StoredImage(id="i", media_type="", blobs={})
 SITE = certificates.SiteCertificate(id="example.com")
 ISSUED = certificates.IssuedCertificate(source="", chain=b"", key=b"", issuer="", not_before=0, not_after=1)
@@ -48,6 +51,7 @@ class FutureRecord(Record, frozen=True, kw_only=True):
         (NODE, {"status": records.NodeStatus(state=NodeState.DOWN)}, False),
         (SERVICE, {"spec_version": 2}, True),
         (SERVICE, {"revision_id": "2"}, True),
+        (SERVICE, {"spec": SCALED, "scaling": ScalingStatus(limited="quota")}, False),
         (SERVICE, {"job": records.JobStatus(iteration=2)}, False),
         (records.Secret(id="s", spec=SecretSpec()), {"number": 2}, True),
         (ClientTrust(id="t"), {"revoked": {"key": 1}}, True),

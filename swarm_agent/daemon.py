@@ -284,6 +284,10 @@ class Daemon:
         return leadership.dispatcher.volumes
 
     @property
+    def state_dir(self) -> str:
+        return self.config.state_dir
+
+    @property
     def images(self) -> ImageService:
         return self._manager().images
 

@@ -174,6 +174,8 @@ _TABLE: Final = {
         POST ~/volumes/{id}/remove
         POST ~/volumes/{id}/cancel
         GET ~/volumes/{id}/backups
+        GET ~/volumes/{id}/backups/files
+        GET ~/volumes/{id}/backups/content
         GET ~/doctor
         GET ~/ports/{id}/trace
         GET ~/dashboard/network

@@ -51,6 +51,8 @@ class Backend(Protocol):
     @property
     def node_addr(self) -> str: ...
     @property
+    def state_dir(self) -> str: ...
+    @property
     def role(self) -> str:
         """manager or worker, according to the node's certificate; a manager may still be unable to serve."""
 

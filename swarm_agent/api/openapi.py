@@ -26,6 +26,7 @@ from swarm_agent.api.extensions import (
     volumes,
 )
 from swarm_agent.api.extensions.backup import BackupRequest
+from swarm_agent.api.extensions.backup_files import BackupFileView
 from swarm_agent.api.extensions.logins import LoginRequest
 from swarm_agent.api.extensions.mutes import MuteRequest
 from swarm_agent.api.extensions.stacks import ComposeRequest, StackRollbackRequest
@@ -235,6 +236,12 @@ CALLS: dict[tuple[str, str], Operation] = {
         "Cancel the operation on a volume", VolumeStartedView, volume_operations.ForceVolumeRequest),
     ("GET", "/swarm-agent/volumes/{id}/backups"): Operation(
         "List the backups of a volume", list[VolumeBackupView], query=("repository", "secret", "env-secret")),
+    ("GET", "/swarm-agent/volumes/{id}/backups/files"): Operation(
+        "List a backup's files, one object a line; a last line with Error ends an incomplete list",
+        BackupFileView, query=("backup", "path", "repository", "secret", "env-secret")),
+    ("GET", "/swarm-agent/volumes/{id}/backups/content"): Operation(
+        "Get a file from a backup: Swarm-File-Size bytes in frames of type 1, or an error in one of type 3",
+        "application/vnd.docker.multiplexed-stream", query=("backup", "path", "repository", "secret", "env-secret")),
     ("GET", "/swarm-agent/audit"): Operation("Get the last 1,000 audit log entries, oldest first", list[AuditEntry]),
     ("GET", "/swarm-agent/doctor"): Operation("Run diagnostics on all nodes", diagnostic_views.DiagnosisView),
     ("GET", "/swarm-agent/findings"): Operation("List the current findings", diagnostic_views.FindingsView),

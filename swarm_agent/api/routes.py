@@ -25,6 +25,7 @@ services = DeferredHandlers("api.docker.services")
 tasks = DeferredHandlers("api.docker.tasks")
 audit = DeferredHandlers("api.extensions.audit")
 backup = DeferredHandlers("api.extensions.backup")
+backup_files = DeferredHandlers("api.extensions.backup_files")
 certificates = DeferredHandlers("api.extensions.certificates")
 explain = DeferredHandlers("api.extensions.explain")
 identities = DeferredHandlers("api.extensions.identities")
@@ -218,6 +219,8 @@ ROUTES: tuple[ApiRoute, ...] = (
     _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/remove", volume_operations.parse_remove),
     _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/cancel", volume_operations.parse_cancel),
     _route(Where.LEADER, "GET", "/swarm-agent/volumes/{id}/backups", volume_operations.parse_list_backups),
+    _route(Where.MANAGER, "GET", "/swarm-agent/volumes/{id}/backups/files", backup_files.list_files),
+    _route(Where.MANAGER, "GET", "/swarm-agent/volumes/{id}/backups/content", backup_files.get_file),
     _route(Where.MANAGER, "GET", "/swarm-agent/audit", audit.list_),
     _route(Where.LEADER, "GET", "/swarm-agent/doctor", explain.parse_doctor),
     _route(Where.MANAGER, "GET", "/swarm-agent/findings", explain.list_findings),

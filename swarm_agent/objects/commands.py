@@ -439,6 +439,16 @@ class BackUpState(Command, frozen=True):
     """Request a backup of the swarm's state to its backup target (feature level 10)."""
 
 
+class ReportBackupDamage(Command, frozen=True):
+    """A manager that began to read a backup at ``since`` has met damage (feature level 10)."""
+
+    volume: str
+    location: str  # as in ``BackupPolicy``
+    since: int
+    backup_id: str = ""
+    error: str = ""
+
+
 class DryRun(Command, frozen=True):
     """Check the command and answer as if it had been carried out, but change nothing."""
 
@@ -503,6 +513,7 @@ AnyCommand = (
     | StartVolumeOperation
     | QueryVolumes
     | ListVolumeBackups
+    | ReportBackupDamage
     | BackUpState
     | DryRun
 )

@@ -138,6 +138,7 @@ LEVELS: dict[int, Level] = {
             "new volumes that wait beside their backups, and updates that resume when a volume is back",
             "checks for data outside a managed volume",
             "backups on request that displace no scheduled ones, and a record of deleted backups",
+            "listing and fetching the files of a backup",
         ),
         in_spec=lambda spec: "scheduling verifications" if volume_options.VERIFY_LABEL in spec.labels else "",
     ),

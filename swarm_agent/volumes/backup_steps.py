@@ -90,32 +90,37 @@ async def _run_action(
         ) from None
 
 
+def open_repository(step: VolumeStep, policy: BackupPolicy, folder: Path) -> ResticRepository:
+    """Return the repository of a step, with its credentials. ``folder`` gets restic's cache."""
+    try:
+        password = parse_password(step.password)
+    except ValueError as error:
+        raise VolumeError(f"secret {policy.secret}: {error}") from None
+    try:
+        variables = parse_variables(step.environment)
+    except ValueError as error:
+        raise VolumeError(f"secret {policy.env_secret}: {error}") from None
+    former = []
+    for data in step.former_passwords:
+        with contextlib.suppress(ValueError):  # it cannot have opened a repository
+            former.append(parse_password(data))
+    return ResticRepository(
+        policy.repository,
+        step.backup_of or step.volume,
+        password,
+        variables,
+        folder / "restic",
+        former=former,
+    )
+
+
 class _Runner:
     def __init__(
         self, step: VolumeStep, policy: BackupPolicy, storage: VolumeStorage, progress: Progress
     ) -> None:
         self._step, self._policy, self._storage, self.progress = step, policy, storage, progress
-        try:
-            password = parse_password(step.password)
-        except ValueError as error:
-            raise VolumeError(f"secret {policy.secret}: {error}") from None
-        try:
-            variables = parse_variables(step.environment)
-        except ValueError as error:
-            raise VolumeError(f"secret {policy.env_secret}: {error}") from None
         self.image_store = storage.folder.parent / IMAGE_FOLDER
-        former = []
-        for data in step.former_passwords:
-            with contextlib.suppress(ValueError):  # it cannot have opened a repository
-                former.append(parse_password(data))
-        self.repository = ResticRepository(
-            policy.repository,
-            step.backup_of or step.volume,
-            password,
-            variables,
-            storage.folder / "restic",
-            former=former,
-        )
+        self.repository = open_repository(step, policy, storage.folder)
         self.repository.known_damaged = step.damaged_backups
 
     async def check(self) -> None:

@@ -75,6 +75,7 @@ class ResticSnapshot(NamedTuple):
     id: str
     at: int  # nanoseconds since the epoch: the time that is shown, by the leader's clock if that is known
     tags: Mapping[str, str]
+    root: str = ""  # the name of its one entry
 
     @property
     def order(self) -> int:
@@ -424,7 +425,8 @@ def _read_number(tags: Mapping[str, str], key: str) -> int:
 def _parse_snapshot(row: Mapping[str, Any]) -> ResticSnapshot:
     tags = dict(tag.partition("=")[::2] for tag in row.get("tags") or ())
     by_node = round(datetime.fromisoformat(row["time"]).timestamp() * 1e6) * 1000
-    return ResticSnapshot(row["id"], _read_number(tags, "started") or by_node, tags)
+    root = Path(*(row.get("paths") or ())[:1]).name
+    return ResticSnapshot(row["id"], _read_number(tags, "started") or by_node, tags, root)
 
 
 def _unwrap(scratch: Path, target: Path) -> None:

@@ -117,20 +117,23 @@ async def parse_restore(backend: Backend, request: Request, wanted: str) -> Star
     body = await _read(backend, request, RestoreVolumeRequest)
     if body.backup and body.backup.startswith(_COPY_PREFIX):
         return _build_copy_restore(backend, wanted, body, body.backup.removeprefix(_COPY_PREFIX))
-    if body.backup and not _BACKUP_ID.fullmatch(body.backup):
-        raise HttpError(
-            400, f"backup {body.backup!r} is neither latest nor an id from swarmctl volume backups"
-        )
+    backup_id = parse_backup_id(body.backup)
     backup = _parse_location(body.repository, body.secret, body.env_secret)
     return _build(
         wanted,
         "restore",
         body,
         backup=backup,
-        backup_id=body.backup or "",
+        backup_id=backup_id,
         alone=bool(body.alone),
         backup_of=_check_name(body.backup_of or wanted),
     )
+
+
+def parse_backup_id(given: str | None) -> str:
+    if given and not _BACKUP_ID.fullmatch(given):
+        raise HttpError(400, f"backup {given!r} is neither latest nor an id from swarmctl volume backups")
+    return given or ""
 
 
 def _build_copy_restore(

@@ -109,6 +109,7 @@ EXECUTE: dict[type[Any], Callable[[Backend, Any], Awaitable[Response]]] = {
     commands.StartVolumeOperation: volume_operations.start,
     commands.QueryVolumes: volume_operations.query,
     commands.ListVolumeBackups: volume_operations.list_backups,
+    commands.ReportBackupDamage: volume_operations.record_damage,
     commands.DryRun: lambda backend, dry: EXECUTE[type(dry.command)](
         dry_run.without_writing(backend), dry.command
     ),

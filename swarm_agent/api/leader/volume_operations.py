@@ -10,16 +10,30 @@ from msgspec.structs import replace
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.volume_views import LiveVolumes, VolumeStartedView, show_backup
-from swarm_agent.control.volumes import kept_copies, managed, planning, restores, state_backups, verification
+from swarm_agent.control.volumes import (
+    backup_health,
+    backup_retention,
+    kept_copies,
+    managed,
+    planning,
+    restores,
+    state_backups,
+    verification,
+)
 from swarm_agent.dispatcher.volume_steps import add_credentials
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects import features
-from swarm_agent.objects.commands import ListVolumeBackups, QueryVolumes, StartVolumeOperation
+from swarm_agent.objects.commands import (
+    ListVolumeBackups,
+    QueryVolumes,
+    ReportBackupDamage,
+    StartVolumeOperation,
+)
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.objects.labels.volume_options import BackupPolicy
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeBackup
-from swarm_agent.objects.volume_steps import VolumeStep
+from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.store import Group, Put, Store
 
 MEASURE_TIMEOUT_S = 5.0
@@ -53,7 +67,7 @@ async def _choose_backups(backend: Backend, command: StartVolumeOperation) -> di
     companions = [] if alone else restores.list_companions(store, name)
     if not companions:
         return {}
-    backup = _complete_backup(store, command.backup, name)
+    backup = complete_backup(store, command.backup, name)
     names = (name, *companions)
     found = await asyncio.gather(*(_list(backend, one, backup) for one in names), return_exceptions=True)
     listings = {}
@@ -90,7 +104,7 @@ def _plan(
             changed = planner.plan_rekey(planner.load(name), remove=force)
             if force and not command.dry_run:  # swarmctl first backs up the state, but not for a dry run
                 writers = (user.service for user in managed.list_writers(store, name))
-                state_backups.check_key_removal(store, _complete_backup(store, None, name), writers)
+                state_backups.check_key_removal(store, complete_backup(store, None, name), writers)
             return changed
         case "restore" if command.copy:
             copies = kept_copies.match_copies(
@@ -99,7 +113,7 @@ def _plan(
             return planner.plan_copy_restore(copies, force=force)
         case "restore":
             backup_of = command.backup_of or name
-            backup = _complete_backup(store, command.backup, name, backup_of)
+            backup = complete_backup(store, command.backup, name, backup_of)
             backup_id = chosen.get(name) or command.backup_id or "latest"
             companions = {other: found for other, found in chosen.items() if other != name}
             return planner.plan_restore(
@@ -114,7 +128,7 @@ def _plan(
     raise InvalidSpec(f"unknown operation on a volume: {command.operation}")
 
 
-def _complete_backup(store: Store, given: BackupPolicy | None, *names: str) -> BackupPolicy:
+def complete_backup(store: Store, given: BackupPolicy | None, *names: str) -> BackupPolicy:
     """The request's repository and secrets, with those of the first labelled volume as defaults."""
     empty = BackupPolicy(repository="", secret="")
     given = given or empty
@@ -148,13 +162,29 @@ async def query(backend: Backend, command: QueryVolumes) -> Response:
 
 
 async def list_backups(backend: Backend, command: ListVolumeBackups) -> Response:
-    backup = _complete_backup(backend.store, command.backup, command.volume)
+    backup = complete_backup(backend.store, command.backup, command.volume)
     found = await _list(backend, command.volume, backup)
     volume = backend.store.volumes.get(command.volume)
     damaged = verification.get_health(volume, backup).damaged_backups if volume else ()
     return json_response(
         msgspec.to_builtins([replace(show_backup(one), damaged=one.id in damaged) for one in found])
     )
+
+
+async def record_damage(backend: Backend, command: ReportBackupDamage) -> Response:
+    while volume := backend.store.volumes.get(command.volume):
+        known = volume.repository
+        if known is None or known.location != command.location:
+            break
+        if backup_retention.may_have_deleted(volume, command.since):
+            raise FailedPrecondition("retention has changed the repository meanwhile: repeat the command")
+        step = VolumeStep(id="", action="", backup_id=command.backup_id)
+        report = VolumeReport(id="", damage=command.error)
+        health = backup_health.record_damage(known.health, step, report, backend.now())
+        write = Put(replace(volume, repository=replace(known, health=health)), volume.version)
+        if (await backend.propose((Group(f"volume/{volume.id}", (write,)),))).accepted[0]:
+            break
+    return Response(204)
 
 
 async def _list(backend: Backend, name: str, backup: BackupPolicy) -> tuple[VolumeBackup, ...]:

@@ -72,13 +72,17 @@ def rekey(path: str, arguments: argparse.Namespace) -> None:
     run_operation(path, arguments, "rekey", {"RemoveOld": arguments.remove_old})
 
 
-def list_backups(path: str, arguments: argparse.Namespace) -> None:
+def build_repository_query(arguments: argparse.Namespace) -> dict[str, str | bytes]:
     given = {
         "repository": arguments.repository,
         "secret": arguments.secret,
         "env-secret": arguments.env_secret,
     }
-    query = urlencode({key: value for key, value in given.items() if value})
+    return {key: value for key, value in given.items() if value}
+
+
+def list_backups(path: str, arguments: argparse.Namespace) -> None:
+    query = urlencode(build_repository_query(arguments))
     backups = call(path, "GET", f"{_build_target(arguments)}/backups?{query}")
     if arguments.json:
         print(json.dumps(backups, indent=2))
@@ -124,7 +128,7 @@ def register(verbs: Any) -> None:
     verb = add_command(verbs, "backups", "list the backups in a volume's repository", list_backups)
     verb.add_argument("volume", metavar="VOLUME", help="name of the volume")
     verb.add_argument("--json", action="store_true", help="print the response as JSON")
-    _add_repository(verb)
+    add_repository_arguments(verb)
     verb = add_command(
         verbs, "verify", "read a whole backup from the storage; the service keeps running", verify
     )
@@ -144,10 +148,10 @@ def register(verbs: Any) -> None:
     verb.add_argument("--backup-of", metavar="NAME", help="restore this other volume's backup as VOLUME")
     verb.add_argument("--alone", action="store_true", help="not with the task's other volumes")
     verb.add_argument("--force", action="store_true", help="confirm that the unreachable owner is off")
-    _add_repository(verb)
+    add_repository_arguments(verb)
 
 
-def _add_repository(verb: argparse.ArgumentParser) -> None:
+def add_repository_arguments(verb: argparse.ArgumentParser) -> None:
     verb.add_argument("--repository", metavar="LOCATION", help="overrides the label backup.repository")
     verb.add_argument("--secret", metavar="NAME", help="the swarm secret with the repository's password")
     verb.add_argument("--env-secret", metavar="NAME", help="the swarm secret with the backend's variables")

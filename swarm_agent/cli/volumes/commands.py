@@ -12,7 +12,7 @@ from urllib.parse import quote, urlencode
 from swarm_agent.cli.backups import print_status
 from swarm_agent.cli.client import add_command, call
 from swarm_agent.cli.terminal import print_table
-from swarm_agent.cli.volumes import backups
+from swarm_agent.cli.volumes import backup_files, backups
 from swarm_agent.cli.volumes.operations import add_operation_arguments, run_operation
 from swarm_agent.objects.units import format_bytes
 
@@ -185,6 +185,7 @@ def register(commands: Any) -> None:
     verb.add_argument("volume", metavar="VOLUME", help="name of the volume")
     _register_operations(verbs)
     backups.register(verbs)
+    backup_files.register(verbs)
     verb = add_command(verbs, "use", "restart a task on a node's copy; no data is copied or deleted", use)
     _add_selection(verb)
     verb.add_argument("node", metavar="NODE", help="id or host name of the node that has the copy")

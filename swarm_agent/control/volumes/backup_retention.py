@@ -70,6 +70,14 @@ def _reads(operation: VolumeOperation, source: ManagedVolume) -> bool:
     return "fetch" in operation.steps and operation.backup_of == source.id
 
 
+def may_have_deleted(volume: ManagedVolume, since: int) -> bool:
+    """Whether retention may have moved data away from a reader that began at ``since``."""
+    running, last = volume.operation, volume.results.get("backup")
+    if running and running.steps[0] == "forget" and running.backup and running.backup.keep:
+        return True
+    return last is not None and last.finished_at >= since and bool(last.deleted or last.error)
+
+
 def record_deleted(view: View, operation: VolumeOperation, report: VolumeReport) -> VolumeOperation:
     if not report.deleted or not _has_level_10(view):
         return operation

@@ -321,6 +321,7 @@ class House:
 async def _run(folder: Any, story: Callable[[House], Awaitable[None]]) -> None:
     async with engine_double(str(folder / "engine.sock")) as engine:
         backend = BackendDouble(EngineClient(str(folder / "engine.sock")))
+        backend.state_dir = str(folder / "agent")
         context = ImageContext(NODE_ID, backend.store, backend.now, backend.read_barrier, bool, None, None)
         backend.images = ImageService(context, BlobDisk(folder / "images"))
         server = HttpServer(Api(backend).handle)

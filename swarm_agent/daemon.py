@@ -363,6 +363,9 @@ class Daemon:
     def now(self) -> int:
         return self._environment.now()
 
+    def cluster_now(self) -> int:
+        return self._manager().now()
+
     def cluster_events(self) -> ClusterEvents | None:
         if self.member is None or self.member.manager is None:
             return None

@@ -77,6 +77,18 @@ async def follow_the_schedule_after_a_fast_clock(world):
     assert world.record.last_backup.id != ahead.id
 
 
+async def run_requests_after_a_fast_clock(world):
+    await world.deploy(LABELS)
+    world.cluster.leader().skew_ns = MONTHS
+    assert await world.run("backup") == ""
+    ahead = world.record.last_backup
+    world.cluster.leader().skew_ns = 0
+    assert await world.run("backup") == ""
+    assert world.record.last_backup.at > ahead.at
+    world.max_loss_s = 60
+    assert await world.run("restore") == ""
+
+
 @pytest.mark.parametrize(
     "scenario",
     [
@@ -84,6 +96,7 @@ async def follow_the_schedule_after_a_fast_clock(world):
         spare_a_running_restore,
         restore_after_running_retention,
         follow_the_schedule_after_a_fast_clock,
+        run_requests_after_a_fast_clock,
     ],
 )
 def test_retention(scenario):

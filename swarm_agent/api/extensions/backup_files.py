@@ -118,7 +118,7 @@ async def _open(
     policy = complete_backup(store, (await parse_list_backups(backend, request, name)).backup, name)
     planning.check_secrets(store, policy)
     step = add_credentials(store, VolumeStep(id="", action="", volume=name), policy)
-    damage = ReportBackupDamage(name, policy.repository, since=backend.now())
+    damage = ReportBackupDamage(name, policy.repository, since=backend.cluster_now())
     try:
         repository = backup_steps.open_repository(step, policy, Path(backend.state_dir, FOLDER))
         snapshot = await repository.find_snapshot(wanted, step.cluster_id)

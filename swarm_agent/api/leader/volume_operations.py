@@ -85,7 +85,7 @@ def _plan(
     backend: Backend, command: StartVolumeOperation, id_: str, chosen: dict[str, str]
 ) -> list[ManagedVolume]:
     store, name, force = backend.store, command.volume, command.force
-    planner = planning.VolumePlanner(store, backend.controllers.usage, backend.now(), id_)
+    planner = planning.VolumePlanner(store, backend.controllers.usage, backend.cluster_now(), id_)
     node = resolve(store, Node, command.node) if command.node else None
     node_id = node.id if node else ""
     match command.operation:
@@ -180,7 +180,7 @@ async def record_damage(backend: Backend, command: ReportBackupDamage) -> Respon
             raise FailedPrecondition("retention has changed the repository meanwhile: repeat the command")
         step = VolumeStep(id="", action="", backup_id=command.backup_id)
         report = VolumeReport(id="", damage=command.error)
-        health = backup_health.record_damage(known.health, step, report, backend.now())
+        health = backup_health.record_damage(known.health, step, report, backend.cluster_now())
         write = Put(replace(volume, repository=replace(known, health=health)), volume.version)
         if (await backend.propose((Group(f"volume/{volume.id}", (write,)),))).accepted[0]:
             break

@@ -274,6 +274,9 @@ class BackendDouble:
     def new_id(self) -> str:
         return f"{next(self._ids):025d}"
 
+    def cluster_now(self) -> int:
+        return self.now()
+
     def now(self) -> int:
         return 1_700_000_000_000_000_000 + self.store.index
 

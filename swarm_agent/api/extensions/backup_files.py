@@ -22,7 +22,7 @@ from swarm_agent.api.extensions.volume_operations import parse_backup_id, parse_
 from swarm_agent.api.leader.execute import at_leader, note
 from swarm_agent.api.leader.volume_operations import complete_backup
 from swarm_agent.api.views import time_text
-from swarm_agent.control.volumes import managed, planning
+from swarm_agent.control.volumes import managed, planning, verification
 from swarm_agent.dispatcher.volume_steps import add_credentials
 from swarm_agent.http.server import CHUNK, HttpError, Request, Streamed
 from swarm_agent.objects import features
@@ -121,6 +121,8 @@ async def _open(
     damage = ReportBackupDamage(name, policy.repository, since=backend.cluster_now())
     try:
         repository = backup_steps.open_repository(step, policy, Path(backend.state_dir, FOLDER))
+        if volume := store.volumes.get(name):
+            repository.known_damaged = verification.get_health(volume, policy).damaged_backups
         snapshot = await repository.find_snapshot(wanted, step.cluster_id)
         damage = msgspec.structs.replace(damage, backup_id=snapshot.id[:8])
         reader = backup_files.BackupReader(repository, snapshot)

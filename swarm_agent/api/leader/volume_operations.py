@@ -11,7 +11,6 @@ from swarm_agent.api.backend import Backend
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.volume_views import LiveVolumes, VolumeStartedView, show_backup
 from swarm_agent.control.volumes import (
-    backup_health,
     backup_retention,
     kept_copies,
     managed,
@@ -172,17 +171,15 @@ async def list_backups(backend: Backend, command: ListVolumeBackups) -> Response
 
 
 async def record_damage(backend: Backend, command: ReportBackupDamage) -> Response:
+    policy = BackupPolicy(repository=command.location, secret="")
+    step = VolumeStep(id="", action="", backup=policy, backup_id=command.backup_id)
+    report = VolumeReport(id="", damage=command.error)
     while volume := backend.store.volumes.get(command.volume):
-        known = volume.repository
-        if known is None or known.location != command.location:
-            break
         if backup_retention.may_have_deleted(volume, command.since):
             raise FailedPrecondition("retention has changed the repository meanwhile: repeat the command")
-        step = VolumeStep(id="", action="", backup_id=command.backup_id)
-        report = VolumeReport(id="", damage=command.error)
-        health = backup_health.record_damage(known.health, step, report, backend.cluster_now())
-        write = Put(replace(volume, repository=replace(known, health=health)), volume.version)
-        if (await backend.propose((Group(f"volume/{volume.id}", (write,)),))).accepted[0]:
+        changed = verification.record_damage(backend.store, volume, step, report, backend.cluster_now())
+        write = Group(f"volume/{volume.id}", (Put(changed, volume.version),))
+        if changed == volume or (await backend.propose((write,))).accepted[0]:
             break
     return Response(204)
 

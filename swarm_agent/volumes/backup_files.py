@@ -104,6 +104,11 @@ class BackupReader:
             while piece := await self._receive(source):
                 yield piece
             await task
+        except VolumeError:
+            if any(line.startswith("panic:") for line in self._repository.errors):
+                # ``ls`` of restic 0.18 crashes at a directory that it cannot read. This gives the cause.
+                await self._repository.read("stats", "--mode=raw-data", self.snapshot.id)
+            raise
         finally:
             task.cancel()
             os.close(source)

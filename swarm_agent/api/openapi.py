@@ -26,7 +26,6 @@ from swarm_agent.api.extensions import (
     volumes,
 )
 from swarm_agent.api.extensions.backup import BackupRequest
-from swarm_agent.api.extensions.backup_files import BackupFileView
 from swarm_agent.api.extensions.logins import LoginRequest
 from swarm_agent.api.extensions.mutes import MuteRequest
 from swarm_agent.api.extensions.stacks import ComposeRequest, StackRollbackRequest
@@ -237,8 +236,9 @@ CALLS: dict[tuple[str, str], Operation] = {
     ("GET", "/swarm-agent/volumes/{id}/backups"): Operation(
         "List the backups of a volume", list[VolumeBackupView], query=("repository", "secret", "env-secret")),
     ("GET", "/swarm-agent/volumes/{id}/backups/files"): Operation(
-        "List a backup's files, one object a line; a last line with Error ends an incomplete list",
-        BackupFileView, query=("backup", "path", "repository", "secret", "env-secret")),
+        "List a backup's files, each a line with Path, EncodedPath, Type, Size, Mode, UID, GID and ModifiedAt; "
+        "a line with Error ends an incomplete list",
+        "application/x-ndjson", query=("backup", "path", "repository", "secret", "env-secret")),
     ("GET", "/swarm-agent/volumes/{id}/backups/content"): Operation(
         "Get a file from a backup: Swarm-File-Size bytes in frames of type 1, or an error in one of type 3",
         "application/vnd.docker.multiplexed-stream", query=("backup", "path", "repository", "secret", "env-secret")),

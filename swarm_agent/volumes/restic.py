@@ -192,7 +192,7 @@ class ResticRepository:
 
         await self._run("check", "--quiet", *FROM_STORAGE, watch=stop)
 
-    async def detect_stall(self) -> None:
+    async def detect_stall(self, verb: str = "accepted") -> None:
         """Raise once a backup has made no progress for a while.
 
         restic reports what it reads, not what it uploads. So its I/O counts too, unless it is retrying.
@@ -207,7 +207,7 @@ class ResticRepository:
                 since, progress, pid, moved = loop.time(), self._progress, self.pid, now or 0
                 retries = self._retries
         raise VolumeError(
-            f"repository {self.location} has accepted no data for {STALL_TIMEOUT_S:g} s"
+            f"repository {self.location} has {verb} no data for {STALL_TIMEOUT_S:g} s"
             + self.format_last_errors()
         )
 
@@ -302,7 +302,7 @@ class ResticRepository:
 
     async def read(self, command: str, *argv: str, **options: Any) -> None:
         """Run a command that only reads, without a lock, for as long as it makes progress."""
-        async with processes.supervise(self.detect_stall()):
+        async with processes.supervise(self.detect_stall("sent")):
             await self._run(command, "--no-lock", *argv, **options)
 
     async def execute(self, *argv: str, **options: Any) -> str:

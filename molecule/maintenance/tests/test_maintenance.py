@@ -118,6 +118,7 @@ def test_reset_of_a_stopped_manager_leaves_no_voter(swarm, run, ensure_members):
 
 def test_full_reset_needs_a_backup_and_confirmation(swarm, run, ensure_members, inventory, tmp_path):
     ensure_members(1)
+    swarm.docker(1, "service", "rm", "db", check=False)  # without its host, it would fail the restore
     swarm_id = swarm.get(1, "/swarm")["ID"]
     (tmp_path / "file").touch()
     assert "Nothing was removed" in run("reset", code=2, cluster_backup_dir=f"{tmp_path}/file/below")

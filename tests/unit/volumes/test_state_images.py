@@ -5,6 +5,7 @@ import json
 import os
 import shutil
 import subprocess
+import tracemalloc
 from argparse import Namespace
 
 import pytest
@@ -20,8 +21,9 @@ from swarm_agent.images.service import ImageService
 from swarm_agent.objects.labels.volume_options import SECOND, BackupPolicy
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.volume_steps import VolumeStep
-from swarm_agent.volumes import backup_steps, image_backup
+from swarm_agent.volumes import backup_steps, image_backup, restic
 from swarm_agent.volumes.restic import RepositoryDamaged, ResticRepository
+from tests.lib import fake_s3
 from tests.lib.sim_images import MadeImage, digest_of, make_layer
 from tests.unit.api.backend_double import NODE_ID, play
 from tests.unit.api.test_image_use import NAME, make_spec
@@ -338,3 +340,51 @@ def test_deleted_or_damaged_snapshot_of_images_is_not_relied_on(run):
         assert list_ids() != damaged
 
     run(story)
+
+
+def test_memory_does_not_grow_with_an_image(run):
+    async def story(site):
+        layer = bytes(120_000_000)
+        image = MadeImage(layer)
+        await site.add(image, store="peer")
+        await site.add(image, "web")
+        site.locate(layer).unlink()
+        site.home.backend.images.copies.list_peers = lambda: [site.open_store("peer").copies]
+        tracemalloc.start()
+        try:
+            assert not (await site.back_up()).error
+            site.lose_images()
+            await site.restore()
+            assert tracemalloc.get_traced_memory()[1] < len(layer) / 2
+        finally:
+            tracemalloc.stop()
+        assert site.has(image)
+
+    run(story)
+
+
+def test_restore_from_a_hanging_storage_ends_and_can_be_repeated(run, monkeypatch):
+    async def story(site):
+        environment = "\n".join(map("=".join, fake_s3.CREDENTIALS.items()))
+        (site.root / "env").write_text(environment)
+        site.policy = replace(site.policy, repository=s3.location)
+        await site.add(NEW, "web")
+        await site.back_up(environment=environment.encode())
+        site.lose_images()
+        largest = max(s3.objects, key=lambda key: len(s3.objects[key]))
+        with monkeypatch.context() as patch:
+
+            def stall(_method, key):
+                if key == largest:
+                    patch.setattr(restic, "STALL_TIMEOUT_S", 2)
+                return fake_s3.STALL if key == largest else None
+
+            s3.fault = stall
+            with pytest.raises(Failed, match=r"cannot restore the images: .* has sent no data"):
+                await site.restore(env_file=site.root / "env")
+        s3.fault = lambda method, key: None
+        await site.restore(env_file=site.root / "env")
+        assert site.has(NEW)
+
+    with fake_s3.serve_s3() as s3:
+        run(story)

@@ -7,6 +7,7 @@ A backup stays if one of these rules keeps it:
 3. The counts select it among the scheduled backups. So an unscheduled backup displaces none of those.
 4. The counts select it among all backups except the unscheduled ones of the last two days.
 5. Rule 3 or 4 keeps it if only complete groups count. So what failed attempts left displaces none of those.
+6. Rule 3 or 4 keeps it if only intact backups count. So a damaged one displaces none of those.
 
 The counts mean what restic's ``--keep-*`` options do. restic cannot apply them itself, because it
 knows only the clock of the node.
@@ -50,7 +51,8 @@ async def delete_expired(repository: ResticRepository, step: VolumeStep) -> tupl
     scope = _get_scope(step).items()
     own = [one for one in await repository.list_snapshots() if scope <= one.tags.items()]
     companions = [await repository.open_sibling(name).list_snapshots() for name in step.companions]
-    expired = choose_expired(own, step.backup, step.protected_backups, companions)[:MAX_DELETED]
+    expired = choose_expired(own, step.backup, step.protected_backups, companions, step.damaged_backups or ())
+    del expired[MAX_DELETED:]
     for one in expired:  # beforehand, because restic can fail after the deletion
         at = datetime.fromtimestamp(one.at // SECOND, ZoneInfo("UTC"))
         log.info("deleting backup %s of %s from %s", one.id[:8], f"{at:%FT%TZ}", repository.location)
@@ -63,11 +65,12 @@ def choose_expired(
     policy: BackupPolicy,
     protected: Collection[str] = (),
     companions: Sequence[Sequence[ResticSnapshot]] = (),
+    damaged: Collection[str] = (),
 ) -> list[ResticSnapshot]:
     """Return the backups that no rule keeps. ``backups`` and the result are oldest first.
 
-    ``protected``: the beginnings of ids. ``companions``: the backups of each volume that is backed up
-    together with this one.
+    ``protected``, ``damaged``: the beginnings of ids. ``companions``: the backups of each volume that is
+    backed up together with this one.
     """
     if not backups or not policy.keep:
         return []
@@ -76,7 +79,8 @@ def choose_expired(
     groups = [set(map(_get_group, listing)) for listing in companions]
     complete = [one for one in backups if all(_get_group(one) in theirs for theirs in groups)]
     kept = {backups[-1].id, *(one.id for one in backups if _get_group(one) in pinned)}
-    kept |= _select(backups, policy) | _select(complete, policy)
+    intact = [one for one in complete if not one.id.startswith(tuple(damaged))]
+    kept |= _select(backups, policy) | _select(complete, policy) | _select(intact, policy)
     return [one for one in backups if one.id not in kept]
 
 

@@ -180,3 +180,10 @@ def test_days_are_those_of_the_schedule():
     repository = Repository("daily=9", timezone="Asia/Tokyo")  # its day begins at hour 12
     repository.back_up(0, 11, 13, 35, *days(3, 6))
     assert repository.hours == [0, 11, 35, *days(3, 6)]
+
+
+def test_damaged_backups_displace_no_intact_one():
+    repository = Repository("last=3")
+    intact, *damaged, _ = (repository.store(hours) for hours in days(4))
+    assert choose_expired(repository.backups, repository.policy) == [intact]
+    assert choose_expired(repository.backups, repository.policy, damaged=[one.id for one in damaged]) == []

@@ -134,13 +134,24 @@ async def repair_a_group_at_once(world):
     set_hanging(world, "repair", False)
     await world.until("the damage ends", lambda: not get_health(world).damage)
     await world.settle()
-    assert {step.volume for step in steps if step.action in ("repair", "verify")} == {"data"}
+    assert {step.volume for step in steps if step.action == "repair" or step.after_damage} == {"data"}
     assert world.cluster.store.volumes.get("wal").last_backup.at == world.record.last_backup.at
 
     listed = await world.cluster.api("GET", "/swarm-agent/volumes/data/backups")
     assert [one["ID"] for one in listed if one["Damaged"]] == [damaged]
     assert "is damaged" in await verify(world, Backup=damaged)
     assert not get_health(world).damage, "it is known"
+
+
+@pytest.mark.slow
+def test_frequent_backups_do_not_postpone_the_first_verification(monkeypatch):
+    async def scenario(world):
+        await world.deploy(BACKED_UP)
+        await asyncio.sleep(60)
+        await world.until("a verification", lambda: world.record.repository and get_health(world).verified)
+
+    monkeypatch.setattr(backup_health, "FIRST_DELAY", 90 * SECOND)
+    simulate(scenario)
 
 
 @pytest.mark.parametrize(

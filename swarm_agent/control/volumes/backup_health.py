@@ -16,7 +16,7 @@ from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 
 MINUTE = 60 * SECOND
 HOUR = 60 * MINUTE
-FIRST_DELAY = 10 * MINUTE  # after the first backup
+FIRST_DELAY = 10 * MINUTE
 MAX_DOUBLINGS = 5  # of the hour before a retry, which may download the whole backup again
 
 
@@ -68,11 +68,14 @@ def record_retention(health: BackupHealth, report: VolumeReport) -> BackupHealth
     )
 
 
-def find_due_time(health: BackupHealth, policy: BackupPolicy, last: VolumeBackup | None) -> int:
-    """Return when to verify the newest backup, ``last``; 0: never. After damage, the next backup does."""
+def find_due_time(health: BackupHealth, policy: BackupPolicy, last: VolumeBackup | None, since: int) -> int:
+    """Return when to verify the newest backup, ``last``; 0: never. After damage, the next backup does.
+
+    The first delay counts from ``since``, because frequent backups would keep postponing it.
+    """
     if not policy.verify or last is None or health.damage:
         return 0
     if not health.attempted_at:
-        return last.at + min(FIRST_DELAY, policy.verify)
+        return min(last.at, since) + min(FIRST_DELAY, policy.verify)
     retry = HOUR << min(health.failures - 1, MAX_DOUBLINGS) if health.failures else policy.verify
     return health.attempted_at + min(retry, policy.verify)

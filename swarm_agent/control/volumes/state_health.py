@@ -33,9 +33,8 @@ def find_next_action(status: StateBackup, policy: BackupPolicy) -> tuple[str, in
     """Return ``verify`` or ``repair``, and its time; 0: none is planned."""
     health, last = status.health, status.last_backup
     if not health.damage:
-        # ``pruned_at`` begins with the first backup, so later ones do not postpone the first verification.
-        first = last and replace(last, at=status.pruned_at or last.at)
-        return "verify", backup_health.find_due_time(health, policy, first)
+        first_at = status.pruned_at or status.attempted_at  # ``pruned_at`` begins with the first backup
+        return "verify", backup_health.find_due_time(health, policy, last, first_at)
     if _is_repaired(health):
         return "verify", health.repaired_at if last and last.at >= health.repaired_at else 0
     pause = REPAIR_RETRY if health.error else REPAIR_INTERVAL

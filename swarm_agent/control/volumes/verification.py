@@ -206,7 +206,9 @@ def start_if_due(tx: Transaction, volume: ManagedVolume, id_: str, is_due: Calla
         return
     if not managed.is_ready(owner) or "restic" not in owner.description.volume_tools:
         return
-    at = backup_health.find_due_time(get_health(volume, policy), policy, volume.last_backup)
+    at = backup_health.find_due_time(
+        get_health(volume, policy), policy, volume.last_backup, volume.created_at
+    )
     if not at or not backups.can_verify(view, owner.id) or not is_due(at):
         return
     if any(v.verification and v.verification.target == owner.id for v in view.volumes.all()):

@@ -100,9 +100,10 @@ restore:
     type: bool
     default: true
   cluster_force:
-    description: Confirm that former hosts whose names are not in the inventory are switched off.
+    description: >-
+      Confirm that former hosts whose names are not in the inventory are switched off. By default true with
+      cluster_backup_target, and otherwise false.
     type: bool
-    default: false
   cluster_timeout:
     description: Timeout for each volume, in seconds. If set, also for the services to start, instead of 300.
     type: int

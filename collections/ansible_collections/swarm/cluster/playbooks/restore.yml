@@ -226,9 +226,10 @@
         swarm_agent_silence_reason: restore.yml
         swarm_agent_silence_nodes: []
 
+    # A backup target is for the loss of all hosts, so a former node that is not in the inventory counts as off.
     - name: Restore lost volumes from their latest backups
       swarm.cluster.swarm_volume_restore:
-        force: "{{ cluster_force | default(false) | bool }}"
+        force: "{{ cluster_force | default(cluster_backup_target is defined) | bool }}"
         wait_timeout: "{{ cluster_timeout | default(omit) }}"
       register: cluster_volumes_restored
       ignore_errors: true  # reported with the services

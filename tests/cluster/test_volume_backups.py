@@ -178,7 +178,7 @@ def test_target_follows_a_new_password(db, tmp_path, capsys):
     assert "rekey complete" in db.ctl("rekey", "--remove-old")
     assert not old.exists()
     assert "stored as" in db.ctl("backup")
-    assert len(list((tmp_path / "shop_data/snapshots").iterdir())) == 1
+    assert len(list((tmp_path / "shop_data/snapshots").iterdir())) == 2  # on request, so none is displaced
 
 
 def test_backup_after_a_damaged_restore_is_restorable(db, tmp_path):

@@ -158,6 +158,7 @@ groups:
           swarm_doctor_findings{code=~"MANAGERS_DIFFER|PATH_BLOCKED|TUNNEL_CLOSED|NETWORK_BROKEN"} > 0
           or swarm_doctor_findings{code=~"NAMES_AWAY|FIREWALL_CLOSED|VOLUME_OPERATION_STUCK"} > 0
           or swarm_doctor_findings{code=~"VOLUME_BACKUP_DAMAGED|STATE_BACKUP_DAMAGED|IMAGE_UNAVAILABLE"} > 0
+          or swarm_doctor_findings{code="VOLUME_HAS_BACKUPS"} > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -174,7 +175,8 @@ groups:
           or swarm_doctor_findings{code=~"STATE_BACKUP_OVERDUE|VOLUME_BACKUP_MISSING"} > 0
           or swarm_doctor_findings{code=~"VOLUME_MOVED|VOLUME_READER_MISPLACED|VOLUME_DRAIN_BLOCKED"} > 0
           or swarm_doctor_findings{code=~"VOLUME_COPY_DIVERGED|VOLUME_BACKUP_OLD_PASSWORD|LABEL_IGNORED"} > 0
-          or swarm_doctor_findings{code="VOLUME_BACKUP_UNVERIFIED"} > 0
+          or swarm_doctor_findings{code=~"VOLUME_BACKUP_UNVERIFIED|VOLUME_BACKUPS_UNKNOWN"} > 0
+          or swarm_doctor_findings{code=~"VOLUME_DATA_OUTSIDE|IMAGE_UNAVAILABLE_UNUSED"} > 0
           or swarm_doctor_findings{code=~"IMAGE_COPIES_LOW|IMAGE_NOT_KEPT|IMAGE_STORE_FULL"} > 0
           or swarm_doctor_findings{code=~"VOLUME_OPTIONS_DIFFER|NOTIFICATION_FAILED"} > 0
         for: 2m

@@ -79,12 +79,14 @@ def count_conditions(store: Store) -> dict[str, int]:
 
 
 def collect_backups(store: Store) -> list[Family]:
-    last = {v.id: v.last_backup for v in store.volumes.all() if managed.find_backup(store, v.id)}
+    # A record that precedes its volume would look like data that was never backed up.
+    volumes = [v for v in store.volumes.all() if v.epoch or v.lookup is None]
+    last = {v.id: v.last_backup for v in volumes if managed.find_backup(store, v.id)}
     times = {name: backup.at // 10**9 if backup else 0 for name, backup in last.items()}
     sizes = {name: backup.size for name, backup in last.items() if backup}
     verified = {
         volume.id: backup.at // 10**9 if (backup := verification.get_health(volume, policy).verified) else 0
-        for volume in store.volumes.all()
+        for volume in volumes
         if (policy := managed.find_backup(store, volume.id))
     }
     return [

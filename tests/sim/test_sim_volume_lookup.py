@@ -7,6 +7,7 @@ import pytest
 
 from swarm_agent.objects.spec.specs import RecoverOptions
 from swarm_agent.objects.stored.volume_records import VolumeBackup
+from swarm_agent.observe.manager_metrics import collect_backups
 from tests.lib.sim_checks import ClusterChecks
 from tests.lib.sim_volumes import Row
 from tests.sim.test_sim_life import KEY
@@ -85,7 +86,9 @@ def test_task_waits_until_the_backup_is_restored(labels):
         await start(world, "data")
         await world.create(labels)
         await expect_wait(world)
+        assert not any(family.samples for family in collect_backups(world.cluster.store))
         await restore(world)
+        assert all(family.samples for family in collect_backups(world.cluster.store))
 
     simulate(scenario)
 

@@ -7,6 +7,7 @@ from html import unescape
 import pytest
 
 from swarm_agent.cli.dashboard import PAGES
+from swarm_agent.control.volumes import lookups
 from swarm_agent.dashboard.charts import build_chart
 from swarm_agent.manager.log_reading import LogLine
 from swarm_agent.objects.enums import TaskState
@@ -155,16 +156,25 @@ def test_chart_leaves_gaps_for_missing_samples():
     assert (chart.line, chart.minutes) == ("M0.0,50.0L10.0,50.0h0M100.0,75.0h0", 10)
 
 
-@pytest.mark.parametrize(("labels", "state"), [(False, "no backup"), (True, "never backed up")])
-def test_volume_without_a_backup_is_not_called_healthy(tmp_path, labels, state):
+@pytest.mark.parametrize(
+    ("labels", "checked", "state"),
+    [(False, False, "no backup"), (True, True, "never backed up"), (True, False, "degraded")],
+)
+def test_volume_without_a_backup_is_not_called_healthy(tmp_path, labels, checked, state):
+    """The node has no restic, so the check for earlier backups fails unless the test supplies its result."""
+
     async def scenario(home):
         spec = build_service(schedule="0 0 1 1 *")
         await deploy(home, spec if labels else {**spec, "Labels": {}})
         backend = home.backend
         backend.settle()
+        if checked:
+            backend.put(lookups.set_state(backend.store.volumes.get("shop_data"), "none"))
         (node,) = backend.store.nodes.all()
         backend.put(replace(node, description=replace(node.description, volumes=("shop_data",))))
         backend.settle()
-        assert f"shop_data {state} shop_db host1" in await read(home, "volumes")
+        page = await read(home, "volumes")
+        assert f"shop_data {state} shop_db host1" in page
+        assert ("could not be checked for earlier backups" in page) == (state == "degraded")
 
     play(tmp_path, scenario)

@@ -61,7 +61,7 @@ incomplete:
   type: list
   elements: str
 missing:
-  description: Those of RV(incomplete) that a service uses now. The others are needed only for rollbacks, if at all.
+  description: Those of RV(incomplete) that a service uses now. Only a rollback may need the others.
   returned: success
   type: list
   elements: str

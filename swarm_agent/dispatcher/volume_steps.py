@@ -207,7 +207,7 @@ class VolumeDispatcher:
             self.progress.pop(change.row.id, None)
         if new and (not old or new.steps != old.steps):
             log.info("volume %s: %s: %s", change.row.id, new.kind, new.steps[0])
-        elif old and not new and (result := change.row.results.get(old.kind)):
+        elif old and not new and (result := change.row.results.get(old.kind)) and result.id == old.id:
             level = logging.WARNING if result.error else logging.INFO
             log.log(level, "volume %s: %s: %s", change.row.id, old.kind, result.error or "complete")
 

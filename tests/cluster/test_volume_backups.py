@@ -196,6 +196,19 @@ def test_backup_after_a_damaged_restore_is_restorable(db, tmp_path):
     host.ctl("volume", "restore", "trial", "--backup-of=shop_data", check=False)
     assert "VOLUME_BACKUP_DAMAGED" in host.ctl("doctor", check=False)
     assert "is damaged" in db.ctl("verify")
+    listing = (
+        sys.executable,
+        "-m",
+        "swarm_agent.cli",
+        "--socket",
+        host.socket,
+        "volume",
+        "backups",
+        "shop_data",
+    )
+    assert (
+        "is damaged" in subprocess.run(listing, cwd=ROOT, capture_output=True, text=True, check=True).stderr
+    )
     assert "repairing the repository" in db.ctl("backup")
     db.wait_for_restart()
     assert "VOLUME_BACKUP" not in host.ctl("doctor", check=False)

@@ -5,6 +5,7 @@ import math
 
 import pytest
 
+from swarm_agent.control.diagnostics import what_if
 from swarm_agent.objects.spec.specs import RecoverOptions
 from tests.sim.test_sim_life import KEY
 from tests.sim.test_sim_volumes import BACKED_UP, PREFIX, REPLICATED, simulate
@@ -93,3 +94,34 @@ def test_restored_swarm_reports_no_absent_copy_or_old_error():
 @pytest.mark.parametrize(("labels", "step"), [(BACKED_UP, "backup"), (BACKED_UP | REPLICATED, "")])
 def test_task_continues_from_its_backup(labels, step, remove_nodes):
     simulate(recover, labels, step, remove_nodes)
+
+
+def test_due_dump_waits_for_the_task_after_a_restore():
+    async def scenario(world):
+        dump = {"consistency": "dump", "command": "dump", "restore-command": "load"}
+        await world.deploy(BACKED_UP | {f"{PREFIX}backup.{key}": value for key, value in dump.items()})
+        assert await world.run("backup") == ""
+        await world.cluster[world.owner].power_cut()
+        world.max_loss_s = math.inf
+        await world.until("the owner is lost", lambda: world.record.lost_at and not world.record.operation)
+        await asyncio.sleep(70)  # the next backup becomes due
+        before = world.record.results["backup"].id
+        assert await world.run("restore", Force=True) == ""
+        await world.until("the backup", lambda: world.record.results["backup"].id != before)
+        assert world.record.results["backup"].error == ""
+
+    simulate(scenario)
+
+
+def test_advice_promises_no_backup_that_is_not_known():
+    async def scenario(world):
+        await world.deploy({key: value for key, value in BACKED_UP.items() if "schedule" not in key})
+        owner = world.cluster[world.owner]
+        stranded = what_if.StrandedVolume("data", "db", 1, owner.name, "", "")
+        assert "no backup yet" in what_if._add_recovery(world.cluster.store, stranded, world.record, 0).text
+        await owner.power_cut()
+        await world.until("the owner is lost", lambda: world.record.lost_at)
+        await asyncio.sleep(5)
+        assert "no backup of it is known" in await world.explain()
+
+    simulate(scenario)

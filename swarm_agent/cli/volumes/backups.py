@@ -92,6 +92,11 @@ def list_backups(path: str, arguments: argparse.Namespace) -> None:
             for one in backups
         )
         print_table(("ID", "CREATED", "SIZE", "HISTORY"), rows)
+    for volume in () if query else call(path, "GET", "/swarm-agent/volumes"):
+        if volume["Name"] == arguments.volume and (
+            damage := (volume.get("BackupHealth") or {}).get("Damage")
+        ):
+            print(f"warning: {damage}", file=sys.stderr)
     for one in backups:
         if one.get("Damaged"):
             print(f"warning: {one['ID']} lacks data, and cannot be restored completely", file=sys.stderr)

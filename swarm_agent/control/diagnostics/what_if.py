@@ -254,6 +254,8 @@ def _add_recovery(
         seconds = max(0, round((now - volume.last_backup.at) / SECOND))
         text = f"{stranded.text}; its last backup is {seconds} s old, {_describe_proof(store, volume, now)}"
         return msgspec.structs.replace(stranded, text=text)
+    if managed.find_backup(store, volume.id):
+        return msgspec.structs.replace(stranded, text=f"{stranded.text}; it has no backup yet")
     return stranded
 
 

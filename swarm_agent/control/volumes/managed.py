@@ -28,6 +28,8 @@ from swarm_agent.objects.volumes import (
 )
 from swarm_agent.store import View, slot_index_key
 
+UNKNOWN_BACKUP = "no backup of it is known; if swarmctl volume backups lists one"
+
 
 class VolumeUser(NamedTuple):
     """A slot, and the local volumes that its next task mounts."""
@@ -354,7 +356,9 @@ def _format_remedy(view: View, volume: ManagedVolume) -> str:
     copies = (snapshot, find_kept_volume(view, volume, snapshot.snapshot if snapshot else 0))
     remedies = [_format_copy_restore(view, volume, copy) for copy in copies if copy]
     if find_backup(view, volume.id):
-        remedies.append(f"to continue from the last backup, {run} swarmctl volume restore {volume.id}{force}")
+        # The record of a restored swarm can be older than the repository.
+        wish = "to continue from the last backup" if volume.last_backup else UNKNOWN_BACKUP
+        remedies.append(f"{wish}, {run} swarmctl volume restore {volume.id}{force}")
     if text := "; ".join(remedies):
         if lost_node(view.nodes.get(volume.owner)):
             return text

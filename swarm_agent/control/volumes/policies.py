@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from swarm_agent.control.tasks import MINUTE, lost_node
+from swarm_agent.control.tasks import MINUTE, live, lost_node
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes import (
     backup_schedule,
@@ -217,7 +217,10 @@ class VolumePolicyPass:
     def _can_back_up(self, backup: BackupPolicy) -> bool:
         """Whether nothing has to be waited for. Otherwise the volume is reconciled again shortly."""
         tx, volume = self._tx, self._volume
-        starting = any(not task.ready for task in managed.list_tasks(tx.view, volume))
+        # After a restore or a move, the task has no node yet.
+        slots = managed.list_slot_tasks(tx.view, managed.list_writers(tx.view, self._name))
+        tasks = (*managed.list_tasks(tx.view, volume), *(t for t in slots if live(t) and not t.node_id))
+        starting = any(not task.ready for task in tasks)
         busy = any(other.operation for other in self._planner.list_backed_up(self._name))
         if busy or volume.lost_at or (starting and backup.consistency == "dump"):
             return self._is_due(tx.now + RETRY)

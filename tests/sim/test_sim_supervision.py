@@ -5,11 +5,14 @@ import inspect
 
 import pytest
 
+from swarm_agent.control.volumes import state_changes
 from swarm_agent.manager import leadership
 from swarm_agent.process.supervision import Supervisor
 from tests.lib.sim_receivers import SimReceivers
 from tests.sim.test_sim_findings import await_codes, get_doctor, play
+from tests.sim.test_sim_state_backups import Target
 from tests.sim.test_sim_usage import read_throttled
+from tests.sim.test_sim_volumes import simulate
 
 PASSWORD = "pw-7f3a91c2"
 ESSENTIAL = {"ControlLoop", "Dispatcher", "RoleManager", "RootRotation", "FeatureLevelManager"}
@@ -92,6 +95,8 @@ def test_swarm_works_while_all_optional_features_fail(monkeypatch, method):
     broken = [kind for kind in OPTIONAL if hasattr(kind, method)]
     if method != "run":  # the doctor outlives its loop, because it has the nodes' reports
         broken.remove(leadership.Doctor)
+    if method == "_on_commit":  # it watches only with a backup target: see the next test
+        broken.remove(leadership.StateBackupScheduler)
     repaired = []
 
     def break_until_repaired(original):
@@ -117,6 +122,23 @@ def test_swarm_works_while_all_optional_features_fail(monkeypatch, method):
         assert cluster.leader().manager.leadership is term
 
     play(story)
+
+
+def test_state_backups_resume_after_an_error_in_their_watcher(monkeypatch):
+    async def scenario(world):
+        cluster = world.cluster
+        target = await Target(world).start()
+        term = cluster.leader().manager.leadership
+        with monkeypatch.context() as patch:
+            patch.setattr(state_changes, "needs_backup", fail)
+            await target.create_secret("later", b"z")
+            await asyncio.sleep(2)
+            assert list(await list_failed(cluster, "/swarm-agent/doctor")) == ["state backups"]
+        await target.wait_for(2)
+        assert "later" in target.stored[-1]
+        assert cluster.leader().manager.leadership is term
+
+    simulate(scenario)
 
 
 @pytest.mark.parametrize("method", ["_evaluate", "_mark_changes"])

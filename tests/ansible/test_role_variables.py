@@ -33,7 +33,7 @@ def test_boolean_is_converted_wherever_it_is_used(name, all_tasks):
     uses = [expression for expression in expressions if re.search(rf"\b{name}\b", expression)]
     assert uses
     # With default(omit) it is a module's argument, which the module converts.
-    unconverted = rf"\b{name}\b(?!( \| default\(\w+\))? \| bool| \| default\(omit\)| is defined)"
+    unconverted = rf"\b{name}\b(?!( \| default\([\w ]+\))? \| bool| \| default\(omit\)| is defined)"
     assert [use for use in uses if re.search(unconverted, use)] == []
 
 

@@ -9,7 +9,7 @@ import os
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.control.volumes import managed, operations, ownership, planning, restores
+from swarm_agent.control.volumes import lookups, managed, operations, ownership, planning, restores
 from swarm_agent.control.volumes.steps import RULES
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.spec.specs import RecoverOptions
@@ -375,6 +375,7 @@ def adopt_in_one_step(patch):
 
 def forget_backed_up_volumes(patch):
     check = ownership._is_obsolete
+    patch.setattr(lookups, "is_needed", lambda *_: False)  # the lookup alone would protect the volume
     patch.setattr(ownership, "_is_obsolete", lambda tx, volume: check(tx, replace(volume, last_backup=None)))
 
 

@@ -122,6 +122,7 @@ def fetch(_path: str, arguments: argparse.Namespace) -> None:
 
     directory = Path(arguments.directory)
     try:
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         with open_repository(arguments, directory) as repository:
             snapshot = asyncio.run(state_archive.fetch(repository, arguments.backup, directory))
     except (OSError, processes.VolumeError) as err:

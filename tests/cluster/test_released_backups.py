@@ -45,8 +45,9 @@ def test_backups_of_the_latest_release_are_restored(tmp_path_factory, tmp_path, 
         host.docker("volume", "rm", "shop_data")
 
         switch(host)
-        host.ctl(*fetch, str(tmp_path))
-        archive = (str(tmp_path / "swarm.backup"), f"--key-file={tmp_path}/swarm.key")
+        fetched = tmp_path / "new directory"
+        host.ctl(*fetch, str(fetched))
+        archive = (str(fetched / "swarm.backup"), f"--key-file={fetched}/swarm.key")
         host.ctl("restore", *archive, f"--advertise-addr={host.address}")
         until(lambda: not db.inspect()["OwnerAvailable"], "the former owner is lost", 180)
         assert "complete" in db.ctl("restore", "--force")
@@ -60,4 +61,4 @@ def test_backups_of_the_latest_release_are_restored(tmp_path_factory, tmp_path, 
         assert "stored the swarm's state as" in host.ctl("backup")
         again = tmp_path_factory.mktemp("again")
         subprocess.run([sys.executable, "-m", "swarm_agent.cli", *fetch, again], cwd=source, check=True)
-        assert (again / "swarm.backup").read_bytes() != (tmp_path / "swarm.backup").read_bytes()
+        assert (again / "swarm.backup").read_bytes() != (fetched / "swarm.backup").read_bytes()

@@ -140,15 +140,15 @@
             swarm_agent_silence_nodes: []
             swarm_agent_silence_managers: "{{ [inventory_hostname] }}"
 
-        # Before the other hosts join, so that their tasks can start. A stalled storage ends the command long before its timeout.
+        # Before the other hosts join, so that their tasks can start.
         # An image that stays missing fails the playbook at its end, after everything else has been restored.
         - name: Restore the uploaded images from the target
           ansible.builtin.command:
             argv: >-
               {{ ['/usr/local/bin/swarmctl', '--socket=/run/swarm-agent/docker.sock', 'image', 'restore']
                  + cluster_target_options }}
-          timeout: 86400
-      register: cluster_images_fetched
+          timeout: 86400  # a stalled storage ends the command much earlier
+          register: cluster_images_fetched
           changed_when: cluster_images_fetched.stdout != ''
           ignore_errors: true
           when:

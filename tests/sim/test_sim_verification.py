@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from swarm_agent.cli.volumes import commands
 from swarm_agent.control.diagnostics import what_if
 from swarm_agent.control.volumes import backup_health, verification
 from swarm_agent.observe.manager_metrics import collect_backups
@@ -141,6 +142,23 @@ async def repair_a_group_at_once(world):
     assert [one["ID"] for one in listed if one["Damaged"]] == [damaged]
     assert "is damaged" in await verify(world, Backup=damaged)
     assert not get_health(world).damage, "it is known"
+
+
+@pytest.mark.slow
+def test_vanished_repository_is_shown_until_a_new_one_has_a_backup():
+    async def scenario(world):
+        source, _ = await world.deploy(STOP)
+        assert await world.run("backup") == ""
+        world.storages[source].errors["verify"] = "repository /repository/data does not exist"
+        assert await verify(world)
+        stranded = what_if.StrandedVolume("data", "db", 1, source, "", "")
+        assert "does not exist" in what_if._add_recovery(world.cluster.store, stranded, world.record, 0).text
+        shown = await world.cluster.api("GET", "/swarm-agent/volumes/data")
+        assert commands._format_verified(shown["BackupHealth"]) == "failed"
+        assert await world.run("backup", NewRepository=True) == ""
+        assert await world.list_findings() == {}
+
+    simulate(scenario)
 
 
 @pytest.mark.slow

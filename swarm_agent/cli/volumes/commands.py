@@ -91,6 +91,8 @@ def _format_verified(health: dict[str, Any]) -> str:
     """Return the time of the last verified backup."""
     if health.get("Damage"):
         return "damaged"
+    if health.get("Error"):  # the repository may be gone
+        return "failed"
     return f"{health['Verified']['At'][:19]}Z" if health.get("Verified") else "-"
 
 

@@ -263,6 +263,8 @@ def _describe_proof(store: Store, volume: ManagedVolume, now: int) -> str:
     health = verification.get_health(volume, managed.find_backup(store, volume.id))
     if health.damage:
         return "and its repository is damaged"
+    if health.error:
+        return f"but it could not be read: {health.error}"
     if health.verified is None:
         return "and none is verified"
     return f"and the last verified one {max(0, round((now - health.verified.at) / SECOND))} s"

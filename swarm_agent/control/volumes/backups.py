@@ -258,7 +258,8 @@ def apply_report(
     if has_level_6(view) and (known is None or known.location != location or operation.forced):
         # after --new-repository, it may still be the damaged one
         health = known.health if known and known.location == location else BackupHealth()
-        new = BackupRepository(location=location, health=replace(health, verified=None, attempted_at=0))
+        health = replace(health, verified=None, attempted_at=0, error="", failures=0)
+        new = BackupRepository(location=location, health=health)
         volume = replace(volume, repository=new, backup_secret="")
     if has_level_10(view):
         secret = volume.backup_secret or operation.backup.secret

@@ -1,4 +1,4 @@
-"""The parts of the test suite and what each needs. tests/tiers.py assigns pytest's tests to them."""
+"""The parts of the test suite and what each needs. places.py assigns pytest's tests to them."""
 
 import functools
 import os
@@ -25,6 +25,12 @@ class Part(NamedTuple):
     env: str = ""  # defaults, as NAME=VALUE words
     timeout: int = 600  # seconds per test
     alias: str = ""
+    covers: str = ""  # beginnings of the paths whose changes make a long part stale, besides its own tests
+
+    @property
+    def uses_hosts(self) -> bool:
+        """Whether it may create hosts with the names and addresses of SWARM_TEST_PREFIX and _SUBNET."""
+        return self.needs.startswith(HOSTS)
 
 
 def _cluster(name: str, tier: str = "long", minutes: int = 30, setup: str = PREPARE, env: str = "") -> Part:
@@ -118,7 +124,97 @@ _PARTS = (
     Part("ordinary-work", "long", 45, HOSTS, PREPARE, timeout=5400),
     _soak("screen", 70, BROWSER, "SWARM_OFFICE_MINUTES=60", "an hour on a screen"),
 )
-PARTS = {part.name: part for part in _PARTS}
+
+
+def _daemon(packages: str) -> str:
+    return "".join(f"swarm_agent/{package} " for package in packages.split())
+
+
+def _collection(paths: str) -> str:
+    return "".join(f"collections/ansible_collections/swarm/cluster/{path} " for path in paths.split())
+
+
+_RAFT = _daemon("raft/ store/")
+_CONTROL = _daemon("control/ objects/")
+_AGENT = _daemon("agent/ dispatcher/")
+_MEMBER = _daemon("node/ manager/ ca/ rpc/ files/ config.py daemon.py")
+_NETWORK = _daemon("network/ netd/")
+_LOOP = _daemon("process/ connections/ daemon.py")
+_VOLUMES = _daemon("volumes/ control/volumes/ cli/volumes/ dispatcher/volume_steps.py agent/volume_")
+_FINDINGS = _daemon("notifications/ control/diagnostics/") + _collection(
+    "roles/swarm_agent/tasks/silence.yml"
+)
+_PROXY = _daemon("reverse_proxy/")
+_DASHBOARD = _daemon("dashboard/ api/dashboard/")
+_SIMULATION = "tests/lib/ tests/sim/ " + _RAFT
+_ROLES = _collection("roles/ playbooks/") + "site.yml molecule/shared/ molecule/conftest.py "
+_UNITS = _collection("roles/swarm_agent/templates/")
+_PACKAGING = "pyproject.toml requirements.lock galaxy.yml " + _collection("tools/")
+_PLATFORMS = _collection(
+    "roles/swarm_engine/ plugins/modules/swarm_packages.py plugins/module_utils/_programs.py"
+)
+_FORMATS = _daemon("migrations/ objects/stored/ objects/features.py raft/log/")
+_FORMATS += _collection("playbooks/upgrade.yml plugins/modules/swarm_migration.py")
+_TAKEOVER = (
+    "tests/takeover/ " + _daemon("takeover/") + _collection("playbooks/migrate.yml playbooks/tasks/migrate")
+)
+_COVERS = {
+    "molecule-tasks": "molecule/readme/ " + _UNITS + _daemon("api/docker/ agent/attached/ network/dns"),
+    "browser-long": _DASHBOARD,
+    "sim-scripted": _SIMULATION + _CONTROL + _AGENT + _MEMBER + _daemon("certificates/"),
+    "sim-raft": _SIMULATION,
+    "sim-cluster": _SIMULATION + _CONTROL + _AGENT + _MEMBER + _FINDINGS + _daemon("autoscale/"),
+    "cluster-api": _AGENT
+    + _daemon("api/ http/ cli/ observe/ compose/ dashboard/ deployments/ discovery/")
+    + _collection("plugins/"),
+    "cluster-services": _CONTROL + _AGENT + _NETWORK,
+    "cluster-faults": _RAFT + _MEMBER,
+    "cluster-network": _NETWORK,
+    "cluster-random": _RAFT,
+    "cluster-volumes": _VOLUMES,
+    "host-faults": "tests/faults/ " + _AGENT + _NETWORK + _FINDINGS + _daemon("host/"),
+    "fault-notifications": "tests/faults/ " + _FINDINGS,
+    "certificates": _daemon("certificates/"),
+    "compose": _daemon("compose/"),
+    "cluster-parity": "tests/parity/ " + _daemon("api/docker/ agent/attached/ network/dns"),
+    "builds": "tests/cluster/builds/ "
+    + _daemon("builds/ images/ cli/images/")
+    + _collection("plugins/modules/swarm_stack.py plugins/action/swarm_stack.py"),
+    "cluster-https": "tests/cluster/https/ " + _PROXY + _daemon("autoscale/"),
+    "https-role": _PROXY + _collection("roles/swarm_agent/tasks/proxy") + _UNITS,
+    "applications": "tests/cluster/applications/ " + _NETWORK,
+    "volume-backups": _VOLUMES
+    + _daemon("manager/state_backup.py manager/backup.py")
+    + _collection("playbooks/backup.yml playbooks/restore.yml plugins/modules/swarm_volume_"),
+    "identities": _daemon("access/ policy/ api/identities/ cli/identities/"),
+    "image-copies": _daemon("upstream/ images/") + _collection("plugins/modules/swarm_image_backup.py"),
+    "install": _PACKAGING,
+    "platform-ubuntu": _PLATFORMS + _PACKAGING,
+    "platform-dnf": _PLATFORMS + _PACKAGING,
+    "upgrade-format-1": _FORMATS,
+    "upgrade-format-2": _FORMATS,
+    "takeover-move-20": _TAKEOVER,
+    "takeover-move-28": _TAKEOVER,
+    "takeover-kills-20": _TAKEOVER,
+    "takeover-kills-28": _TAKEOVER,
+    "molecule-default": "molecule/default/ " + _ROLES + _collection("plugins/"),
+    "molecule-inventory": "molecule/inventory/ " + _ROLES,
+    "molecule-bare": "molecule/bare/ " + _ROLES + _PLATFORMS + _PACKAGING,
+    "molecule-cuts-odd": "molecule/bare/ " + _collection("roles/"),
+    "molecule-cuts-even": "molecule/bare/ " + _collection("roles/"),
+    "molecule-reset": "molecule/reset/ " + _ROLES,
+    "molecule-edges": "molecule/edges/ " + _ROLES,
+    "molecule-maintenance": "molecule/maintenance/ " + _ROLES,
+    "sanity": "devtools/sanity.py " + _collection("plugins/ meta/ tests/"),
+    "vm": "devtools/vm/ " + _UNITS + _daemon("node/shutdown.py") + _collection("playbooks/reboot.yml"),
+    "vm-selinux": "devtools/vm/ " + _UNITS + _collection("roles/swarm_agent/files/"),
+    "vm-arm64": "devtools/vm/ requirements.lock " + _daemon("process/syscalls.py network/kernel/"),
+    "load": _AGENT + _NETWORK,
+    "saturated": _LOOP + _daemon("raft/ dispatcher/"),
+    "ordinary-work": _FINDINGS,
+    "screen": _DASHBOARD,
+}
+PARTS = {part.name: part._replace(covers=_COVERS.get(part.name, "")) for part in _PARTS}
 
 
 def is_ci() -> bool:

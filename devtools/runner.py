@@ -1,8 +1,9 @@
-"""Run test parts one after another: runner check|test|test-all [PART...] [--list] [PYTEST OPTION...]"""
+"""Run test parts one after another: runner check|test|test-all [PART...] [--stale] [--list] [OPTION...]"""
 
 import itertools
 import os
 import shlex
+import signal
 import sys
 import tempfile
 import time
@@ -11,11 +12,15 @@ from collections.abc import Iterator
 from pathlib import Path
 from xml.etree import ElementTree
 
-from devtools import step
+from devtools import results, step
 from devtools.parts import PARTS, Part, find_missing, is_ci
+from devtools.reservation import HostsInUse, reserve
+from devtools.results import Checkout, PartResult
 
 TIERS = {"check": ("quick",), "test": ("quick", "integration"), "test-all": ("quick", "integration", "long")}
+ROOT = Path(__file__).resolve().parents[1]
 NO_TESTS = 5  # pytest's exit code
+Outcomes = list[tuple[str, str]]
 
 
 def select_parts(command: str, words: list[str]) -> list[Part]:
@@ -42,13 +47,18 @@ def read_outcomes(report: Path) -> Iterator[tuple[str, str]]:
             yield "passed", ""
 
 
-def run_part(part: Part, options: list[str]) -> list[tuple[str, str]]:
-    """Return (outcome, reason) of each test. A part without a pytest report counts as one test."""
+def set_up(part: Part) -> Outcomes:
+    """Download what a part needs. Return its outcome if it cannot run."""
     if reason := find_missing(part.needs):
         return [("failed" if is_ci() else "skipped", f"the whole part {reason}")]
-    python = [sys.executable, "-m"]
-    if part.setup and step.run(f"set up {part.name}", [*python, *part.setup.split()]):
+    if part.setup and step.run(f"set up {part.name}", [sys.executable, "-m", *part.setup.split()]):
         return [("failed", "set-up")]
+    return []
+
+
+def run_part(part: Part, options: list[str]) -> Outcomes:
+    """Return (outcome, reason) of each test. A part without a pytest report counts as one test."""
+    python = [sys.executable, "-m"]
     env = dict(word.split("=") for word in shlex.split(part.env)) | dict(os.environ)
     with tempfile.TemporaryDirectory() as scratch:
         report = Path(scratch) / "report.xml"
@@ -71,25 +81,77 @@ def run_part(part: Part, options: list[str]) -> list[tuple[str, str]]:
     return outcomes or [("passed", "")]
 
 
+def record_result(part: Part, outcomes: Outcomes, seconds: int, before: Checkout, selection: str) -> str:
+    """Update the record after a run that began at ``before``. Return why it was not, or an empty string.
+
+    A failure counts even in a selection, because the whole part would have failed too.
+    """
+    after, known = Checkout(ROOT), results.load(ROOT)
+    if changed := before.uncommitted + after.uncommitted:
+        return f"the uncommitted change of {changed[0]}"
+    if before.compute_digest(part) != after.compute_digest(part):
+        return "a commit during the run"
+    kinds = {kind for kind, why in outcomes if not why.startswith("not applicable")}
+    result = next((kind for kind in ("failed", "skipped") if kind in kinds), "passed")
+    if selection and result != "failed":
+        return selection
+    if result != "passed" and part.name in known:
+        seconds = known[part.name].seconds  # this run may have ended early
+    known[part.name] = PartResult(result, before.commit, seconds, before.compute_digest(part))
+    results.save(ROOT, {name: last for name, last in known.items() if name in PARTS})
+    return ""
+
+
+def print_parts(parts: list[Part], reasons: dict[str, str]) -> None:
+    known = results.load(ROOT)
+    for part in parts:
+        last = known.get(part.name)
+        took = f"{last.seconds / 60:5.1f} min" if last and last.result == "passed" else "-"
+        remark = reasons.get(part.name, part.env)
+        print(f"{part.name:20} {part.tier:12} {took:>9} of {part.minutes:2}  {remark}".rstrip())
+
+
 def main(command: str, *arguments: str) -> int:
     words = list(itertools.takewhile(lambda word: not word.startswith("-"), arguments))
-    options = [word for word in arguments[len(words) :] if word != "--"]
-    parts = select_parts(command, words)
-    if "--list" in options:
-        for part in parts:
-            print(f"{part.name:20} {part.tier:12} {part.minutes:3} min  {part.env}")
+    flags = [word for word in arguments[len(words) :] if word != "--"]
+    options = [word for word in flags if word not in ("--stale", "--list")]
+    parts, reasons = select_parts(command, words), {}
+    keeps_record = command == "test-all" and (ROOT / ".git").exists()
+    if "--stale" in flags:
+        if not keeps_record:
+            sys.exit("--stale needs the command test-all, and a git checkout")
+        checkout, known = Checkout(ROOT), results.load(ROOT)
+        reasons = {part.name: checkout.find_stale_reason(part, known.get(part.name)) for part in parts}
+        parts = [part for part in parts if reasons[part.name]]
+    if "--list" in flags:
+        print_parts(parts, reasons)
         return 0
+    if not parts:
+        print("no part is stale")
+        return 0
+    if any(part.uses_hosts and not find_missing(part.needs) for part in parts):
+        try:
+            reserve()
+        except HostsInUse as error:
+            sys.exit(str(error))
     counts, summary = Counter[str](), []
     for part in parts:
-        start = time.monotonic()
-        outcomes = run_part(part, options)
-        summary.append(f"{part.name:20} {time.monotonic() - start:5.0f} s (budget {part.minutes} min)")
+        before, outcomes = Checkout(ROOT) if keeps_record else None, set_up(part)
+        start, unprepared = time.monotonic(), "its set-up" if outcomes else ""
+        outcomes = outcomes or run_part(part, options)
+        seconds = round(time.monotonic() - start)
+        summary.append(f"{part.name:20} {seconds:5} s (budget {part.minutes} min)")
         summary += [f"    {n} {kind}: {why}" for (kind, why), n in Counter(outcomes).items() if why]
         counts.update(kind for kind, _ in outcomes)
+        selection = results.find_selection(part, options)
+        if before and (why := unprepared or record_result(part, outcomes, seconds, before, selection)):
+            summary.append(f"    not recorded, because of {why}")
     print("", *summary, sep="\n")
     print(f"{counts['passed']} passed, {counts['failed']} failed, {counts['skipped']} skipped")
     return 1 if counts["failed"] or not counts else 0
 
 
 if __name__ == "__main__":
+    if "--list" in sys.argv:
+        signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # the list may be piped into head
     sys.exit(main(*sys.argv[1:]))

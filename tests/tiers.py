@@ -5,81 +5,10 @@ import os
 import pytest
 
 from devtools.parts import PARTS, find_missing, is_ci
+from devtools.places import PLACES
+from devtools.reservation import HostsInUse, reserve
 
 PART = pytest.StashKey()
-
-# Prefixes of test ids. The longest match decides, unless the test has a `part` marker.
-PLACES = {
-    "tests/": "unit",
-    "tests/unit/api/test_flags_table.py::test_every_flag": "cluster-core",  # needs the docker CLI
-    "tests/browser/": "browser",
-    "tests/browser/test_pages.py::test_every_page_for_everybody": "browser-long",
-    "tests/browser/test_pictures.py": "browser-long",
-    "tests/install/": "install",
-    "tests/vm/": "vm",
-    "tests/load/": "load",
-    "tests/load/test_office_screen.py": "screen",
-    "tests/load/test_saturation.py": "saturated",
-    "tests/sim/": "sim-quick",
-    "tests/sim/test_found_by_chance.py": "sim-scripted",
-    "tests/sim/test_lost_leaders.py": "sim-scripted",
-    "tests/sim/test_planted_cluster_bugs.py": "sim-scripted",
-    "tests/sim/test_planted_lies.py": "sim-scripted",
-    "tests/sim/test_rogue_worker.py": "sim-scripted",
-    "tests/sim/test_sim_damage.py": "sim-scripted",
-    "tests/sim/test_sim_doctor.py": "sim-scripted",
-    "tests/sim/test_sim_keys.py": "sim-scripted",
-    "tests/sim/test_sim_life.py": "sim-scripted",
-    "tests/sim/test_sim_what_if.py": "sim-scripted",
-    "tests/sim/test_update_leader_loss.py": "sim-scripted",
-    "tests/cluster/": "cluster-core",
-    "tests/cluster/test_access.py": "cluster-api",
-    "tests/cluster/test_alerts.py": "cluster-api",
-    "tests/cluster/test_api_clients.py": "cluster-api",
-    "tests/cluster/test_current_docker.py": "cluster-api",
-    "tests/cluster/test_dashboard_live.py": "cluster-api",
-    "tests/cluster/test_flags.py": "cluster-api",
-    "tests/cluster/test_machine_engine.py": "cluster-api",
-    "tests/cluster/test_modules.py": "cluster-api",
-    "tests/cluster/test_observing.py": "cluster-api",
-    "tests/cluster/test_stacks.py": "cluster-api",
-    "tests/cluster/test_task_exec.py": "cluster-api",
-    "tests/cluster/test_what_if.py": "cluster-api",
-    "tests/cluster/test_containers.py": "cluster-services",
-    "tests/cluster/test_contents.py": "cluster-services",
-    "tests/cluster/test_fencing.py": "cluster-services",
-    "tests/cluster/test_orchestration.py": "cluster-services",
-    "tests/cluster/test_placement.py": "cluster-services",
-    "tests/cluster/test_planted_secrets.py": "cluster-services",
-    "tests/cluster/test_updates.py": "cluster-services",
-    "tests/cluster/test_certificates.py": "cluster-faults",
-    "tests/cluster/test_external_ca.py": "cluster-faults",
-    "tests/cluster/test_half_a_manager.py": "cluster-faults",
-    "tests/cluster/test_host_faults.py": "cluster-faults",
-    "tests/cluster/test_keys.py": "cluster-faults",
-    "tests/cluster/test_mixed_releases.py": "cluster-faults",
-    "tests/cluster/test_raft_real_time.py": "cluster-faults",
-    "tests/cluster/test_raft_thread.py": "cluster-faults",
-    "tests/cluster/test_rescue.py": "cluster-faults",
-    "tests/cluster/test_rpc_strangers.py": "cluster-faults",
-    "tests/cluster/test_silence.py": "cluster-faults",
-    "tests/cluster/test_storms.py": "cluster-faults",
-    "tests/cluster/test_attached_containers.py": "cluster-network",
-    "tests/cluster/test_cut_off.py": "cluster-network",
-    "tests/cluster/test_doctor.py": "cluster-network",
-    "tests/cluster/test_encrypted_networks.py": "cluster-network",
-    "tests/cluster/test_host_networks.py": "cluster-network",
-    "tests/cluster/test_lan.py": "cluster-network",
-    "tests/cluster/test_networks.py": "cluster-network",
-    "tests/cluster/test_ports.py": "cluster-network",
-    "tests/cluster/test_task_identity.py": "cluster-network",
-    "tests/cluster/test_raft_processes.py": "cluster-random",
-    "tests/cluster/test_random_operations.py": "cluster-random",
-    "tests/cluster/network/": "cluster-network",
-    "tests/cluster/network/test_data_path.py": "cluster-core",
-    "tests/cluster/network/test_many_descriptors.py": "cluster-core",
-    "tests/cluster/network/test_watch.py": "cluster-core",
-}
 
 
 def find_part(item):
@@ -137,6 +66,11 @@ def pytest_collection_modifyitems(config, items):
 def pytest_runtest_setup(item):
     if PART in item.stash and (reason := find_missing(item.stash[PART].needs)):
         pytest.skip(reason)
+    if PART in item.stash and item.stash[PART].uses_hosts:
+        try:
+            reserve()
+        except HostsInUse as error:
+            pytest.exit(str(error), pytest.ExitCode.USAGE_ERROR)
 
 
 def _fail_skip_in_ci(report):

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from types import MappingProxyType
 
+from devtools import reservation
 from devtools.hosts import image, images, limits, pki, registry
 from devtools.hosts.engine import Engine
 from devtools.hosts.shell import Failure, run, say, wait_for
@@ -22,8 +23,7 @@ LABEL = "org.swarm-agent.hosts"
 LABEL_BY = "org.swarm-agent.made-by"
 REGISTRY_NAME = "registry.swarm-demo"
 # Hosts for tests are others than the demo's, so that both can be there at once.
-TEST_PREFIX = os.environ.get("SWARM_TEST_PREFIX", "swarm-test")
-TEST_SUBNET = os.environ.get("SWARM_TEST_SUBNET", "172.30.78.0/24")
+TEST_PREFIX, TEST_SUBNET = reservation.TEST_PREFIX, reservation.TEST_SUBNET
 
 NO_KINDS: Mapping[int, image.Kind] = MappingProxyType({})
 

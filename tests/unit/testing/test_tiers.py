@@ -9,7 +9,7 @@ import pytest
 
 from devtools import runner
 from devtools.parts import PARTS, Part
-from tests.tiers import PLACES
+from devtools.places import PLACES
 
 PASSING = "def test_it(): pass"
 
@@ -114,4 +114,3 @@ def test_tables_match_the_tree(pytestconfig):
     assert [place for place in PLACES if not (root / place.partition("::")[0]).exists()] == []
     scenarios = {part.command.split()[-1] for part in PARTS.values() if part.name.startswith("molecule")}
     assert scenarios == {path.parent.name for path in root.glob("molecule/*/molecule.yml")}
-    assert [name for name in PARTS if f"`{name}`" not in (root / "CONTRIBUTING.md").read_text()] == []

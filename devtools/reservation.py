@@ -1,0 +1,39 @@
+"""Reserves the names and addresses of the test hosts, so that a second run cannot remove the first's."""
+
+import fcntl
+import os
+import re
+import tempfile
+from pathlib import Path
+
+TEST_PREFIX = os.environ.get("SWARM_TEST_PREFIX", "swarm-test")
+TEST_SUBNET = os.environ.get("SWARM_TEST_SUBNET", "172.30.78.0/24")
+_HELD = "RESERVED_TEST_HOSTS"  # inherited, so that the holder's child processes pass
+
+
+class HostsInUse(Exception):
+    """Another run has the same names or the same subnet."""
+
+
+def reserve(prefix: str = TEST_PREFIX, subnet: str = TEST_SUBNET, directory: Path | None = None) -> None:
+    """Hold both until this process ends. Raises HostsInUse."""
+    if os.environ.get(_HELD) == f"{prefix} {subnet}":
+        return
+    directory = directory or Path("/run/lock" if os.access("/run/lock", os.W_OK) else tempfile.gettempdir())
+    held: list[int] = []
+    for name in (prefix, subnet):
+        path = directory / f"swarm-agent-tests-{re.sub(r'[^A-Za-z0-9.-]', '_', name)}.lock"
+        held.append(os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o644))
+        try:
+            fcntl.flock(held[-1], fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            holder = os.read(held[-1], 1000).decode(errors="replace")
+            for descriptor in held:
+                os.close(descriptor)
+            raise HostsInUse(
+                f"another test run ({holder}) uses the hosts of {name}: wait for it, "
+                "or set both SWARM_TEST_PREFIX=NAME and SWARM_TEST_SUBNET=A.B.C.0/24"
+            ) from None
+        os.ftruncate(held[-1], 0)
+        os.write(held[-1], f"process {os.getpid()} in {Path.cwd()}".encode())
+    os.environ[_HELD] = f"{prefix} {subnet}"

@@ -39,7 +39,7 @@ _RETRIES = 10  # restic before 0.17 gives up after these, without a message
 
 
 def shows_damage(line: str) -> bool:
-    """A lock that was cut short is no damage to a backup, and a read that is repeated may yet succeed."""
+    """A truncated lock is no damage to a backup, and a read that is repeated may yet succeed."""
     return bool(_DAMAGE.search(line)) and "<lock/" not in line and "retrying after" not in line
 
 

@@ -28,7 +28,7 @@ from swarm_agent.store import View
 
 LATEST = "latest"
 CANCELLED = "cancelled"
-REPAIR_DELAY = MINUTE  # whoever has met the damage may want to restore another backup first
+REPAIR_DELAY = MINUTE  # the operator may want to restore another backup first
 REPAIR_RETRY = 10 * MINUTE  # after a failure that came before the repair
 REPAIR_INTERVAL = 6 * HOUR  # a repair downloads the whole repository
 

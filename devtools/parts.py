@@ -80,7 +80,7 @@ _PARTS = (
     Part("https-role", "long", 15, HOSTS, UNPACK),
     Part("applications", "long", 15, HOSTS, "devtools.hosts.images.applications"),
     Part(
-        "volume-backups", "long", 20, f"{HOSTS} restic rsync", "tests.cluster.backup_programs", timeout=1200
+        "volume-backups", "long", 45, f"{HOSTS} restic rsync", "tests.cluster.backup_programs", timeout=1200
     ),
     Part("identities", "long", 15, HOSTS, PREPARE, timeout=1200),
     Part("image-copies", "long", 15, f"{HOSTS} skopeo", UNPACK, timeout=1200),
@@ -184,7 +184,7 @@ _COVERS = {
     "https-role": _PROXY + _collection("roles/swarm_agent/tasks/proxy") + _UNITS,
     "applications": "tests/cluster/applications/ " + _NETWORK,
     "volume-backups": _VOLUMES
-    + _daemon("manager/state_backup.py manager/backup.py")
+    + _daemon("manager/state_backup.py manager/backup.py cli/backups.py api/extensions/backup")
     + _collection("playbooks/backup.yml playbooks/restore.yml plugins/modules/swarm_volume_"),
     "identities": _daemon("access/ policy/ api/identities/ cli/identities/"),
     "image-copies": _daemon("upstream/ images/") + _collection("plugins/modules/swarm_image_backup.py"),

@@ -10,13 +10,14 @@ import pytest
 
 from devtools.hosts import registry
 from devtools.hosts.hosts import REGISTRY_NAME
-from devtools.hosts.images import tutorial
 from devtools.hosts.shell import run, wait_for
 from devtools.hosts.swarm import play
-from tests.cluster import backup_programs
-from tests.cluster.test_disaster_recovery import Site, open_hosts
+from tests.cluster import backup_programs, test_disaster_recovery
+from tests.cluster.test_disaster_recovery import Site
 
 pytestmark = [pytest.mark.host, pytest.mark.engine, pytest.mark.part("volume-backups")]
+
+hosts, repository = test_disaster_recovery.hosts, test_disaster_recovery.repository  # fixtures
 
 HOST = "shop.internal"
 POSTGRES = f"{REGISTRY_NAME}:{registry.OPEN_PORT}/postgres:15"
@@ -60,18 +61,6 @@ COMPOSE = {
     "volumes": {"data": None},
     "secrets": {"password": {"file": "password.txt"}},
 }
-
-
-@pytest.fixture
-def hosts():
-    with open_hosts(image for image in tutorial.build() if "postgres" in image.name) as found:
-        yield found
-
-
-@pytest.fixture
-def repository(hosts, tmp_path):
-    with backup_programs.serve_repositories(tmp_path / "served", str(hosts.subnet[1])) as location:
-        yield location
 
 
 def run_playbook(hosts, numbers, location, playbook, *options):

@@ -26,7 +26,7 @@ def test_backups_of_the_latest_release_are_restored(tmp_path_factory, tmp_path, 
         host.swarm("swarm", "init", "--advertise-addr", host.address, "--dispatcher-heartbeat=30s")
         host.swarm("secret", "create", "volumes", "-", input="hunter2-volumes")
         settings = {"repository": str(target), "secret": "volumes", "state_secret": "state"}
-        targets = {"local": settings | {"schedule": "@yearly", "keep": "daily=7"}}
+        targets = {"local": settings | {"schedule": "@yearly"}}
         assert run_module(capsys, host.socket, "swarm_settings", backup_targets=targets)["changed"]
         db.deploy()
         db.wait_for_restart()

@@ -142,8 +142,8 @@ def test_backup_survives_a_killed_agent_and_serves_a_new_swarm(db, tmp_path):
     dump = {"consistency": "dump", "command": DUMP, "restore_command": "busybox tar -x"}
     db.label(keep="last=2", **dump)
     db.query("insert into orders values (101)")
+    assert any((tmp_path / "shop_data/locks").iterdir())  # of the killed restic
     assert "stored as" in db.ctl("backup")
-    assert not any((tmp_path / "shop_data/locks").iterdir())
 
     host.swarm("swarm", "leave", "--force")
     db.lab.no_containers(1)

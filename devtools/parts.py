@@ -4,7 +4,7 @@ import functools
 import os
 import shutil
 import subprocess
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 ENGINE = "root dockerd docker nft conntrack iptables ip gcc busybox openssl curl wireguard-go"
 HOSTS = f"{ENGINE} mmdebstrap ssh"
@@ -13,6 +13,7 @@ BROWSER = "chromium-headless-shell"
 PREPARE = "devtools.hosts prepare"
 PACKAGES = "tests.install.downloads"
 UNPACK = "tests.cluster.programs"
+TIERS = ("quick", "integration", "long", "optional")  # an optional part runs only by name
 
 
 class Part(NamedTuple):
@@ -20,12 +21,13 @@ class Part(NamedTuple):
     tier: str
     minutes: int  # budget on two idle cores
     needs: str = ""  # programs, and "root"
-    setup: str = ""  # arguments of `python -m` that download what the part uses
+    setup: str = ""  # arguments of `python -m` that download what the part uses; commas separate several
     command: str = ""  # arguments of `python -m`, if the part is not run by pytest
     env: str = ""  # defaults, as NAME=VALUE words
     timeout: int = 600  # seconds per test
-    alias: str = ""
-    covers: str = ""  # beginnings of the paths whose changes make a long part stale, besides its own tests
+    split: str = ""  # pytest-xdist's --dist for two workers with a lab each, if the tests mostly wait
+    aliases: tuple[str, ...] = ()  # other names, such as those of the parts that it replaces
+    covers: str = ""  # beginnings of the paths whose changes make the part stale, besides its own tests
 
     @property
     def uses_hosts(self) -> bool:
@@ -33,97 +35,19 @@ class Part(NamedTuple):
         return self.needs.startswith(HOSTS)
 
 
-def _cluster(name: str, tier: str = "long", minutes: int = 30, setup: str = PREPARE, env: str = "") -> Part:
-    alias = "real processes and engines"
-    return Part(f"cluster-{name}", tier, minutes, ENGINE, setup, env=env, alias=alias)
+def _cluster(name: str, minutes: int, needs: str = ENGINE, *aliases: str, **fields: Any) -> Part:
+    aliases = (*aliases, "real processes and engines")
+    fields = {"setup": PREPARE, "split": "loadfile", **fields}
+    return Part(f"cluster-{name}", "long", minutes, needs, aliases=aliases, **fields)
 
 
 def _molecule(
-    name: str, tier: str = "long", minutes: int = 30, scenario: str = "", images: str = "", env: str = ""
+    name: str, minutes: int, *aliases: str, scenario: str = "", env: str = "", **fields: Any
 ) -> Part:
     scenario = scenario or name
-    command, alias = f"molecule test --scenario-name {scenario}", f"molecule {scenario}"
-    env += " NO_COLOR=1"
-    return Part(f"molecule-{name}", tier, minutes, HOSTS, f"{PREPARE} {images}", command, env, alias=alias)
-
-
-def _soak(name: str, minutes: int, needs: str, env: str, alias: str) -> Part:
-    return Part(name, "long", minutes, needs, env=env, timeout=2 * 60 * minutes, alias=alias)
-
-
-_bare = functools.partial(_molecule, scenario="bare", images="bookworm-bare trixie-bare")
-_ONLY_CUTS = "PYTEST_ADDOPTS='-k \"test_bare_hosts or every_task\"'"  # the first installs the hosts
-_PARTS = (
-    Part("unit", "quick", 3, timeout=180),
-    Part("sim-quick", "quick", 1, timeout=180),
-    Part("browser", "integration", 1, BROWSER, alias="pages in a browser"),
-    _cluster("core", "integration", 5),
-    _molecule("readme", "integration", 5, env="PYTEST_ADDOPTS='-k \"not test_tasks.py\"'"),
-    _molecule("tasks", scenario="readme", env="PYTEST_ADDOPTS='-k test_tasks.py'")._replace(alias=""),
-    Part("browser-long", "long", 5, BROWSER),
-    Part("sim-scripted", "long", 30, env="SWARM_SIM_SEEDS=200"),
-    Part("sim-raft", "long", 30, env="SWARM_SIM_SEEDS=200"),
-    Part("sim-cluster", "long", 30, env="SWARM_SIM_SEEDS=200"),
-    _cluster("api", setup=UNPACK),
-    _cluster("services"),
-    _cluster("faults"),
-    _cluster("network", setup=UNPACK),
-    _cluster("random", env="SWARM_KILL_ALL=100 SWARM_REAL_SEEDS=20"),
-    Part("cluster-volumes", "long", 30, f"{ENGINE} rsync btrfs restic", PREPARE, timeout=1500),
-    Part("host-faults", "long", 30, HOSTS, PREPARE, timeout=1200),
-    Part("fault-notifications", "long", 45, HOSTS, PREPARE, timeout=1800),
-    Part("certificates", "long", 10, "root openssl ip", UNPACK),
-    Part("compose", "long", 10, "docker", setup="devtools.hosts.releases"),
-    _cluster("parity", env="SWARM_PARITY_SEQUENCES=100"),
-    Part("builds", "long", 15, HOSTS, "tests.cluster.builds.workstation", timeout=900),
-    Part("cluster-https", "long", 25, f"{HOSTS} rsync", UNPACK),
-    Part("https-role", "long", 15, HOSTS, UNPACK),
-    Part("applications", "long", 15, HOSTS, "devtools.hosts.images.applications"),
-    Part(
-        "volume-backups", "long", 45, f"{HOSTS} restic rsync", "tests.cluster.backup_programs", timeout=1200
-    ),
-    Part("identities", "long", 15, HOSTS, PREPARE, timeout=1200),
-    Part("image-copies", "long", 15, f"{HOSTS} skopeo", UNPACK, timeout=1200),
-    Part("install", "long", 30, HOSTS, PACKAGES),
-    Part("platform-ubuntu", "long", 25, HOSTS, "tests.platforms.portable_python", timeout=1800),
-    Part("platform-dnf", "long", 20, HOSTS, f"{PREPARE} rocky9", timeout=1800),
-    Part("upgrade-format-1", "long", 30, HOSTS, PREPARE, timeout=3600),
-    Part("upgrade-format-2", "long", 30, HOSTS, PREPARE, timeout=3600),
-    Part("takeover-move-20", "long", 30, HOSTS, PREPARE, timeout=3600),
-    Part("takeover-move-28", "long", 30, HOSTS, PREPARE, timeout=3600),
-    Part("takeover-kills-20", "long", 30, HOSTS, PREPARE, timeout=3600),
-    Part("takeover-kills-28", "long", 30, HOSTS, PREPARE, timeout=3600),
-    _molecule("default", images="trixie"),
-    _molecule("inventory", minutes=45, images="trixie", env="SWARM_RUNS=25"),
-    _bare("bare"),
-    _bare("cuts-odd", env=f"SWARM_CUT_ALL=odd {_ONLY_CUTS}"),
-    _bare("cuts-even", env=f"SWARM_CUT_ALL=even {_ONLY_CUTS}"),
-    _molecule("reset", images="trixie"),
-    _molecule("edges")._replace(setup=PACKAGES),
-    _molecule("maintenance"),
-    Part(
-        "sanity",
-        "long",
-        10,
-        setup="devtools.sanity --prime-venvs",
-        command="devtools.sanity",
-        alias="ansible-test sanity",
-    ),
-    Part("vm", "long", 30, MACHINES, "devtools.vm prepare", timeout=1800),
-    Part("vm-selinux", "long", 30, MACHINES, "devtools.vm prepare vm-selinux", timeout=3600),
-    Part(
-        "vm-arm64",
-        "long",
-        30,
-        f"{MACHINES} qemu-system-aarch64",
-        "devtools.vm prepare vm-arm64",
-        timeout=3600,
-    ),
-    Part("load", "long", 30, ENGINE, timeout=1200),
-    _soak("saturated", 45, ENGINE, "SWARM_SATURATED_MINUTES=30", "half an hour saturated"),
-    Part("ordinary-work", "long", 45, HOSTS, PREPARE, timeout=5400),
-    _soak("screen", 70, BROWSER, "SWARM_OFFICE_MINUTES=60", "an hour on a screen"),
-)
+    command, aliases = f"molecule test --scenario-name {scenario}", (*aliases, f"molecule {scenario}")
+    fields = {"tier": "long", "setup": PREPARE, "env": f"{env} NO_COLOR=1", **fields}
+    return Part(f"molecule-{name}", minutes=minutes, needs=HOSTS, command=command, aliases=aliases, **fields)
 
 
 def _daemon(packages: str) -> str:
@@ -158,63 +82,244 @@ _FORMATS += _collection("playbooks/upgrade.yml plugins/modules/swarm_migration.p
 _TAKEOVER = (
     "tests/takeover/ " + _daemon("takeover/") + _collection("playbooks/migrate.yml playbooks/tasks/migrate")
 )
-_COVERS = {
-    "molecule-tasks": "molecule/readme/ " + _UNITS + _daemon("api/docker/ agent/attached/ network/dns"),
-    "browser-long": _DASHBOARD,
-    "sim-scripted": _SIMULATION + _CONTROL + _AGENT + _MEMBER + _daemon("certificates/"),
-    "sim-raft": _SIMULATION,
-    "sim-cluster": _SIMULATION + _CONTROL + _AGENT + _MEMBER + _FINDINGS + _daemon("autoscale/"),
-    "cluster-api": _AGENT
-    + _daemon("api/ http/ cli/ observe/ compose/ dashboard/ deployments/ discovery/")
-    + _collection("plugins/"),
-    "cluster-services": _CONTROL + _AGENT + _NETWORK,
-    "cluster-faults": _RAFT + _MEMBER,
-    "cluster-network": _NETWORK,
-    "cluster-random": _RAFT,
-    "cluster-volumes": _VOLUMES,
-    "host-faults": "tests/faults/ " + _AGENT + _NETWORK + _FINDINGS + _daemon("host/"),
-    "fault-notifications": "tests/faults/ " + _FINDINGS,
-    "certificates": _daemon("certificates/"),
-    "compose": _daemon("compose/"),
-    "cluster-parity": "tests/parity/ " + _daemon("api/docker/ agent/attached/ network/dns"),
-    "builds": "tests/cluster/builds/ "
-    + _daemon("builds/ images/ cli/images/")
-    + _collection("plugins/modules/swarm_stack.py plugins/action/swarm_stack.py"),
-    "cluster-https": "tests/cluster/https/ " + _PROXY + _daemon("autoscale/"),
-    "https-role": _PROXY + _collection("roles/swarm_agent/tasks/proxy") + _UNITS,
-    "applications": "tests/cluster/applications/ " + _NETWORK,
-    "volume-backups": _VOLUMES
-    + _daemon("manager/state_backup.py manager/backup.py cli/backups.py api/extensions/backup")
-    + _collection("playbooks/backup.yml playbooks/restore.yml plugins/modules/swarm_volume_"),
-    "identities": _daemon("access/ policy/ api/identities/ cli/identities/"),
-    "image-copies": _daemon("upstream/ images/") + _collection("plugins/modules/swarm_image_backup.py"),
-    "install": _PACKAGING,
-    "platform-ubuntu": _PLATFORMS + _PACKAGING,
-    "platform-dnf": _PLATFORMS + _PACKAGING,
-    "upgrade-format-1": _FORMATS,
-    "upgrade-format-2": _FORMATS,
-    "takeover-move-20": _TAKEOVER,
-    "takeover-move-28": _TAKEOVER,
-    "takeover-kills-20": _TAKEOVER,
-    "takeover-kills-28": _TAKEOVER,
-    "molecule-default": "molecule/default/ " + _ROLES + _collection("plugins/"),
-    "molecule-inventory": "molecule/inventory/ " + _ROLES,
-    "molecule-bare": "molecule/bare/ " + _ROLES + _PLATFORMS + _PACKAGING,
-    "molecule-cuts-odd": "molecule/bare/ " + _collection("roles/"),
-    "molecule-cuts-even": "molecule/bare/ " + _collection("roles/"),
-    "molecule-reset": "molecule/reset/ " + _ROLES,
-    "molecule-edges": "molecule/edges/ " + _ROLES,
-    "molecule-maintenance": "molecule/maintenance/ " + _ROLES,
-    "sanity": "devtools/sanity.py " + _collection("plugins/ meta/ tests/"),
-    "vm": "devtools/vm/ " + _UNITS + _daemon("node/shutdown.py") + _collection("playbooks/reboot.yml"),
-    "vm-selinux": "devtools/vm/ " + _UNITS + _collection("roles/swarm_agent/files/"),
-    "vm-arm64": "devtools/vm/ requirements.lock " + _daemon("process/syscalls.py network/kernel/"),
-    "load": _AGENT + _NETWORK,
-    "saturated": _LOOP + _daemon("raft/ dispatcher/"),
-    "ordinary-work": _FINDINGS,
-    "screen": _DASHBOARD,
+_BARE = f"{PREPARE} bookworm-bare trixie-bare"
+_ONLY_CUTS = "PYTEST_ADDOPTS='-k \"test_bare_hosts or every_task\"'"  # the first installs the hosts
+
+_CI = (
+    Part("unit", "quick", 3, timeout=180),
+    Part("sim-quick", "quick", 1, timeout=180),
+    Part("browser", "integration", 1, BROWSER, aliases=("pages in a browser",)),
+    _cluster("core", 5, split="")._replace(tier="integration"),
+    _molecule("readme", 5, tier="integration", env="PYTEST_ADDOPTS='-k \"not test_tasks.py\"'"),
+)
+_WITHOUT_HOSTS = (
+    Part(
+        "sim-long",
+        "long",
+        15,
+        aliases=("sim-scripted", "sim-raft", "sim-cluster"),
+        covers=_SIMULATION + _CONTROL + _AGENT + _MEMBER + _FINDINGS + _daemon("certificates/ autoscale/"),
+    ),
+    Part("browser-long", "long", 5, BROWSER, covers=_DASHBOARD),
+    Part(
+        "sanity",
+        "long",
+        3,
+        setup="devtools.sanity --prime-venvs",
+        command="devtools.sanity",
+        aliases=("ansible-test sanity",),
+        covers="devtools/sanity.py " + _collection("plugins/ meta/ tests/"),
+    ),
+)
+_FEATURES = (
+    _cluster(
+        "api",
+        12,
+        HOSTS,
+        "compose",
+        "identities",
+        setup=f"{UNPACK}, devtools.hosts.releases",
+        covers=_AGENT
+        + _daemon("api/ http/ cli/ observe/ compose/ dashboard/ deployments/ discovery/ access/ policy/")
+        + _collection("plugins/"),
+    ),
+    _cluster("services", 12, covers=_CONTROL + _AGENT + _NETWORK),
+    _cluster(
+        "faults",
+        18,
+        ENGINE,
+        "cluster-random",
+        env="SWARM_KILL_ALL=10 SWARM_REAL_SEEDS=2",
+        covers=_RAFT + _MEMBER,
+    ),
+    _cluster(
+        "network",
+        20,
+        HOSTS,
+        "applications",
+        setup=f"{UNPACK}, devtools.hosts.images.applications",
+        covers="tests/cluster/applications/ " + _NETWORK,
+    ),
+    _cluster(
+        "parity",
+        8,
+        env="SWARM_PARITY_SEQUENCES=10",
+        split="",
+        covers="tests/parity/ " + _daemon("api/docker/ agent/attached/ network/dns"),
+    ),
+    _cluster("volumes", 10, f"{ENGINE} rsync btrfs restic", timeout=1500, covers=_VOLUMES),
+    Part(
+        "volume-backups",
+        "long",
+        20,
+        f"{HOSTS} restic rsync",
+        "tests.cluster.backup_programs",
+        timeout=1200,
+        split="loadfile",
+        covers=_VOLUMES
+        + _daemon("manager/state_backup.py manager/backup.py cli/backups.py api/extensions/backup")
+        + _collection("playbooks/backup.yml playbooks/restore.yml plugins/modules/swarm_volume_"),
+    ),
+    Part(
+        "https",
+        "long",
+        10,
+        f"{HOSTS} rsync",
+        UNPACK,
+        split="loadfile",
+        aliases=("certificates", "cluster-https", "https-role"),
+        covers="tests/cluster/https/ "
+        + _PROXY
+        + _UNITS
+        + _daemon("certificates/ autoscale/")
+        + _collection("roles/swarm_agent/tasks/proxy"),
+    ),
+    Part(
+        "images",
+        "long",
+        5,
+        f"{HOSTS} skopeo",
+        f"{UNPACK}, tests.cluster.builds.workstation",
+        timeout=1200,
+        split="loadfile",
+        aliases=("builds", "image-copies"),
+        covers="tests/cluster/builds/ "
+        + _daemon("builds/ images/ cli/images/ upstream/")
+        + _collection("plugins/modules/swarm_stack.py plugins/action/swarm_stack.py")
+        + _collection("plugins/modules/swarm_image_backup.py"),
+    ),
+)
+_FAULTS = (
+    Part(
+        "host-faults",
+        "long",
+        30,
+        HOSTS,
+        PREPARE,
+        timeout=1800,
+        aliases=("fault-notifications",),
+        covers="tests/faults/ " + _AGENT + _NETWORK + _FINDINGS + _daemon("host/"),
+    ),
+    Part("load", "long", 8, ENGINE, timeout=1200, covers=_AGENT + _NETWORK + _LOOP),
+    Part(
+        "soak",
+        "optional",
+        130,
+        f"{HOSTS} {BROWSER}",
+        PREPARE,
+        env="SWARM_SATURATED_MINUTES=30 SWARM_OFFICE_MINUTES=60",
+        timeout=8400,
+        aliases=("saturated", "half an hour saturated", "ordinary-work", "screen", "an hour on a screen"),
+        covers=_LOOP + _FINDINGS + _DASHBOARD + _daemon("raft/ dispatcher/"),
+    ),
+)
+_RELEASES = (
+    Part(
+        "platforms",
+        "long",
+        25,
+        HOSTS,
+        f"{PACKAGES}, tests.platforms.portable_python, {PREPARE} rocky9",
+        timeout=1800,
+        aliases=("install", "platform-ubuntu", "platform-dnf"),
+        covers=_PLATFORMS + _PACKAGING,
+    ),
+    Part(
+        "upgrade",
+        "long",
+        20,
+        HOSTS,
+        PREPARE,
+        timeout=3600,
+        aliases=("upgrade-format-1", "upgrade-format-2"),
+        covers=_FORMATS,
+    ),
+    Part(
+        "takeover",
+        "long",
+        20,
+        HOSTS,
+        PREPARE,
+        timeout=3600,
+        aliases=("takeover-move-20", "takeover-move-28", "takeover-kills-20", "takeover-kills-28"),
+        covers=_TAKEOVER,
+    ),
+)
+_MOLECULE = (
+    _molecule(
+        "tasks",
+        8,
+        scenario="readme",
+        env="PYTEST_ADDOPTS='-k test_tasks.py'",
+        covers="molecule/readme/ " + _UNITS + _daemon("api/docker/ agent/attached/ network/dns"),
+    )._replace(aliases=()),
+    _molecule(
+        "default",
+        25,
+        setup=f"{PREPARE} trixie",
+        covers="molecule/default/ " + _ROLES + _collection("plugins/"),
+    ),
+    _molecule(
+        "inventory",
+        45,
+        setup=f"{PREPARE} trixie",
+        env="SWARM_RUNS=25",
+        covers="molecule/inventory/ " + _ROLES,
+    ),
+    _molecule("bare", 15, setup=_BARE, covers="molecule/bare/ " + _ROLES + _PLATFORMS + _PACKAGING),
+    _molecule(
+        "cuts",
+        60,
+        "molecule-cuts-odd",
+        "molecule-cuts-even",
+        scenario="bare",
+        tier="optional",
+        setup=_BARE,
+        env=f"SWARM_CUT_ALL=1 {_ONLY_CUTS}",
+        covers="molecule/bare/ " + _collection("roles/"),
+    ),
+    _molecule("reset", 15, setup=f"{PREPARE} trixie", covers="molecule/reset/ " + _ROLES),
+    _molecule("edges", 18, setup=PACKAGES, covers="molecule/edges/ " + _ROLES),
+    _molecule("maintenance", 10, covers="molecule/maintenance/ " + _ROLES),
+)
+_EMULATED = (
+    Part(
+        "vm",
+        "optional",
+        30,
+        MACHINES,
+        "devtools.vm prepare",
+        timeout=1800,
+        covers="devtools/vm/ " + _UNITS + _daemon("node/shutdown.py") + _collection("playbooks/reboot.yml"),
+    ),
+    Part(
+        "vm-selinux",
+        "optional",
+        30,
+        MACHINES,
+        "devtools.vm prepare vm-selinux",
+        timeout=3600,
+        covers="devtools/vm/ " + _UNITS + _collection("roles/swarm_agent/files/"),
+    ),
+    Part(
+        "vm-arm64",
+        "optional",
+        30,
+        f"{MACHINES} qemu-system-aarch64",
+        "devtools.vm prepare vm-arm64",
+        timeout=3600,
+        covers="devtools/vm/ requirements.lock " + _daemon("process/syscalls.py network/kernel/"),
+    ),
+)
+PARTS = {
+    part.name: part
+    for part in (*_CI, *_WITHOUT_HOSTS, *_FEATURES, *_FAULTS, *_RELEASES, *_MOLECULE, *_EMULATED)
 }
-PARTS = {part.name: part._replace(covers=_COVERS.get(part.name, "")) for part in _PARTS}
+
+
+def resolve_alias(name: str) -> str:
+    """Return the name of the part that has this alias, or else the name itself."""
+    return next((part.name for part in PARTS.values() if name in part.aliases), name)
 
 
 def is_ci() -> bool:

@@ -1,13 +1,24 @@
 """Reserves the names and addresses of the test hosts, so that a second run cannot remove the first's."""
 
 import fcntl
+import ipaddress
 import os
 import re
 import tempfile
+from collections.abc import Mapping
 from pathlib import Path
 
-TEST_PREFIX = os.environ.get("SWARM_TEST_PREFIX", "swarm-test")
-TEST_SUBNET = os.environ.get("SWARM_TEST_SUBNET", "172.30.78.0/24")
+
+def choose_hosts(environment: Mapping[str, str]) -> tuple[str, str]:
+    """Return the hosts' prefix and subnet. Each further worker of pytest-xdist gets the next ones."""
+    prefix = environment.get("SWARM_TEST_PREFIX", "swarm-test")
+    subnet = ipaddress.IPv4Network(environment.get("SWARM_TEST_SUBNET", "172.30.78.0/24"))
+    worker = int(environment.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+    first = subnet.network_address + worker * subnet.num_addresses
+    return f"{prefix}-w{worker}" if worker else prefix, f"{first}/{subnet.prefixlen}"
+
+
+TEST_PREFIX, TEST_SUBNET = choose_hosts(os.environ)
 _HELD = "RESERVED_TEST_HOSTS"  # inherited, so that the holder's child processes pass
 
 

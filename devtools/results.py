@@ -20,7 +20,7 @@ _HEADER = (
     "# Written by ./run test-all: the last complete run of each part, and how many seconds it took.\n"
     "# `paths` is a digest of the files that the part covers.\n"
 )
-_SAME_TESTS = re.compile(r"-[xvqs]+|-r\w+|--(exitfirst|verbose|quiet)|--(tb|durations|maxfail|color)=.*")
+_SAME_TESTS = re.compile(r"-[xvqs]+|-n\d|-r\w+|--(exitfirst|verbose|quiet)|--(tb|durations|maxfail|color)=.*")
 _SAME_HOSTS = ("SWARM_TEST_PREFIX", "SWARM_TEST_SUBNET", "SWARM_VM_SUBNET", "SWARM_DEMO_", "SWARM_LINTED")
 
 
@@ -60,7 +60,7 @@ class Checkout:
         """Return the beginnings of the paths that a part covers, including its own tests."""
         placed = (place.partition("::")[0] for place, name in PLACES.items() if name == part.name)
         marked = (path for path, name in self._marked if name == part.name)
-        return ("",) if part.tier != "long" else (*part.covers.split(), *placed, *marked)
+        return ("",) if part.tier in ("quick", "integration") else (*part.covers.split(), *placed, *marked)
 
     def compute_digest(self, part: Part) -> str:
         """Digest the covered files. Unlike a commit's id, that survives a rebase and a shallow clone."""

@@ -3,6 +3,7 @@
 import itertools
 import os
 import shlex
+import shutil
 import signal
 import sys
 import tempfile
@@ -19,6 +20,7 @@ from devtools.results import Checkout, PartResult
 
 TIERS = {"check": ("quick",), "test": ("quick", "integration"), "test-all": ("quick", "integration", "long")}
 ROOT = Path(__file__).resolve().parents[1]
+REPORTS = ROOT / ".cache" / "reports"  # each part's last JUnit report, with the duration of each test
 NO_TESTS = 5  # pytest's exit code
 Outcomes = list[tuple[str, str]]
 
@@ -27,9 +29,10 @@ def select_parts(command: str, words: list[str]) -> list[Part]:
     """The parts with one of ``words`` in their name; those of the command's own tiers take precedence."""
     own = [part for part in PARTS.values() if part.tier in TIERS[command]]
     selected = [] if words else own
+    names = {part: (part.name, *part.aliases) for part in PARTS.values()}
     for word in words:
-        matches = [part for part in PARTS.values() if word in part.name or word in part.alias]
-        matches = [PARTS[word]] if word in PARTS else matches
+        matches = [part for part, known in names.items() if word in known]
+        matches = matches or [part for part, known in names.items() if any(word in name for name in known)]
         if not matches:
             sys.exit(f"unknown part {word!r}: choose from {', '.join(PARTS)}")
         selected += [part for part in matches if part in own] or matches
@@ -51,9 +54,17 @@ def set_up(part: Part) -> Outcomes:
     """Download what a part needs. Return its outcome if it cannot run."""
     if reason := find_missing(part.needs):
         return [("failed" if is_ci() else "skipped", f"the whole part {reason}")]
-    if part.setup and step.run(f"set up {part.name}", [sys.executable, "-m", *part.setup.split()]):
-        return [("failed", "set-up")]
+    for module in filter(None, part.setup.split(",")):
+        if step.run(f"set up {part.name}", [sys.executable, "-m", *module.split()]):
+            return [("failed", "set-up")]
     return []
+
+
+def choose_workers(part: Part) -> list[str]:
+    """Return pytest-xdist's options. Real daemons have deadlines, so at most two labs share the machine."""
+    if part.split:
+        return ["--numprocesses=2", f"--dist={part.split}"]
+    return [] if part.needs else ["--numprocesses=logical", "--dist=worksteal"]
 
 
 def run_part(part: Part, options: list[str]) -> Outcomes:
@@ -67,13 +78,15 @@ def run_part(part: Part, options: list[str]) -> Outcomes:
             command = part.command.split()
             env["PYTEST_ADDOPTS"] = f"{env.get('PYTEST_ADDOPTS', '')} {shlex.join(arguments)}"
         else:
-            # Real daemons and browsers have deadlines, so they get the cores to themselves.
-            parallel = [] if part.needs else ["--numprocesses=logical", "--dist=worksteal"]
             # Output is passed on by line: dots would show no progress for half an hour.
-            verbosity = "-v" if part.needs and part.tier == "long" else "-q"
-            command = ["pytest", verbosity, "--durations=10", f"--part={part.name}", *parallel, *arguments]
+            verbosity = "-v" if part.needs and part.tier not in TIERS["test"] else "-q"
+            command = ["pytest", verbosity, "--durations=10", f"--part={part.name}"]
+            command += [*choose_workers(part), *arguments]
         code = step.run(part.name, [*python, *command], env=env)
         outcomes = list(read_outcomes(report))
+        if report.exists():
+            REPORTS.mkdir(parents=True, exist_ok=True)
+            shutil.copy(report, REPORTS / f"{part.name}.xml")
     if code == NO_TESTS and options and not part.command:
         return []
     if code and "failed" not in dict(outcomes):
@@ -108,7 +121,7 @@ def print_parts(parts: list[Part], reasons: dict[str, str]) -> None:
         last = known.get(part.name)
         took = f"{last.seconds / 60:5.1f} min" if last and last.result == "passed" else "-"
         remark = reasons.get(part.name, part.env)
-        print(f"{part.name:20} {part.tier:12} {took:>9} of {part.minutes:2}  {remark}".rstrip())
+        print(f"{part.name:20} {part.tier:12} {took:>9} of {part.minutes:3}  {remark}".rstrip())
 
 
 def main(command: str, *arguments: str) -> int:

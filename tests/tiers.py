@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from devtools.parts import PARTS, find_missing, is_ci
+from devtools.parts import PARTS, TIERS, find_missing, is_ci, resolve_alias
 from devtools.places import PLACES
 from devtools.reservation import HostsInUse, reserve
 
@@ -22,7 +22,7 @@ def find_part(item):
     if PARTS[name].tier == "quick" and markers & {"host", "engine"}:
         name = "cluster-core"
     elif name == "sim-quick" and "slow" in markers:
-        name = "sim-raft" if "raft" in item.path.name else "sim-cluster"
+        name = "sim-long"
     return PARTS[name]
 
 
@@ -36,7 +36,7 @@ def split_seeds(seeds, part, quick=1):
 
 def pytest_addoption(parser):
     names = [name for name, part in PARTS.items() if not part.command]
-    parser.addoption("--part", choices=names, help="run only the tests of this part")
+    parser.addoption("--part", type=resolve_alias, choices=names, help="run only the tests of this part")
 
 
 @pytest.hookimpl(tryfirst=True)  # -m must see the tier markers
@@ -51,7 +51,7 @@ def pytest_collection_modifyitems(config, items):
             selected.append(item)
             continue
         part = item.stash[PART] = find_part(item)
-        if any(item.get_closest_marker(other.tier) for other in PARTS.values()):
+        if any(item.get_closest_marker(tier) for tier in TIERS):
             raise pytest.UsageError(f"{item.nodeid}: tiers follow from parts; use pytest.mark.part(NAME)")
         item.add_marker(part.tier)
         if not has_timeout and not item.get_closest_marker("timeout"):

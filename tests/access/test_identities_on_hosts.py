@@ -13,7 +13,7 @@ from devtools.hosts.readme import REGISTRY
 from devtools.hosts.shell import wait_for
 from devtools.hosts.swarm import play
 
-pytestmark = pytest.mark.part("identities")
+pytestmark = pytest.mark.part("cluster-api")
 
 MANAGERS = (1, 2)
 

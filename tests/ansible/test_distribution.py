@@ -40,7 +40,7 @@ def preview_install(shell, options="", code=0):
     return shell.run(f"ansible-playbook -v play.yml -e swarm_agent_directory=$HOME/opt {options}", code=code)
 
 
-@pytest.mark.parametrize("method", [pytest.param("git", marks=pytest.mark.part("install")), "tarball"])
+@pytest.mark.parametrize("method", [pytest.param("git", marks=pytest.mark.part("platforms")), "tarball"])
 def test_installed_collection_carries_the_agent(shell, repository, method):
     shell.run(INSTALL_COMMANDS[method])
     assert Source(repository).name in preview_install(shell)
@@ -48,7 +48,7 @@ def test_installed_collection_carries_the_agent(shell, repository, method):
     assert "swarm.cluster.swarm_service " in shell.run("ansible-doc -l swarm.cluster")
 
 
-@pytest.mark.part("install")
+@pytest.mark.part("platforms")
 def test_subdirectory_install_needs_a_source(shell, repository):
     shell.run(f'ansible-galaxy collection install "git+$REPO#/{COLLECTION}"')
     assert "without a #/collections fragment" in preview_install(shell, code=2)
@@ -75,7 +75,7 @@ def test_tarball_holds_only_the_collection_and_the_agent(shell):
     assert packed == {"MANIFEST.json", "FILES.json", *expected.split()}
 
 
-@pytest.mark.part("install")
+@pytest.mark.part("platforms")
 def test_wheel_matches_the_one_from_setuptools(shell, repository):
     def read(directory):
         with zipfile.ZipFile(next(directory.glob("*.whl"))) as wheel:

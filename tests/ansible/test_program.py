@@ -87,7 +87,7 @@ def test_pip_is_found_on_the_path(without_pip, tmp_path):
     assert action.find_pip(tmp_path / "venv") == [str(tmp_path / "pip3")]
 
 
-@pytest.mark.part("install")
+@pytest.mark.part("platforms")
 def test_pip_is_bootstrapped(without_pip, tmp_path):
     pip = action.find_pip(tmp_path / "venv")
     assert str(tmp_path) in subprocess.check_output([*pip, "--version"], text=True)

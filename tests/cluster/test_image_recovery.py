@@ -12,7 +12,7 @@ from devtools.hosts.swarm import Swarm, play
 from tests.cluster import backup_programs
 from tests.cluster.test_disaster_recovery import open_hosts
 
-pytestmark = [pytest.mark.host, pytest.mark.engine, pytest.mark.part("image-copies")]
+pytestmark = [pytest.mark.host, pytest.mark.engine, pytest.mark.part("images")]
 
 SOURCE = f"{REGISTRY_NAME}:{registry.OPEN_PORT}/echo"
 UPLOADED = "swarm.internal/shop/web:1"

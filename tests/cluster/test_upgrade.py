@@ -138,7 +138,7 @@ def assert_new_task_finds_its_data(lab):
     [
         released.LATEST,
         *(
-            pytest.param(older, marks=pytest.mark.part("upgrade-format-2"))
+            pytest.param(older, marks=pytest.mark.part("upgrade"))
             for older in (
                 released.LAST_0_7_1,
                 released.LAST_0_7_0,
@@ -169,7 +169,7 @@ def test_rolling_upgrade(tmp_path_factory, release):
         assert_new_task_finds_its_data(lab)
 
 
-@pytest.mark.part("upgrade-format-1")
+@pytest.mark.part("upgrade")
 def test_restart_from_format_1_adopts_the_network(tmp_path_factory):
     with released_swarm(tmp_path_factory.mktemp("up"), released.FORMAT_1, engines={}) as lab:
         with undisturbed(lab):

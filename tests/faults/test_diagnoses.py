@@ -18,7 +18,7 @@ from tests.faults.diagnoses import DIAGNOSES, PRELUDE, SERVICE_HOST, WORKERS
 from tests.faults.fault_lab import KINDS, FaultLab
 from tests.lib.receivers import WebhookReceiver
 
-pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("fault-notifications")]
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("host-faults")]
 
 LOGS = ROOT / ".cache/logs/fault-notifications"
 TIMEOUT_S = 180

@@ -19,7 +19,7 @@ echo admin:opensesame | chpasswd
 echo 'admin ALL=(ALL) ALL' >/etc/sudoers.d/admin
 """
 
-pytestmark = pytest.mark.part("platform-dnf")
+pytestmark = pytest.mark.part("platforms")
 
 
 def set_variables(acceptance, number, **variables):

@@ -7,7 +7,7 @@ import pytest
 
 from tests.platforms.portable_python import ROOT, build_environment
 
-pytestmark = pytest.mark.part("platform-ubuntu")
+pytestmark = pytest.mark.part("platforms")
 
 
 def test_quick_tier_passes_on_the_portable_python():

@@ -9,7 +9,7 @@ AGENT_PYTHON = "readlink /proc/$(systemctl show --property=MainPID --value swarm
 ENGINE_VERSION = "dpkg-query --show --showformat='${Version}' docker-ce"
 PENDING = "apt-get --simulate upgrade"
 
-pytestmark = pytest.mark.part("platform-ubuntu")
+pytestmark = pytest.mark.part("platforms")
 
 
 def test_ubuntu_22_runs_a_swarm(acceptance):

@@ -55,7 +55,7 @@ def story(seed: int) -> ChaosResult:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", split_seeds(range(FIRST, FIRST + SEEDS), "sim-raft"))
+@pytest.mark.parametrize("seed", split_seeds(range(FIRST, FIRST + SEEDS), "sim-long"))
 def test_every_promise_is_kept(seed: int) -> None:
     totals, plan = story(seed).totals, plan_of(seed, quick=QUICK)
     assert totals.seconds >= plan.seconds

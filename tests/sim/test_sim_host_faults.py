@@ -24,7 +24,7 @@ HEAL_S = 90  # a hanging start is noticed, waited for, and moved
 STOPPED = FAULTS["engine-stopped"]
 BIND = {"Mounts": [{"Type": "bind", "Source": "/srv", "Target": "/data"}]}
 VOLUME = {"Mounts": [{"Type": "volume", "Source": "data", "Target": "/data"}]}
-scripted = pytest.mark.part("sim-scripted")
+scripted = pytest.mark.part("sim-long")
 
 
 def run(story, seed=1, managers=1, workers=2, level=None):
@@ -381,7 +381,7 @@ def test_next_task_waits_for_a_long_grace_period(scaled):
     run(story, workers=0)
 
 
-@pytest.mark.parametrize("seed", split_seeds(range(SEEDS), "sim-cluster"))
+@pytest.mark.parametrize("seed", split_seeds(range(SEEDS), "sim-long"))
 def test_service_regains_its_replicas_in_bounded_time_while_one_node_is_healthy(seed):
     """Faults overlap and stay. No process is reported as running for long after its end."""
     rng = random.Random(seed)

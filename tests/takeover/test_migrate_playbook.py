@@ -18,7 +18,7 @@ MOVES = (("switch", NEW, OLD), ("back", OLD, NEW), ("switch", NEW, OLD))
 
 def on_both_engines(part):
     kinds = {20: "bookworm", 28: "engine28"}
-    params = [pytest.param(kind, marks=pytest.mark.part(f"takeover-{part}-{n}")) for n, kind in kinds.items()]
+    params = [pytest.param(kind, marks=pytest.mark.part("takeover")) for n, kind in kinds.items()]
     return pytest.mark.parametrize("kind", params)
 
 

@@ -18,7 +18,7 @@ from devtools.hosts.shell import say, wait_for
 from devtools.hosts.swarm import Swarm, play
 from tests.lib.receivers import MailReceiver, WebhookReceiver
 
-pytestmark = pytest.mark.part("ordinary-work")
+pytestmark = pytest.mark.part("soak")
 
 MANAGERS = (1, 2, 3)
 MINUTES = float(os.environ.get("SWARM_ORDINARY_MINUTES", "30"))

@@ -227,8 +227,8 @@ def swarm():
 @pytest.mark.parametrize(
     "commit",
     [
-        pytest.param(released.FORMAT_1, marks=pytest.mark.part("upgrade-format-1")),
-        pytest.param(released.FORMAT_2, marks=pytest.mark.part("upgrade-format-2")),
+        pytest.param(released.FORMAT_1, marks=pytest.mark.part("upgrade")),
+        pytest.param(released.FORMAT_2, marks=pytest.mark.part("upgrade")),
     ],
 )
 def test_upgrade_and_restore(swarm, commit):

@@ -12,7 +12,7 @@ from tests.cluster.network.lab import run, side_by_side
 from tests.cluster.swarm_lab import swarm_lab
 from tests.cluster.swarms import join_managers, wait_until_ready
 
-pytestmark = [pytest.mark.engine, pytest.mark.part("applications")]
+pytestmark = [pytest.mark.engine, pytest.mark.part("cluster-network")]
 
 HERE = Path(__file__).parent
 

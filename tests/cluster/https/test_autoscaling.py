@@ -12,7 +12,7 @@ from tests.cluster.network.lab import until as poll
 from tests.cluster.swarm_lab import swarm_lab
 from tests.cluster.swarms import join_managers
 
-pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("cluster-https")]
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("https")]
 
 HOST = "shop.internal"
 COMPOSE = f"""

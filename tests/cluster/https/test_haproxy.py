@@ -29,7 +29,7 @@ from swarm_agent.reverse_proxy.runtime_api import RuntimeApi
 from tests.cluster.https.haproxy import build_command, find_program
 from tests.cluster.network.lab import run, until
 
-pytestmark = pytest.mark.part("cluster-https")
+pytestmark = pytest.mark.part("https")
 SECOND = 10**9
 HOST = "shop.test"
 

@@ -13,7 +13,7 @@ from devtools.hosts.swarm import Swarm, play
 from tests.cluster.https.proxy_lab import DIRECTORY, WEB, HttpsLoad, build_create_command, build_web_image
 from tests.cluster.network.lab import until
 
-pytestmark = [pytest.mark.part("https-role"), pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.part("https"), pytest.mark.timeout(1800)]
 NUMBERS = (1, 2)
 HOST = "shop.internal"
 TRACES = f"ls -d {DIRECTORY} /etc/*/swarm-agent-proxy* /etc/systemd/system/*proxy*; id swarm-agent-proxy"

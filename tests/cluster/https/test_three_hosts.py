@@ -14,7 +14,7 @@ from tests.cluster.swarm_lab import CLIENT, swarm_lab
 from tests.cluster.swarms import join_managers, wait_until_ready
 from tests.lib.pebble import Pebble
 
-pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("cluster-https")]
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("https")]
 CLONE_NEWNET = 0x40000000
 
 

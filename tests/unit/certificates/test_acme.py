@@ -19,7 +19,7 @@ from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.certificate_records import AcmeSettings
 from tests.lib.pebble import Pebble, QuietServer, find_free_port
 
-pytestmark = pytest.mark.part("certificates")
+pytestmark = pytest.mark.part("https")
 HOST = "shop.example.com"
 
 

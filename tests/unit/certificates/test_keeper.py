@@ -136,7 +136,7 @@ def test_chain_for_another_key_is_refused():
     play(story)
 
 
-@pytest.mark.parametrize("count", [25, pytest.param(1000, marks=pytest.mark.part("certificates"))])
+@pytest.mark.parametrize("count", [25, pytest.param(1000, marks=pytest.mark.part("https"))])
 def test_each_certificate_writes_two_entries_and_polling_none(count):
     async def story(swarm, acme):
         acme.lifetime = datetime.timedelta(hours=15)

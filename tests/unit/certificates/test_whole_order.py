@@ -22,7 +22,7 @@ from tests.cluster.programs import require
 from tests.lib.pebble import Pebble, QuietServer
 from tests.unit.certificates.test_keeper import Swarm
 
-pytestmark = pytest.mark.part("certificates")
+pytestmark = pytest.mark.part("https")
 HOST = "shop.example.com"
 
 

@@ -132,13 +132,20 @@ def test_change_during_the_run_records_no_pass(project, change):
 
 def test_covered_paths_exist_and_include_every_package(pytestconfig):
     root = pytestconfig.rootpath
-    long_parts = [part for part in PARTS.values() if part.tier == "long"]
+    long_parts = [part for part in PARTS.values() if part.tier in ("long", "optional")]
     paths = {path for part in long_parts for path in part.covers.split()}
     assert [part.name for part in long_parts if not part.covers] == []
     assert [path for path in paths if not (root / path).exists() and not [*root.glob(f"{path}*")]] == []
     packages = {f"swarm_agent/{path.parent.name}/" for path in root.glob("swarm_agent/*/__init__.py")}
     assert packages - paths == set()
     assert results.load(root).keys() <= PARTS.keys()
+
+
+def test_each_worker_gets_hosts_of_its_own():
+    chosen = {"SWARM_TEST_PREFIX": "one", "SWARM_TEST_SUBNET": "10.1.2.0/24"}
+    assert reservation.choose_hosts(chosen) == ("one", "10.1.2.0/24")
+    assert reservation.choose_hosts(chosen | {"PYTEST_XDIST_WORKER": "gw0"}) == ("one", "10.1.2.0/24")
+    assert reservation.choose_hosts(chosen | {"PYTEST_XDIST_WORKER": "gw1"}) == ("one-w1", "10.1.3.0/24")
 
 
 def test_second_run_cannot_take_the_same_hosts(tmp_path, monkeypatch, pytestconfig):

@@ -4,11 +4,12 @@ import os
 import shutil
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 
 from devtools import runner
-from devtools.parts import PARTS, Part
+from devtools.parts import PARTS, Part, resolve_alias
 from devtools.places import PLACES
 
 PASSING = "def test_it(): pass"
@@ -45,6 +46,7 @@ def run_pytest(*arguments, **env):
         (("-m", "integration"), {"cluster", "unit"}),
         (("-m", "long"), {"sim", "ansible"}),
         (("--part=load",), {"ansible"}),
+        (("--part=sim-raft",), {"sim"}),
         (("tests/sim",), {"sim"}),
     ],
 )
@@ -88,6 +90,7 @@ def test_runner_counts_every_outcome(project, monkeypatch, capsys, ci, total):
         PARTS["unit"],
     ]
     monkeypatch.setattr(runner, "PARTS", {part.name: part for part in parts})
+    monkeypatch.setattr(runner, "REPORTS", Path("reports"))
     monkeypatch.setenv("CI", ci)
     assert runner.main("check", "-n0") == 1
     output = capsys.readouterr().out
@@ -101,12 +104,36 @@ def test_runner_counts_every_outcome(project, monkeypatch, capsys, ci, total):
     [
         ("check", "sim", ["sim-quick"]),
         ("test", "real processes and engines", ["cluster-core"]),
+        ("test-all", "https-role", ["https"]),
+        ("test-all", "takeover-move", ["takeover"]),
+        ("test-all", "sim", ["sim-quick", "sim-long"]),
+        ("test-all", "ordinary-work", ["soak"]),
         ("test", "molecule reset", ["molecule-reset"]),
         *[("test-all", name, [name]) for name in PARTS],
     ],
 )
 def test_parts_are_selected_by_name(command, word, expected):
     assert [part.name for part in runner.select_parts(command, [word])] == expected
+
+
+RELEASED_PARTS = """
+    unit sim-quick browser cluster-core molecule-readme molecule-tasks browser-long sim-scripted sim-raft
+    sim-cluster cluster-api cluster-services cluster-faults cluster-network cluster-random cluster-volumes
+    host-faults fault-notifications certificates compose cluster-parity builds cluster-https https-role
+    applications volume-backups identities image-copies install platform-ubuntu platform-dnf upgrade-format-1
+    upgrade-format-2 takeover-move-20 takeover-move-28 takeover-kills-20 takeover-kills-28 molecule-default
+    molecule-inventory molecule-bare molecule-cuts-odd molecule-cuts-even molecule-reset molecule-edges
+    molecule-maintenance sanity vm vm-selinux vm-arm64 load saturated ordinary-work screen
+"""
+
+
+def test_each_released_name_selects_one_part():
+    for name in RELEASED_PARTS.split():
+        assert runner.select_parts("test-all", [name]) == [PARTS[resolve_alias(name)]]
+
+
+def test_optional_parts_run_only_by_name():
+    assert {part.tier for part in runner.select_parts("test-all", [])} == {"quick", "integration", "long"}
 
 
 def test_tables_match_the_tree(pytestconfig):

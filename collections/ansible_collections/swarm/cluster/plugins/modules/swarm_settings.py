@@ -68,7 +68,8 @@ options:
         service labels of these names. The secrets must exist before a service uses the target.
       - C(verify) is the time between verifications of the newest backup, such as V(720h), or V(off) in quotes. It is a week by default,
         and needs feature level 10.
-      - One target may have C(state_secret), a secret with another password. The swarm's own state is then backed up to it on its C(schedule), which is required, and after changes.
+      - One target may have C(state_secret), a secret with another password. The swarm's own state is then backed up to it on its C(schedule),
+        which is required, and after changes.
       - Needs feature level 6.
     type: dict
     version_added: 0.4.0

@@ -33,13 +33,14 @@ class SwarmHost(Host):
     log_level = "debug"
     settings = ""  # lines of the configuration, at every start
     cli = "docker"  # the client that ``swarm`` runs
+    module = "swarm_agent.daemon"  # the agent's entry point
 
     @property
     def socket(self) -> str:
         return str(self.folder / "agent.sock")
 
     def start_agent(
-        self, small_state: str = "", more: str = "", module: str = "swarm_agent.daemon", timeout_s: float = 30
+        self, small_state: str = "", more: str = "", module: str = "", timeout_s: float = 30
     ) -> None:
         """``small_state``: put the state on a file system of this size first. ``more``: lines of the configuration."""
         if small_state:
@@ -54,7 +55,7 @@ class SwarmHost(Host):
         )
         self.state.parent.mkdir(exist_ok=True)
         self.agent = self.spawn(
-            sys.executable, *(["-X", "dev"] if self.checked else []), "-P", "-m", module, "--config", str(config),
+            sys.executable, *(["-X", "dev"] if self.checked else []), "-P", "-m", module or self.module, "--config", str(config),
             log="agent.log", env={**os.environ, "PYTHONPATH": str(self.source)},
         )  # fmt: skip
         # netd answers other calls in the agent's place
@@ -303,6 +304,7 @@ def swarm_lab(
     agents: bool = True,
     volumes: bool = False,
     pool_size: str = "",
+    module: str = SwarmHost.module,
 ) -> Iterator[Lab]:
     """Hosts with engine, netd and agent running, in no swarm yet. ``checked``: see ``SwarmHost``. ``measured``: log little, as in production.
 
@@ -329,7 +331,7 @@ def swarm_lab(
         for number in numbers:
             host = lab.hosts[number] = SwarmHost(number, folder / f"host{number}")
             host.checked = checked
-            host.source = source
+            host.source, host.module = source, module
             host.engine_release = engines.get(number, host.engine_release)
             host.log_level = "info" if measured else host.log_level
             # no resolver: looking a registry up must fail at once, not after a time-out

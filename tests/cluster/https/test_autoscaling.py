@@ -55,11 +55,10 @@ def send_requests(lab, folder, times):
         yield
 
 
-@pytest.mark.timeout(1200)
 def test_service_follows_four_times_its_load_and_returns(tmp_path):
     compose = tmp_path / "compose.yaml"
     compose.write_text(COMPOSE)
-    with swarm_lab(tmp_path) as lab, contextlib.ExitStack() as stack:
+    with swarm_lab(tmp_path, module="tests.lib.short_stabilization") as lab, contextlib.ExitStack() as stack:
         join_managers(lab)
         stack.enter_context(run_proxies(lab, tmp_path, lab.hosts))
 
@@ -98,7 +97,7 @@ def test_service_follows_four_times_its_load_and_returns(tmp_path):
             assert tasks <= {task["ID"] for task in lab.tasks(1, "shop_web")}
 
         began = time.monotonic()
-        until(lambda: sum(lab.spread("shop_web").values()) <= 3, "the usual size", 480)
+        until(lambda: sum(lab.spread("shop_web").values()) <= 3, "the usual size", 240)
         print(f"it had shrunk after {time.monotonic() - began:.0f} s\n{lab[1].ctl('why', 'shop_web')}")
         assert len(lab[1].get("/swarm-agent/services/shop_web/revisions")) == 1
     results = collections.Counter(

@@ -97,6 +97,7 @@ _WITHOUT_HOSTS = (
         "sim-long",
         "long",
         15,
+        env="SWARM_SIM_SEEDS=6 SWARM_VOLUME_SEEDS=4",
         aliases=("sim-scripted", "sim-raft", "sim-cluster"),
         covers=_SIMULATION + _CONTROL + _AGENT + _MEMBER + _FINDINGS + _daemon("certificates/ autoscale/"),
     ),

@@ -1,6 +1,8 @@
 """pytest plugin: puts each test in one part of one tier, and skips those that this machine cannot run."""
 
+import functools
 import os
+import re
 
 import pytest
 
@@ -11,13 +13,29 @@ from devtools.reservation import HostsInUse, reserve
 PART = pytest.StashKey()
 
 
+def find_place(test_id):
+    return PLACES[max(filter(test_id.startswith, PLACES), key=len)]
+
+
+@functools.cache
+def list_possible_parts(root, path):
+    """Return the parts to which a file's tests may belong, without importing it."""
+    source, file_id = path.read_text(), path.relative_to(root).as_posix()
+    names = {find_place(file_id), *(name for place, name in PLACES.items() if place.startswith(file_id))}
+    if any(PARTS[name].tier == "quick" for name in names) and re.search(r"mark\.(host|engine)\b", source):
+        names.add("cluster-core")
+    if "sim-quick" in names:
+        names.add("sim-long")
+    return names | {name for name in PARTS if f'"{name}"' in source}
+
+
 def find_part(item):
     if marker := item.get_closest_marker("part"):
         (name,) = marker.args
         if name not in PARTS or PARTS[name].command:
             raise pytest.UsageError(f"{item.nodeid}: {name!r} is not a pytest part")
         return PARTS[name]
-    name = PLACES[max(filter(item.nodeid.startswith, PLACES), key=len)]
+    name = find_place(item.nodeid)
     markers = {marker.name for marker in item.iter_markers()}
     if PARTS[name].tier == "quick" and markers & {"host", "engine"}:
         name = "cluster-core"
@@ -39,6 +57,15 @@ def pytest_addoption(parser):
     parser.addoption("--part", type=resolve_alias, choices=names, help="run only the tests of this part")
 
 
+def pytest_ignore_collect(collection_path, config):
+    """Skip the files of other parts. ``unit`` imports all, so that CI finds a broken or misplaced test."""
+    wanted, root = config.getoption("part"), config.rootpath
+    is_test_file = collection_path.match("test_*.py") and collection_path.is_relative_to(root / "tests")
+    if wanted in (None, "unit") or not is_test_file:
+        return None
+    return wanted not in list_possible_parts(root, collection_path) or None
+
+
 @pytest.hookimpl(tryfirst=True)  # -m must see the tier markers
 def pytest_collection_modifyitems(config, items):
     wanted = config.getoption("part")
@@ -51,6 +78,11 @@ def pytest_collection_modifyitems(config, items):
             selected.append(item)
             continue
         part = item.stash[PART] = find_part(item)
+        if part.name not in list_possible_parts(config.rootpath, item.path):
+            raise pytest.UsageError(
+                f"{item.nodeid}: {part.name} would not collect this file; "
+                f'write pytest.mark.part("{part.name}") in the file itself'
+            )
         if any(item.get_closest_marker(tier) for tier in TIERS):
             raise pytest.UsageError(f"{item.nodeid}: tiers follow from parts; use pytest.mark.part(NAME)")
         item.add_marker(part.tier)

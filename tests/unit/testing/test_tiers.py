@@ -47,6 +47,7 @@ def run_pytest(*arguments, **env):
         (("-m", "long"), {"sim", "ansible"}),
         (("--part=load",), {"ansible"}),
         (("--part=sim-raft",), {"sim"}),
+        (("--part=cluster-core",), {"cluster", "unit"}),
         (("tests/sim",), {"sim"}),
     ],
 )
@@ -56,18 +57,29 @@ def test_new_files_get_one_tier(project, arguments, expected):
         cluster=PASSING,
         unit=f"@pytest.mark.host\n{PASSING}",
         sim=f"@pytest.mark.slow\n{PASSING}",
-        ansible=f"@pytest.mark.part('load')\n{PASSING}",
+        ansible=f'@pytest.mark.part("load")\n{PASSING}',
     )
     lines = run_pytest("--collect-only", *arguments).stdout.splitlines()
     assert {line.split("/")[1] for line in lines if "::" in line} == expected
 
 
 @pytest.mark.parametrize(
-    ("marker", "error"), [("long", "tiers follow from parts"), ("part('sanity')", "not a pytest part")]
+    ("marker", "error"),
+    [
+        ("long", "tiers follow from parts"),
+        ("part('sanity')", "not a pytest part"),
+        ("part('LOAD'.lower())", "load would not collect this file"),
+    ],
 )
 def test_misplaced_test_is_rejected(project, marker, error):
     project(unit=f"@pytest.mark.{marker}\n{PASSING}")
     assert error in run_pytest().stderr
+
+
+@pytest.mark.parametrize(("part", "code"), [("sim-quick", 0), ("unit", 2)])
+def test_only_unit_imports_the_files_of_other_parts(project, part, code):
+    project(sim=PASSING, other=PASSING, load="import no_such_module")
+    assert run_pytest(f"--part={part}").returncode == code
 
 
 @pytest.mark.parametrize(("ci", "code"), [("", 0), ("true", 1)])

@@ -1,9 +1,11 @@
 """For all tests."""
 
+import gc
 import os
 import signal
 import sysconfig
 
+import pytest
 from hypothesis import HealthCheck, settings
 
 pytest_plugins = ["tests.tiers"]
@@ -20,3 +22,14 @@ settings.register_profile(
 )
 settings.register_profile("ours", settings.get_profile("random"), derandomize=True, database=None)
 settings.load_profile("ours")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Hide the collected modules and tests from the garbage collector, which would scan them all the time."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()

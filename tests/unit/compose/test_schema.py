@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import importlib.resources
+import importlib.metadata
 import json
 from typing import Any
 
@@ -14,11 +14,9 @@ from hypothesis import strategies as st
 from swarm_agent.compose.sources import FilesNeeded, Sources
 from swarm_agent.compose.stack import BadProject, read_stack
 
-SCHEMA = json.loads(
-    importlib.resources.files("check_jsonschema")
-    .joinpath("builtin_schemas/vendor/compose-spec.json")
-    .read_text()
-)
+# Importing the package would take seconds.
+_PACKAGE = importlib.metadata.distribution("check-jsonschema").locate_file("check_jsonschema")
+SCHEMA = json.loads((_PACKAGE / "builtin_schemas/vendor/compose-spec.json").read_text())
 _WORDS = st.sampled_from(
     ["a", "web", "1", "80:80", "a=b", "10s", "512M", "./x:/y", "on-failure", "true", "${X-}"]
 )

@@ -1,8 +1,9 @@
 """Debian packages that tests use unpacked, because installing them would change this machine.
 
-Run this module to download them.
+Run this module to download them all, or those that its arguments name.
 """
 
+import sys
 from functools import partial
 
 import pytest
@@ -57,5 +58,6 @@ def download(*names):
 
 if __name__ == "__main__":
     prepare()
-    download()
-    fetch_compose()
+    download(*sys.argv[1:])
+    if not sys.argv[1:]:
+        fetch_compose()

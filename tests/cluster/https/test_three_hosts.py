@@ -44,9 +44,12 @@ class Site:
         configure = "POST", "/swarm-agent/acme", self.pebble.settings
         until(lambda: lab[1].call_api(*configure)[0] == 200, "feature level 8, which follows the joins")
 
+    def add_to_dns(self, host):
+        self._outside.submit(self.pebble.set_addresses, host, *self.addresses).result()
+
     def create(self, name, *options, **labels):
         host = f"{name}.example.com"
-        self._outside.submit(self.pebble.set_addresses, host, *self.addresses).result()
+        self.add_to_dns(host)
         self.lab[1].swarm(*build_create_command(name, host, *options, **labels))
         return host
 

@@ -25,6 +25,7 @@ REGISTRY_NAME = "registry.swarm-demo"
 # Hosts for tests are others than the demo's, so that both can be there at once.
 TEST_PREFIX, TEST_SUBNET = reservation.TEST_PREFIX, reservation.TEST_SUBNET
 
+ZIP_BYTECODE = [Path(__file__).with_name(f"zip_bytecode.{suffix}") for suffix in ("py", "pth")]
 NO_KINDS: Mapping[int, image.Kind] = MappingProxyType({})
 
 # Not --privileged: a machine whose own bounding set lacks CAP_SYS_RESOURCE refuses that.
@@ -153,6 +154,8 @@ class HostSet:
                 f"--ip={self.address(number)}",
                 f"--add-host={REGISTRY_NAME}:{self.registry_address}",
                 f"--volume={self.key}.pub:/root/.ssh/authorized_keys:ro",
+                *(f"--volume={path}:/usr/lib/python3/dist-packages/{path.name}:ro" for path in ZIP_BYTECODE),
+                "--tmpfs=/var/cache/zip-bytecode",
                 *options,
             ],
         )
@@ -185,6 +188,7 @@ class HostSet:
             + f"Host {self.prefix}-* {'.'.join(str(self.subnet.network_address).split('.')[:3])}.*\n  User root\n"
             f"  IdentityFile {self.key}\n  IdentitiesOnly yes\n"
             f"  UserKnownHostsFile {self.directory}/ssh/known_hosts\n  StrictHostKeyChecking yes\n"
+            "  KexAlgorithms curve25519-sha256\n"  # the default costs several times as much CPU
         )
         tools = self.directory / "bin"
         tools.mkdir(exist_ok=True)

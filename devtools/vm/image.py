@@ -12,7 +12,7 @@ import uuid
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from devtools.hosts.hosts import ROOT
+from devtools.hosts.hosts import ROOT, ZIP_BYTECODE
 from devtools.hosts.packages import build_once, download_debian, list_sources, unpack_debian
 from devtools.hosts.shell import run
 from devtools.vm.emulation import emulate
@@ -104,9 +104,8 @@ def _configure(root: Path) -> None:
     (root / "etc/fstab").write_text("/dev/vda / ext4 errors=remount-ro 0 1\n")
     run(["chroot", str(root), "systemctl", "enable", "systemd-networkd"])
     run(["chroot", str(root), "systemctl", "mask", *_MASKED.split()])
-    packages = root / "usr/lib/python3/dist-packages"
-    shutil.copy(Path(__file__).with_name("zip_bytecode.py"), packages)
-    (packages / "zip_bytecode.pth").write_text("import zip_bytecode; zip_bytecode.install()\n")
+    for path in ZIP_BYTECODE:
+        shutil.copy(path, root / "usr/lib/python3/dist-packages")
 
 
 def _replace_kernel(root: Path, suite: str) -> None:

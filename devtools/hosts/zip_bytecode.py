@@ -1,14 +1,16 @@
-"""Installed on the virtual machines: caches the bytecode of modules in zip files.
+"""Installed on test hosts and virtual machines: caches the bytecode of modules in zip files.
 
-Ansible sends each task as a zip file of sources, and compiling them takes seconds in emulation.
+Ansible sends each task as a zip file of sources. Compiling them is a quarter of a task's cost, and takes
+seconds in emulation.
 """
 
 import marshal
 import os
+import sys
 import zipimport
 import zlib
 
-_CACHE = "/var/cache/zip-bytecode"
+_CACHE = f"/var/cache/zip-bytecode/{sys.implementation.cache_tag}"
 
 
 def _compile_cached(name: str, source: bytes) -> object:
@@ -19,8 +21,9 @@ def _compile_cached(name: str, source: bytes) -> object:
     except (OSError, EOFError, ValueError):  # missing, or truncated by a power cut
         code = compile(source, name, "exec", dont_inherit=True)
     os.makedirs(_CACHE, exist_ok=True)  # noqa: PTH103 - pathlib would slow every start of Python
-    with open(path, "wb") as out:
+    with open(f"{path}.{os.getpid()}", "wb") as out:
         marshal.dump(code, out)
+    os.replace(out.name, path)  # noqa: PTH105 - delegated tasks run on one host at the same time
     return code
 
 

@@ -232,8 +232,11 @@ _RELEASES = (
         HOSTS,
         PREPARE,
         timeout=3600,
+        split="loadgroup",
         aliases=("upgrade-format-1", "upgrade-format-2"),
-        covers=_FORMATS,
+        covers="tests/upgrade/stack.yml devtools/released.py "
+        + _FORMATS
+        + _collection("playbooks/restore.yml playbooks/tasks/restored.yml"),
     ),
     Part(
         "takeover",

@@ -17,7 +17,7 @@ from tests.cluster.swarm_lab import IMAGE, SHELL, swarm_lab
 from tests.cluster.swarms import join_managers, wait_until_ready
 from tests.lib.responses import find_losses
 
-pytestmark = [pytest.mark.engine, pytest.mark.host]
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.xdist_group("first")]
 
 CLIENT = (sys.executable, str(Path(__file__).with_name("upgrade_client.py")))
 PATHS = ("/swarm", "/services", "/secrets", "/networks/app")

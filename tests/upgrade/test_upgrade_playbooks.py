@@ -1,6 +1,7 @@
 """A swarm of a released commit is upgraded by this one's playbooks, then restored from its backup."""
 
 import contextlib
+import dataclasses
 import http.client
 import ipaddress
 import re
@@ -24,18 +25,26 @@ from swarm_agent.objects import features
 from swarm_agent.version import compute_version
 from tests.lib.responses import find_losses
 
-MANAGERS, WORKERS = (1, 2, 3), (4,)
-HOSTS = MANAGERS + WORKERS
-PATHS = (
-    "/swarm",
-    "/secrets",
-    "/networks/shop_default",
-    *(f"/services/shop_{s}" for s in ("app", "db", "writer")),
-)
+pytestmark = pytest.mark.part("upgrade")
+
+SERVICES = ("shop_app", "shop_db", "shop_writer")
+PATHS = ("/swarm", "/secrets", "/networks/shop_default", *(f"/services/{name}" for name in SERVICES))
 TIMEOUT_S = 1200
 
 
-class Client(Swarm):
+@dataclasses.dataclass(frozen=True)
+class ReleasedSwarm(Swarm):
+    commit: str
+    numbers: range  # the last host is a worker, and the others are managers
+
+    @property
+    def checkout(self):
+        return released.check_out(self.commit)
+
+    @property
+    def logs(self):
+        return ROOT / ".cache" / "logs" / "upgrade" / self.commit
+
     def answer(self, number, port):
         """Binds first, so that no source port is shared between hosts: format 1 confuses such connections."""
         connection = http.client.HTTPConnection(self.hosts.address(number), port, 20, source_address=("", 0))
@@ -49,21 +58,26 @@ class Client(Swarm):
             connection.close()
 
 
-def connect():
-    return Client(
-        HostSet(
-            engine.start(), TEST_PREFIX, ipaddress.IPv4Network(TEST_SUBNET), ROOT / ".cache" / TEST_PREFIX
-        )
-    )
+def save_output(swarm, name, output):
+    with (swarm.logs / "ansible.log").open("a") as log:
+        print(output, time.strftime("%T"), f"{name} has ended", file=log)
 
 
 def run_playbook(swarm, name, *words, fails=False):
     directory = swarm.hosts.directory
     playbook = str(ROOT / "playbooks" / name)
     done = play(directory / "inventory", *words, playbook=playbook, cwd=directory, timeout=TIMEOUT_S)
-    print(done.said)
-    assert bool(done.code) == fails
+    save_output(swarm, name, done.said)
+    assert bool(done.code) == fails, done.said
     return " ".join(done.said.split())
+
+
+def run_released_playbook(swarm, name, *words):
+    inventory, checkout = swarm.hosts.directory / "inventory", swarm.checkout
+    collections = checkout / "collections"
+    done = play(inventory, *words, playbook=name, cwd=checkout, collections=collections, timeout=TIMEOUT_S)
+    save_output(swarm, f"{name} of {swarm.commit}", done.said)
+    assert done.code == 0, done.said
 
 
 def query(swarm, statement):
@@ -84,7 +98,7 @@ def list_versions(swarm):
     """Of each host, the installed version and the running one."""
     pid = "$(systemctl show --property MainPID --value swarm-agent)"
     command = f"readlink /opt/swarm-agent/current; cut -d/ -f4 /proc/{pid}/cmdline"
-    return {version for number in HOSTS for version in swarm.hosts.ssh(number, command).split()}
+    return {version for number in swarm.numbers for version in swarm.hosts.ssh(number, command).split()}
 
 
 @contextlib.contextmanager
@@ -93,14 +107,14 @@ def undisturbed(swarm):
 
     def list_containers():
         command = "docker inspect -f '{{.Id}} {{.State.StartedAt}}' $(docker ps -qf name=shop_)"
-        return [swarm.hosts.ssh(number, command) for number in HOSTS]
+        return [swarm.hosts.ssh(number, command) for number in swarm.numbers]
 
     def read_nodes():
         return {node["ID"]: (node["Spec"], node["Status"]["State"]) for node in swarm.nodes(1).values()}
 
     objects, containers, nodes = read_objects(swarm), list_containers(), read_nodes()
     earlier = len(read_writer_log(swarm))
-    with calling(swarm, HOSTS, 8080) as calls:
+    with calling(swarm, swarm.numbers, 8080) as calls:
         yield
     rows = read_writer_log(swarm)[earlier:]
     print(f"{calls.answered} requests, {len(rows)} inserts")
@@ -113,14 +127,34 @@ def undisturbed(swarm):
     assert list(find_losses(objects, read_objects(swarm))) == []
 
 
-def install(swarm, commit):
-    hosts, checkout = swarm.hosts, released.check_out(commit)
-    hosts.up(HOSTS)
-    images = [image for image in tutorial.build() if image.name in ("nginx:1", "postgres:15")]
-    registry.fill(hosts.registry_address, hosts.ca, images)
-    inventory = hosts.write_inventory(MANAGERS, WORKERS)
-    done = play(inventory, cwd=checkout, collections=checkout / "collections", timeout=TIMEOUT_S)
-    assert done.code == 0, done.said
+@contextlib.contextmanager
+def released_swarm(commit, size):
+    """Install the hosts with the commit's own site.yml, and deploy the stack."""
+    if not released.is_available(commit):
+        pytest.skip(f"not applicable: this checkout's history lacks {commit}")
+    subnet, numbers = ipaddress.IPv4Network(TEST_SUBNET), range(1, size + 1)
+    hosts = HostSet(engine.start(), TEST_PREFIX, subnet, ROOT / ".cache" / TEST_PREFIX)
+    swarm = ReleasedSwarm(hosts, commit, numbers)
+    shutil.rmtree(swarm.logs, ignore_errors=True)
+    swarm.logs.mkdir(parents=True)
+    hosts.down()
+    try:
+        hosts.up(numbers)
+        images = [image for image in tutorial.build() if image.name in ("nginx:1", "postgres:15")]
+        registry.fill(hosts.registry_address, hosts.ca, images)
+        hosts.write_inventory(numbers[:-1], numbers[-1:])
+        run_released_playbook(swarm, "site.yml")
+        deploy(swarm)
+        yield swarm
+    finally:
+        save_journals(swarm)
+        hosts.down()
+
+
+def save_journals(swarm):
+    for name in swarm.hosts.running():
+        journal = swarm.hosts.engine.docker("exec", name, "journalctl", check=False)
+        (swarm.logs / f"{name}.log").write_text(journal)
 
 
 def deploy(swarm):
@@ -131,15 +165,18 @@ def deploy(swarm):
     job = ("--name=report", "--mode=replicated-job", "--label=swarm-agent.schedule=* * * * *")
     swarm.docker(1, "service", "create", "--detach", *job, f"{REGISTRY}/nginx:1", "hostname")
     wait_for("the first row", lambda: read_writer_log(swarm), timeout=300, every=2)
-    wait_for("the app", lambda: len(swarm.running(1, "shop_app")) == len(HOSTS), timeout=120, every=2)
+    wait_for("the app", lambda: len(swarm.running(1, "shop_app")) == len(swarm.numbers), timeout=120, every=2)
+
+
+def fetch_backup(swarm):
     swarm.hosts.ssh(1, "swarmctl backup --key-file old.key old.backup")
     directory = swarm.hosts.directory
     run(["scp", "-F", f"{directory}/ssh/config", f"{swarm.hosts.name(1)}:old.*", str(directory)])
 
 
-def check_failed_upgrade_is_rolled_back(swarm, commit):
+def check_failed_upgrade_is_rolled_back(swarm):
     """The version passes the state check. It fails slowly on host 1, or with format 1, on the worker."""
-    together = commit == released.FORMAT_1
+    together = swarm.commit == released.FORMAT_1
     source = swarm.hosts.directory / "broken"
     shutil.copytree(ROOT / "swarm_agent", source / "swarm_agent", dirs_exist_ok=True)
     for name in ("pyproject.toml", "requirements.lock"):
@@ -158,40 +195,35 @@ def check_failed_upgrade_is_rolled_back(swarm, commit):
 
 
 def check_upgrade(swarm):
-    def list_completed_runs():
-        return set(
-            re.findall(
-                r"(\w+) Complete",
-                swarm.docker(1, "service", "ps", "--format={{.ID}} {{.CurrentState}}", "report"),
-            )
-        )
-
     run_playbook(swarm, "upgrade.yml", "-e", "cluster_engine=false")
-    runs = list_completed_runs()
     spec = swarm.get(1, "/swarm")["Spec"]
     assert (spec["Dispatcher"]["HeartbeatPeriod"], spec["Labels"]) == (5 * 10**9, {})
-    assert swarm.hosts.ssh(1, "swarmctl versions").count(compute_version()) == len(HOSTS)
+    assert swarm.hosts.ssh(1, "swarmctl versions").count(compute_version()) == len(swarm.numbers)
     assert all(version.startswith(compute_version()) for version in list_versions(swarm))
     assert swarm.get(1, "/info")["Swarm"]["FeatureLevel"] == features.latest()
-    wait_for("the next scheduled run", lambda: list_completed_runs() - runs, timeout=180, every=3)
 
 
-def check_downgrade_is_refused(swarm, commit):
+def list_completed_runs(swarm):
+    tasks = swarm.docker(1, "service", "ps", "--format={{.ID}} {{.CurrentState}}", "report")
+    return set(re.findall(r"(\w+) Complete", tasks))
+
+
+def check_downgrade_is_refused(swarm):
     before = list_versions(swarm)
-    words = ("--limit", swarm.hosts.name(2), "-e", f"swarm_agent_source={released.check_out(commit)}")
+    words = ("--limit", swarm.hosts.name(2), "-e", f"swarm_agent_source={swarm.checkout}")
     assert "cannot use this host's state" in run_playbook(swarm, "site.yml", *words, fails=True)
     assert list_versions(swarm) == before
 
 
-def check_readme_examples(swarm, commit):
-    readme = (released.check_out(commit) / "README.md").read_text()
+def check_readme_examples(swarm):
+    readme = (swarm.checkout / "README.md").read_text()
     (commands,) = re.findall(r"```\n(docker node ls\n.*?)```", readme, re.DOTALL)
     swarm.hosts.ssh(1, f"set -e\n{commands}", timeout=300)
     assert "v2" in swarm.answer(4, 80)
     swarm.docker(1, "service", "rm", "web")
     # The playbook's image is made available locally, and its registry must not be looked up.
     image = f"{REGISTRY}/web:v1"
-    for number in HOSTS:
+    for number in swarm.numbers:
         swarm.hosts.ssh(number, "echo 127.0.0.1 registry.example.org >>/etc/hosts")
         swarm.hosts.ssh(number, f"docker pull {image} && docker tag {image} registry.example.org/web:1.4")
     (tasks,) = re.findall(r"```yaml\n(.*?)```", readme, re.DOTALL)
@@ -202,43 +234,60 @@ def check_readme_examples(swarm, commit):
     swarm.docker(1, "service", "rm", "web")
 
 
+def check_rollback_and_upgrade(swarm):
+    with undisturbed(swarm):  # also between and after the runs
+        check_failed_upgrade_is_rolled_back(swarm)
+        check_upgrade(swarm)
+        runs = list_completed_runs(swarm)
+        check_downgrade_is_refused(swarm)
+        wait_for("the next scheduled run", lambda: list_completed_runs(swarm) - runs, timeout=180, every=3)
+    check_readme_examples(swarm)
+
+
 def check_backup_restores(swarm):
     """On two of the hosts. Volumes are not part of a backup, and stay on the hosts."""
     objects, rows = read_objects(swarm), query(swarm, "select id from orders").split()
-    for number in HOSTS[2:]:
+    for number in swarm.numbers[2:]:
         swarm.hosts.remove(number)
-    for number in HOSTS[:2]:
+    for number in (2, 1):
         swarm.docker(number, "swarm", "leave", "--force")
+        swarm.hosts.ssh(number, "rm -rf /var/lib/swarm-agent/images/*")
     swarm.hosts.write_inventory([1], [2])
-    run_playbook(swarm, "restore.yml", "-e", "cluster_backup=old.backup cluster_backup_key=old.key")
+    output = run_playbook(swarm, "restore.yml", "-e", "cluster_backup=old.backup cluster_backup_key=old.key")
+    assert all(name in output.partition("Services that run:")[2] for name in SERVICES)
     wait_for("a new row", lambda: any(map(str.isdigit, read_writer_log(swarm))), timeout=300, every=2)
     assert set(rows) < set(query(swarm, "select id from orders").split())
     assert list(find_losses(objects, read_objects(swarm))) == []
 
 
-@pytest.fixture
-def swarm():
-    connected = connect()
-    connected.hosts.down()
-    yield connected
-    connected.hosts.down()
+@pytest.mark.xdist_group("first")
+def test_format_1_is_migrated_and_restored():
+    with released_swarm(released.FORMAT_1, size=4) as swarm:
+        fetch_backup(swarm)
+        check_rollback_and_upgrade(swarm)
+        check_backup_restores(swarm)
 
 
-@pytest.mark.parametrize(
-    "commit",
-    [
-        pytest.param(released.FORMAT_1, marks=pytest.mark.part("upgrade")),
-        pytest.param(released.FORMAT_2, marks=pytest.mark.part("upgrade")),
-    ],
-)
-def test_upgrade_and_restore(swarm, commit):
-    if not released.is_available(commit):
-        pytest.skip(f"not applicable: this checkout's history lacks {commit}")
-    install(swarm, commit)
-    deploy(swarm)
-    with undisturbed(swarm):  # also between and after the two runs
-        check_failed_upgrade_is_rolled_back(swarm, commit)
-        check_upgrade(swarm)
-    check_downgrade_is_refused(swarm, commit)
-    check_readme_examples(swarm, commit)
-    check_backup_restores(swarm)
+@pytest.mark.xdist_group("second")
+def test_format_2_is_upgraded_host_by_host():
+    """tests/sim/test_released_state.py restores the backups of this and of every other release."""
+    with released_swarm(released.FORMAT_2, size=4) as swarm:
+        check_rollback_and_upgrade(swarm)
+
+
+@pytest.mark.xdist_group("second")
+def test_latest_release_is_backed_up_upgraded_and_restored():
+    with released_swarm(released.LATEST, size=2) as swarm:
+        image, directory = f"{REGISTRY}/web:v1", swarm.hosts.directory
+        swarm.hosts.ssh(1, f"docker pull {image} && swarmctl image push --name shop/web:1 {image}")
+        paths = f"cluster_backup={directory}/old.backup cluster_backup_key={directory}/old.key"
+        run_released_playbook(swarm, "playbooks/backup.yml", "-e", paths)
+        with undisturbed(swarm):
+            check_upgrade(swarm)
+        check_backup_restores(swarm)
+        # The worker's engine has never had the uploaded image.
+        options = ("--detach", "--name=web", "--publish=80:8080", "--constraint=node.role==worker")
+        swarm.docker(1, "service", "create", *options, "swarm.internal/shop/web:1")
+        wait_for(
+            "the uploaded image to run", lambda: "v1" in (swarm.answer(2, 80) or ""), timeout=120, every=1
+        )

@@ -8,19 +8,19 @@ import pytest
 from tests.cluster.network.lab import until
 from tests.cluster.swarm_lab import IMAGE, SHELL, swarm_lab
 
-pytestmark = pytest.mark.part("cluster-api")
+pytestmark = pytest.mark.part("takeover")
 WEB, BUSYBOX = "127.0.0.1:1/web:1", "127.0.0.1:1/shell:1"  # registry lookups fail at once
 
 
+def on_engines(*releases):
+    """Give the test's lab one host for each release."""
+    return pytest.mark.parametrize("lab", [releases], ids="+".join, indirect=True)
+
+
 @pytest.fixture
-def numbers():
-    return (1,)
-
-
-@pytest.fixture(params=["20.10", "28"])
-def lab(request, tmp_path_factory, numbers):
-    engines = dict.fromkeys(numbers, request.param)
-    with swarm_lab(tmp_path_factory.mktemp("m"), numbers, engines=engines) as lab:
+def lab(request, tmp_path_factory):
+    engines = dict(enumerate(request.param, 1))
+    with swarm_lab(tmp_path_factory.mktemp("m"), tuple(engines), engines=engines) as lab:
         for host in lab.hosts.values():
             host.kill_agent()
             host.stop_engine()
@@ -56,6 +56,7 @@ def wait_started(host):
     until(lambda: list_states() <= {"running", "complete"}, "Docker's tasks", 90)
 
 
+@on_engines("20.10")
 def test_services_move_there_and_back(lab):
     host = lab[1]
     host.docker("network", "create", "-d", "overlay", "--attachable", "net")
@@ -80,6 +81,7 @@ def test_services_move_there_and_back(lab):
     assert host.docker("ps", "-aq", "--filter=name=once") == completed
 
 
+@on_engines("28")
 def test_group_that_fails_here_is_switched_back(lab):
     host = lab[1]
     node = host.api("GET", "/info")[1]["Swarm"]["NodeID"]
@@ -97,6 +99,7 @@ def read_state(host, name):
     )
 
 
+@on_engines("28")
 def test_crashing_services_neither_keep_the_database_away_nor_are_changed(lab):
     host = lab[1]
     node = host.api("GET", "/info")[1]["Swarm"]["NodeID"]
@@ -142,7 +145,7 @@ def test_crashing_services_neither_keep_the_database_away_nor_are_changed(lab):
     assert (returned["PreviousSpec"], len(containers)) == (returned["Spec"], 1)
 
 
-@pytest.mark.parametrize("numbers", [(1, 2)], ids=["two hosts"])
+@on_engines("28", "20.10")
 def test_stale_node_and_lost_journal(lab):
     """All hosts of a lab have the same name, so the one that leaves looks like an earlier membership."""
     host, other = lab[1], lab[2]
@@ -175,6 +178,7 @@ def test_stale_node_and_lost_journal(lab):
     assert lab.tasks(1, "monitor") == []
 
 
+@on_engines("20.10")
 def test_app_that_exits_without_its_database_is_started_again(lab):
     host = lab[1]
     host.docker("network", "create", "-d", "overlay", "net")

@@ -51,10 +51,11 @@ class MigrationLab:
             self.ssh(f"curl -sf --retry 9 --retry-all-errors --unix-socket {side} http://d{path}", via)
         )
 
-    def create(self, kind, managers):
+    def create(self, kinds, managers):
+        """``kinds`` has one kind for each host. The first host runs the steps."""
         hosts = self.hosts
         self.inventory.unlink(missing_ok=True)
-        hosts.up(self.numbers, kinds=dict.fromkeys(self.numbers, Kind.parse(kind)))
+        hosts.up(self.numbers, kinds=dict(zip(self.numbers, map(Kind.parse, kinds), strict=True)))
         registry.fill(hosts.registry_address, hosts.ca, tutorial.build())
         for port in registry.PORTS:
             folder = f"/etc/docker/certs.d/{REGISTRY_NAME}:{port}"

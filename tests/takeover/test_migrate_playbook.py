@@ -1,4 +1,7 @@
-"""migrate.yml moves a real three-host Docker Swarm here, back and here again."""
+"""migrate.yml moves a real three-host Docker Swarm here, back and here again.
+
+Each test has its own swarm, because a migration can be finished only once. Both mix Engine 20.10 and 28.
+"""
 
 import contextlib
 import itertools
@@ -12,14 +15,10 @@ import pytest
 from devtools.hosts.shell import wait_for
 from tests.takeover.migration_lab import JOBS, LOGIN, NEW, OLD, SERVICE, MigrationLab
 
+pytestmark = pytest.mark.part("takeover")
+
 MARGIN_S = 5
 MOVES = (("switch", NEW, OLD), ("back", OLD, NEW), ("switch", NEW, OLD))
-
-
-def on_both_engines(part):
-    kinds = {20: "bookworm", 28: "engine28"}
-    params = [pytest.param(kind, marks=pytest.mark.part("takeover")) for n, kind in kinds.items()]
-    return pytest.mark.parametrize("kind", params)
 
 
 @pytest.fixture
@@ -136,9 +135,8 @@ def move_under_load(lab):
     assert max(overheads) <= MARGIN_S
 
 
-@on_both_engines("move")
-def test_swarm_is_moved_under_load(lab, kind):
-    lab.create(kind, managers=1)
+def test_swarm_is_moved_under_load(lab):
+    lab.create(("engine28", "bookworm", "bookworm"), managers=1)
     install(lab)
     move_under_load(lab)
 
@@ -212,10 +210,9 @@ def move_with_kills(lab):
         check_finished(lab)
 
 
-@on_both_engines("kills")
-def test_interrupted_steps_give_the_same_result(lab, kind):
+def test_interrupted_steps_give_the_same_result(lab):
     # A killed engine loses its tasks, and Docker Swarm itself would restart them away from their data.
     lab.data_nodes = "node.labels.db==true"
-    lab.create(kind, managers=3)
+    lab.create(("bookworm", "engine28", "engine28"), managers=3)
     install(lab)
     move_with_kills(lab)

@@ -222,8 +222,9 @@ _RELEASES = (
         HOSTS,
         f"{PACKAGES}, tests.platforms.portable_python, {PREPARE} rocky9",
         timeout=1800,
+        split="loadgroup",
         aliases=("install", "platform-ubuntu", "platform-dnf"),
-        covers=_PLATFORMS + _PACKAGING,
+        covers="tests/platforms/ " + _PLATFORMS + _PACKAGING,
     ),
     Part(
         "upgrade",

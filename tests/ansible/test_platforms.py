@@ -238,7 +238,7 @@ def test_other_definitions_of_the_repository_are_found(tmp_path):
 
 
 def test_code_for_ansibles_interpreter_has_the_syntax_of_python_3_9():
-    """The part platform-dnf also runs it there."""
+    """The part `platforms` also runs it there."""
     sources = {path: path.read_text() for path in COLLECTION.glob("plugins/module*/*.py")}
     with zipfile.ZipFile(io.BytesIO(swarm_takeover.build_program(swarm_takeover.Source(ROOT)))) as program:
         sources |= {name: program.read(name) for name in program.namelist()}

@@ -21,9 +21,13 @@ def downloads(tmp_path_factory, repository):
 
 
 @pytest.mark.parametrize(
-    "source", ['"git+$REPO"', '"$PIP_FIND_LINKS"/swarm_agent-*.whl'], ids=["git", "wheel"]
+    ("installer", "source"),
+    [
+        ("python -m venv .local; .local/bin/pip", '"$PIP_FIND_LINKS"/swarm_agent-*.whl'),
+        ("pipx", '"git+$REPO"'),
+    ],
+    ids=["pip-wheel", "pipx-git"],
 )
-@pytest.mark.parametrize("installer", ["python -m venv .local; .local/bin/pip", "pipx"], ids=["pip", "pipx"])
 def test_commands_are_installed(tmp_path, repository, downloads, installer, source):
     shell = UserShell(tmp_path, downloads / "venv", repository)
     shell.environment |= {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(downloads / "wheels")}

@@ -1,5 +1,9 @@
-"""Each way to install the collection creates a swarm on a real host."""
+"""Each way to install the collection creates a swarm on a real host.
 
+Each test installs the collection in another way, so that no way needs a host of its own.
+"""
+
+import itertools
 import shutil
 import sys
 
@@ -12,11 +16,9 @@ from tests.lib.distribution import COLLECTION, INSTALL_COMMANDS, UserShell
 pytestmark = [pytest.mark.host, pytest.mark.engine, pytest.mark.timeout(900)]
 SITE = "ansible-playbook swarm.cluster.site -i ~/hosts.ini"
 CLONE = 'git clone "$REPO" clone'
-METHODS = {
-    **{name: f"{command}\n{SITE}" for name, command in INSTALL_COMMANDS.items()},
-    "clone": f"{CLONE}; cd clone; ansible-playbook site.yml -i ~/hosts.ini",
-    "fragment": f"""{CLONE}; ansible-galaxy collection install "git+$REPO#/{COLLECTION}"
-        {SITE} -e swarm_agent_source=$HOME/clone""",
+BUILD_COMMANDS = {
+    "galaxy": "ansible-galaxy collection build --output-path ..",
+    "build-script": f"python {COLLECTION}/tools/build.py ..",
 }
 on_debian_13 = pytest.mark.parametrize("hosts", ["trixie"], indirect=True)
 
@@ -31,23 +33,28 @@ def assert_leader(hosts):
     assert hosts.ssh(1, "docker node ls --format '{{.Status}} {{.ManagerStatus}}'") == "Ready Leader\n"
 
 
-@pytest.mark.parametrize("method", METHODS)
-def test_site_creates_a_swarm(controller, hosts, method):
+def test_requirements_file_installs_the_same_files_as_git(controller):
+    controller.run(f"{INSTALL_COMMANDS['git']}; mv .ansible/collections expected")
+    controller.run(INSTALL_COMMANDS["requirements"])
+    # The two manifests list the files in the order of the clone's directories.
+    assert controller.run("diff -r -x FILES.json -x MANIFEST.json expected .ansible/collections") == ""
+
+
+def test_subdirectory_install_creates_a_swarm(controller, hosts):
     write_inventory(controller, hosts)
-    controller.run(METHODS[method])
+    controller.run(f'{CLONE}; ansible-galaxy collection install "git+$REPO#/{COLLECTION}"')
+    controller.run(f"{SITE} -e swarm_agent_source=$HOME/clone")
     assert_leader(hosts)
 
 
-@pytest.fixture(params=list(downloads.DEBIAN_13_ANSIBLE))
-def ansible_wheels(request, controller):
-    """ansible-core for Debian 13's Python, in the controller's home."""
-    shutil.copytree(downloads.require(f"ansible-{request.param}"), controller.home / "ansible-wheels")
-
-
 @on_debian_13
-def test_offline_controller_without_root(controller, ansible_wheels, wheels, hosts):
+@pytest.mark.parametrize(
+    ("ansible", "builder"), list(zip(downloads.DEBIAN_13_ANSIBLE, itertools.cycle(BUILD_COMMANDS)))
+)
+def test_offline_controller_without_root(controller, wheels, hosts, ansible, builder):
     """The controller is the host's user "deploy", who has no sudo and logs in as "admin", who has."""
-    controller.run(f"{CLONE}; cd clone; ansible-galaxy collection build --output-path ..; rm -rf ~/clone")
+    controller.run(f"{CLONE}; cd clone; {BUILD_COMMANDS[builder]}; rm -rf ~/clone")
+    shutil.copytree(downloads.require(f"ansible-{ansible}"), controller.home / "ansible-wheels")
     shutil.copytree(wheels, controller.home / "wheels")
     shutil.copytree(hosts.directory / "ssh", controller.home / ".ssh", ignore=lambda *_: ["config"])
     variables = """ansible_user=admin ansible_become=true swarm_engine_guest=false swarm_engine_upgrade=false
@@ -80,10 +87,10 @@ def debian_12_python(hosts):
 
 
 @on_debian_13
-def test_site_repairs_the_agent_after_a_python_upgrade(controller, hosts, debian_12_python):
-    site = f"{SITE} -e ansible_python_interpreter=/usr/bin/python3 -e ansible_pipelining=true"
+def test_clone_installs_and_repairs_the_agent_after_a_python_upgrade(controller, hosts, debian_12_python):
+    site = "cd clone; ansible-playbook site.yml -i ~/hosts.ini -e ansible_python_interpreter=/usr/bin/python3"
     write_inventory(controller, hosts)
-    controller.run(f"{INSTALL_COMMANDS['git']}; {site}")
+    controller.run(f"{CLONE}; {site}")
     config = hosts.ssh(1, "echo data | docker config create kept -")
 
     hosts.ssh(1, "ln -sf python3.13 /usr/bin/python3 && rm -r /usr/bin/python3.11 /usr/lib/python3.11")
@@ -96,9 +103,10 @@ def test_site_repairs_the_agent_after_a_python_upgrade(controller, hosts, debian
     assert "changed=0" in controller.run(site)
 
 
-def test_clients_connect_over_ssh(controller, hosts, repository):
+def test_git_install_creates_a_swarm_that_clients_reach_over_ssh(controller, hosts, repository):
     write_inventory(controller, hosts)
-    controller.run(METHODS["git"])
+    controller.run(f"{INSTALL_COMMANDS['git']}; {SITE}")
+    assert_leader(hosts)
     shutil.copytree(hosts.directory / "ssh", controller.home / ".ssh")
     laptop = UserShell(controller.home, sys.prefix, repository)  # has docker and paramiko
     laptop.environment["PATH"] = f"{hosts.directory}/bin:{laptop.environment['PATH']}"

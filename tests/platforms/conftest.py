@@ -8,21 +8,25 @@ from devtools.hosts.acceptance import Acceptance
 from devtools.hosts.hosts import REGISTRY_NAME, ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
 from devtools.hosts.image import Kind
 
-NUMBERS = (1, 2)
-
 
 @pytest.fixture
 def acceptance(request):
-    """A manager and a worker of the module's ``KIND``, without an engine and with closed firewalls."""
-    kind = request.module.KIND
-    subnet, logs = ipaddress.IPv4Network(TEST_SUBNET), ROOT / ".cache" / "logs" / kind
+    """A manager and a worker of the module's ``KIND``, without an engine and with closed firewalls.
+
+    Parametrize indirectly with the hosts' numbers to get only the manager.
+    """
+    kind, numbers = request.module.KIND, getattr(request, "param", (1, 2))
+    subnet, logs = (
+        ipaddress.IPv4Network(TEST_SUBNET),
+        ROOT / ".cache" / "logs" / kind / request.node.originalname,
+    )
     hosts = HostSet(engine.start(), TEST_PREFIX, subnet, ROOT / ".cache" / TEST_PREFIX)
     shutil.rmtree(logs, ignore_errors=True)
     logs.mkdir(parents=True)
     hosts.down()
     try:
-        hosts.up(NUMBERS, kinds=dict.fromkeys(NUMBERS, Kind.parse(kind)))
-        inventory = hosts.write_inventory(NUMBERS[:1], NUMBERS[1:]).parent
+        hosts.up(numbers, kinds=dict.fromkeys(numbers, Kind.parse(kind)))
+        inventory = hosts.write_inventory(numbers[:1], numbers[1:]).parent
         (inventory / "host_vars").mkdir()
         variables = {
             "swarm_agent_open_ports": True,
@@ -30,8 +34,8 @@ def acceptance(request):
             "swarm_engine_repository_key_sha256": hosts.ssh(1, "sha256sum /srv/mirror/gpg").split()[0],
         }
         image = f"{REGISTRY_NAME}:{registry.OPEN_PORT}/echo"
-        yield Acceptance(hosts, inventory, NUMBERS, image, logs, variables)
-        for number in NUMBERS:
+        yield Acceptance(hosts, inventory, numbers, image, logs, variables)
+        for number in numbers:
             (logs / f"{hosts.name(number)}.log").write_text(hosts.ssh(number, "journalctl", check=False))
     finally:
         hosts.down()

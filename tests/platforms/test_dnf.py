@@ -19,7 +19,8 @@ echo admin:opensesame | chpasswd
 echo 'admin ALL=(ALL) ALL' >/etc/sudoers.d/admin
 """
 
-pytestmark = pytest.mark.part("platforms")
+pytestmark = [pytest.mark.part("platforms"), pytest.mark.xdist_group("dnf")]
+on_one_host = pytest.mark.parametrize("acceptance", [(1,)], ids=["one host"], indirect=True)
 
 
 def set_variables(acceptance, number, **variables):
@@ -46,6 +47,11 @@ def test_rocky_9_runs_a_swarm(acceptance, tmp_path):
         assert ssh(number, "restic version").startswith("restic")
     assert ssh(1, PENDING) == ""
 
+    # The pin now follows release 28. The worker's directory has no newer package.
+    set_variables(acceptance, 1)
+    acceptance.play("playbooks/upgrade.yml")
+    assert [ssh(number, ENGINE_VERSION) for number in acceptance.numbers] == ["28.5.2", "28.0.1"]
+
     acceptance.deploy()
     acceptance.check_service()
     acceptance.check_second_run()
@@ -57,12 +63,7 @@ def test_rocky_9_runs_a_swarm(acceptance, tmp_path):
     assert "swarm0" not in ssh(1, "firewall-cmd --get-active-zones")
 
 
-def test_engine_is_upgraded_to_the_pinned_release(acceptance):
-    acceptance.play("site.yml", swarm_engine_version="28.0.1")
-    acceptance.play("playbooks/upgrade.yml")
-    assert [acceptance.ssh(number, ENGINE_VERSION) for number in acceptance.numbers] == ["28.5.2"] * 2
-
-
+@on_one_host
 def test_migration_check_runs_on_python_3_9(acceptance):
     ssh = acceptance.ssh
     ssh(1, "dnf --assumeyes install --disablerepo=* /srv/mirror/docker/centos/9/*/*/{containerd,*-28.0.1-}*")
@@ -71,6 +72,7 @@ def test_migration_check_runs_on_python_3_9(acceptance):
     assert "old" in acceptance.play("playbooks/migrate.yml").said.partition("Show the groups")[2]
 
 
+@on_one_host
 def test_sudo_rs_works_or_is_explained(acceptance):
     acceptance.ssh(1, ADD_USER)
     acceptance.variables.update(ansible_user="admin", ansible_become=True, ansible_become_exe="sudo-rs")

@@ -9,7 +9,7 @@ AGENT_PYTHON = "readlink /proc/$(systemctl show --property=MainPID --value swarm
 ENGINE_VERSION = "dpkg-query --show --showformat='${Version}' docker-ce"
 PENDING = "apt-get --simulate upgrade"
 
-pytestmark = pytest.mark.part("platforms")
+pytestmark = [pytest.mark.part("platforms"), pytest.mark.xdist_group("portable-python")]
 
 
 def test_ubuntu_22_runs_a_swarm(acceptance):

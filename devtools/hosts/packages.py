@@ -55,23 +55,26 @@ def list_sources(suite: str) -> list[str]:
 
 
 def download_debian(
-    sources: Sequence[str], names: Sequence[str], directory: Path, architecture: str = ""
+    sources: Sequence[str], names: Sequence[str], directory: Path, architecture: str = "", status: str = ""
 ) -> None:
     """Download Debian packages into ``directory``, without their dependencies.
 
+    With ``status``, the content of a system's dpkg status file, add the dependencies that this system lacks.
     The machine's apt downloads and verifies them with its own settings and keys, but separate package lists.
     """
     with tempfile.TemporaryDirectory() as scratch:
         work = Path(scratch)
         (work / "lists" / "partial").mkdir(parents=True)
         (work / "sources.list").write_text("\n".join(sources) + "\n")
-        (work / "status").touch()
+        (work / "status").write_text(status)
         settings = {
             "Dir::Etc::SourceList": work / "sources.list",
             "Dir::Etc::SourceParts": "-",
             "Dir::State::Lists": work / "lists",
             "Dir::State::Status": work / "status",
+            "Dir::State::extended_states": work / "extended_states",
             "Dir::Cache": work,
+            "Dir::Cache::archives": work,
             "Acquire::Languages": "none",
         }
         if architecture:
@@ -79,7 +82,8 @@ def download_debian(
         shutil.chown(work, "_apt")  # apt downloads as this user
         apt = ["env", f"--chdir={work}", "apt-get", *(f"-o{key}={value}" for key, value in settings.items())]
         run([*apt, "update", "--error-on=any"], timeout=600)
-        run([*apt, "download", *names], timeout=600)
+        verb = ["install", "--download-only", "--no-install-recommends", "--yes"] if status else ["download"]
+        run([*apt, *verb, *names], timeout=600)
         directory.mkdir(exist_ok=True)
         for package in work.glob("*.deb"):
             shutil.move(package, directory)

@@ -107,3 +107,18 @@ def test_an_engine_that_is_stopped(swarm: Swarm, inventory: Path) -> None:
     changed = foretold_and_done(inventory)
     assert changed == {("Start the engine", name)}
     wait_for("the worker", lambda: swarm.nodes(MANAGER)[name]["Status"]["State"] == "ready", timeout=60)
+
+
+def test_volume_tools_are_installed(swarm: Swarm, inventory: Path) -> None:
+    """The invalid device ends the run after the packages, so that the agents stay as they are."""
+    hosts = (MANAGER, WORKER)
+
+    def list_tools() -> list[list[str]]:
+        script = "for name in btrfs restic rsync; do command -v $name >/dev/null && echo $name; done"
+        return [swarm.hosts.ssh(number, script, check=False).split() for number in hosts]
+
+    assert list_tools() == [[], []]
+    done = play(inventory, "-e", "swarm_agent_volumes=true swarm_agent_volume_pool_device=/etc/hostname")
+    assert "/etc/hostname is not a block device" in " ".join(done.said.split()), done.said
+    assert done.changed == {("Install the volume tools", swarm.hosts.name(number)) for number in hosts}
+    assert list_tools() == [["btrfs", "restic", "rsync"]] * 2

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from devtools.hosts.shell import wait_for
-from devtools.hosts.swarm import Swarm, cut, play, tasks
+from devtools.hosts.swarm import Play, Swarm, cut, play, tasks
 
 MANAGER, WORKER = 1, 2
 AGENT = "swarm-agent.service"
@@ -151,44 +151,53 @@ def test_a_cut(world: World, name: str) -> None:
     assert (again.code, again.changed) == (0, set()), again.said
 
 
-@pytest.mark.skipif(
-    "SWARM_CUT_ALL" not in os.environ, reason="a cut after every task takes half an hour: SWARM_CUT_ALL=1"
-)
+def _spoil_everything(world: World) -> tuple[str, ...]:
+    """Make settings, configuration, unit, version and membership differ. Return the options of the run."""
+    limit = ("--limit", world.swarm.hosts.name(WORKER))
+    back = play(world.inventory, *limit)
+    assert back.code == 0, back.said
+    settings = json.loads(world.ssh("cat /etc/docker/daemon.json"))
+    for key in ("log-driver", "debug", "experimental"):
+        settings.pop(key, None)
+    world.ssh(
+        f"echo '{json.dumps(settings)}' >/etc/docker/daemon.json; systemctl reset-failed docker; systemctl restart docker"
+    )
+    _old_unit(world)
+    wait_for("the worker to be back", world.is_member, timeout=60)
+    _out(world)
+    assert set(_list_wrong(world)) == set(CASES)
+    return (*limit, *_variables(world, *CASES.values()))
+
+
+def _list_wrong(world: World) -> list[str]:
+    return [name for name, case in CASES.items() if not case.done(world)]
+
+
+def _cut_while_everything_differs(world: World, name: str) -> Play:
+    words = _spoil_everything(world)
+    stopped = cut(world.inventory, *words, at=name)
+    finished = play(world.inventory, *words)
+    assert finished.code == 0, f"cut at {name}:\n{stopped.said}\n{finished.said}"
+    assert _list_wrong(world) == [], f"cut at {name}:\n{stopped.said}\n{finished.said}"
+    again = play(world.inventory, *words)
+    assert (again.code, again.changed) == (0, set()), f"cut at {name}:\n{again.said}"
+    return stopped
+
+
+def test_a_cut_while_everything_differs(world: World) -> None:
+    """All files are written by then, and the agent still runs with the former ones."""
+    stopped = _cut_while_everything_differs(world, "Lengthen the heartbeat period")
+    assert stopped.code != 0, stopped.said
+
+
+@pytest.mark.skipif("SWARM_CUT_ALL" not in os.environ, reason="not applicable without SWARM_CUT_ALL=1")
 @pytest.mark.timeout(5400)
 def test_a_cut_after_every_task(world: World) -> None:
-    """Everything differs at once: settings, configuration, unit, version, membership."""
-    limit = ("--limit", world.swarm.hosts.name(WORKER))
-    words = (*limit, *_variables(world, *CASES.values()))
-
-    def spoil() -> None:
-        back = play(world.inventory, *limit)
-        assert back.code == 0, back.said
-        settings = json.loads(world.ssh("cat /etc/docker/daemon.json"))
-        for key in ("log-driver", "debug", "experimental"):
-            settings.pop(key, None)
-        world.ssh(
-            f"echo '{json.dumps(settings)}' >/etc/docker/daemon.json; systemctl reset-failed docker; systemctl restart docker"
-        )
-        _old_unit(world)
-        wait_for("the worker to be back", world.is_member, timeout=60)
-        _out(world)
-
-    def wrong() -> list[str]:
-        return [name for name, case in CASES.items() if not case.done(world)]
-
-    spoil()
-    assert set(wrong()) == set(CASES)
-    whole = play(world.inventory, *words)
+    whole = play(world.inventory, *_spoil_everything(world))
     assert whole.code == 0, whole.said
-    assert wrong() == []
+    assert _list_wrong(world) == []
     for number, name in enumerate(names := tasks(whole.said), 1):
         if os.environ["SWARM_CUT_ALL"] == ("even" if number % 2 else "odd"):
-            continue  # the other half is another part of test-all
-        spoil()
-        stopped = cut(world.inventory, *words, at=name)
-        finished = play(world.inventory, *words)
-        assert finished.code == 0, f"cut at {name}:\n{stopped.said}\n{finished.said}"
-        assert wrong() == [], f"cut at {name}:\n{stopped.said}\n{finished.said}"
-        again = play(world.inventory, *words)
-        assert (again.code, again.changed) == (0, set()), f"cut at {name}:\n{again.said}"
+            continue  # only half of the tasks were asked for
+        _cut_while_everything_differs(world, name)
         print(f"cut at {name} ({number} of {len(names)}): all is as wanted", flush=True)

@@ -82,7 +82,7 @@ _FORMATS += _collection("playbooks/upgrade.yml plugins/modules/swarm_migration.p
 _TAKEOVER = (
     "tests/takeover/ " + _daemon("takeover/") + _collection("playbooks/migrate.yml playbooks/tasks/migrate")
 )
-_BARE = f"{PREPARE} bookworm-bare trixie-bare"
+_BARE = f"{PREPARE}, devtools.hosts.mirror"
 _ONLY_CUTS = "PYTEST_ADDOPTS='-k \"test_bare_hosts or every_task\"'"  # the first installs the hosts
 
 _CI = (
@@ -252,26 +252,27 @@ _RELEASES = (
 )
 _MOLECULE = (
     _molecule(
-        "tasks",
-        8,
-        scenario="readme",
-        env="PYTEST_ADDOPTS='-k test_tasks.py'",
-        covers="molecule/readme/ " + _UNITS + _daemon("api/docker/ agent/attached/ network/dns"),
-    )._replace(aliases=()),
-    _molecule(
         "default",
-        25,
+        20,
+        "molecule-inventory",
+        "molecule inventory",
         setup=f"{PREPARE} trixie",
-        covers="molecule/default/ " + _ROLES + _collection("plugins/"),
+        env="SWARM_RUNS=0",
+        covers="molecule/default/ molecule/inventory/ " + _ROLES + _collection("plugins/"),
     ),
+    _molecule("edges", 20, setup=PACKAGES, covers="molecule/edges/ " + _ROLES),
     _molecule(
-        "inventory",
-        45,
+        "maintenance",
+        13,
+        "molecule-tasks",
+        "molecule-reset",
+        "molecule reset",
         setup=f"{PREPARE} trixie",
-        env="SWARM_RUNS=25",
-        covers="molecule/inventory/ " + _ROLES,
+        covers="molecule/maintenance/ molecule/readme/tests/ molecule/reset/ "
+        + _ROLES
+        + _daemon("api/docker/ agent/attached/ network/dns"),
     ),
-    _molecule("bare", 15, setup=_BARE, covers="molecule/bare/ " + _ROLES + _PLATFORMS + _PACKAGING),
+    _molecule("bare", 12, setup=_BARE, covers="molecule/bare/ " + _ROLES + _PLATFORMS + _PACKAGING),
     _molecule(
         "cuts",
         60,
@@ -283,9 +284,6 @@ _MOLECULE = (
         env=f"SWARM_CUT_ALL=1 {_ONLY_CUTS}",
         covers="molecule/bare/ " + _collection("roles/"),
     ),
-    _molecule("reset", 15, setup=f"{PREPARE} trixie", covers="molecule/reset/ " + _ROLES),
-    _molecule("edges", 18, setup=PACKAGES, covers="molecule/edges/ " + _ROLES),
-    _molecule("maintenance", 10, covers="molecule/maintenance/ " + _ROLES),
 )
 _EMULATED = (
     Part(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,6 +13,22 @@ from devtools.hosts import engine
 from devtools.hosts.hosts import ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
 from devtools.hosts.runs import copy_checkout
 from devtools.hosts.swarm import Swarm, play
+
+PROGRESS = ROOT / ".cache/logs/molecule" / f"{os.environ.get('MOLECULE_SCENARIO_NAME', 'pytest')}.log"
+
+
+def pytest_collection_finish(session: pytest.Session) -> None:
+    PROGRESS.parent.mkdir(parents=True, exist_ok=True)
+    PROGRESS.write_text(f"{len(session.items)} tests\n")
+
+
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    """Log each result at once, because Molecule shows pytest's output only at the end."""
+    with PROGRESS.open("a") as log:
+        if report.when == "call" or not report.passed or report.duration >= 1:
+            print(f"{report.duration:6.1f} s {report.when:8} {report.outcome:7} {report.nodeid}", file=log)
+        if report.failed:
+            print(report.longreprtext, report.capstdout, report.capstderr, sep="\n", file=log)
 
 
 @pytest.fixture(scope="session")

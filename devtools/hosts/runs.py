@@ -7,6 +7,7 @@ from __future__ import annotations
 import json
 import random
 import shutil
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -40,29 +41,34 @@ class Runs:
     managers: list[int]
     workers: list[int]
     sources: list[Path]
-    known: list[str]
+    known: list[str] = field(default_factory=list)
     outside: list[int] = field(default_factory=list)
     variables: dict[str, object] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self._rng = random.Random(self.seed)
 
-    def step(self, port: int) -> str:
-        """Change something and apply it while clients call a published port. Returns what was done, for people."""
-        before = {*self.managers, *self.workers}
-        possible = [self._log_level, self._engine_setting, self._version]
+    def step_at_random(self, port: int) -> str:
+        possible = [self.change_log_level, self.change_engine_settings, self.change_version]
         if self.outside:
-            possible += [self._add] * 3
-        if len(before) > LEAST_HOSTS:
-            possible.append(self._remove)
+            possible += [self.add] * 3
+        if len(self.managers + self.workers) > LEAST_HOSTS:
+            possible.append(self.remove)
         if self.workers:
-            possible += [self._promote] * 2
+            possible += [self.promote] * 2
         if len(self.managers) > LEAST_MANAGERS:
-            possible += [self._demote] * 2
-        done = self._rng.choice(possible)()
+            possible += [self.demote] * 2
+        return self.step(port, [self._rng.choice(possible)], self._rng.choice(["", "", "cut", "down"]))
+
+    def step(self, port: int, changes: Sequence[Callable[[], str]], how: str = "") -> str:
+        """Make changes and apply them while clients call a published port. Returns what was done, for people.
+
+        ``how`` disturbs a first run: it is "cut" short, or a host is "down".
+        """
+        before = {*self.managers, *self.workers}
+        done = ", ".join(change() for change in changes)
         inventory = self.swarm.hosts.write_inventory(self.managers, self.workers)
         staying = sorted(before & {*self.managers, *self.workers})
-        how = self._rng.choice(["", "", "cut", "down"])
         if how == "down":
             done += self._with_a_host_down(inventory, self._rng.choice(staying), port)
         with calling(self.swarm, staying, port) as calls:
@@ -77,40 +83,40 @@ class Runs:
 
     # --- changes
 
-    def _log_level(self) -> str:
+    def change_log_level(self) -> str:
         level = self._rng.choice(["debug", "info", "warning"])
         self.variables["swarm_agent_log_level"] = level
         return f"log level {level}"
 
-    def _engine_setting(self) -> str:
+    def change_engine_settings(self) -> str:
         """The first can be reloaded, the second needs a restart of the engine."""
         settings = {"debug": self._rng.random() < 0.5, "experimental": self._rng.random() < 0.5}
         self.variables["swarm_engine_settings"] = settings
         return f"engine settings {settings}"
 
-    def _version(self) -> str:
+    def change_version(self) -> str:
         self.sources.reverse()
         self.variables["swarm_agent_source"] = str(self.sources[0])
         return f"version of {self.sources[0]}"
 
-    def _add(self) -> str:
+    def add(self) -> str:
         host = self.outside.pop(self._rng.randrange(len(self.outside)))
         self.workers.append(host)
         return f"host {host} is added"
 
-    def _remove(self) -> str:
+    def remove(self) -> str:
         spare = self.managers if len(self.managers) > LEAST_MANAGERS else []
         host = self._rng.choice(self.workers + spare)
         (self.workers if host in self.workers else self.managers).remove(host)
         self.outside.append(host)
         return f"host {host} is removed"
 
-    def _promote(self) -> str:
+    def promote(self) -> str:
         host = self.workers.pop(self._rng.randrange(len(self.workers)))
         self.managers.append(host)
         return f"host {host} becomes a manager"
 
-    def _demote(self) -> str:
+    def demote(self) -> str:
         host = self.managers.pop(self._rng.randrange(len(self.managers)))
         self.workers.append(host)
         return f"host {host} becomes a worker"

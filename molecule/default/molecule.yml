@@ -10,6 +10,7 @@ ansible:
         - --inventory=${MOLECULE_PROJECT_DIRECTORY}/.cache/${SWARM_TEST_PREFIX:-swarm-test}/inventory
   env:
     HOSTS: 1 2@engine28 3@engine28-containerd-api144 4@trixie --managers 3
+    SCENARIO_TESTS: molecule/default/tests molecule/inventory/tests
     ANSIBLE_CONFIG: ${MOLECULE_PROJECT_DIRECTORY}/ansible.cfg
   playbooks:
     create: ../shared/create.yml

@@ -9,7 +9,7 @@ ansible:
       ansible_playbook:
         - --inventory=${MOLECULE_PROJECT_DIRECTORY}/.cache/${SWARM_TEST_PREFIX:-swarm-test}/inventory
   env:
-    HOSTS: 1 2 3 4 5 --managers 3
+    HOSTS: 1 2 3 4 --managers 3
     ANSIBLE_CONFIG: ${MOLECULE_PROJECT_DIRECTORY}/ansible.cfg
   playbooks:
     create: ../shared/create.yml

@@ -1,5 +1,5 @@
 ---
-# Random changes of the inventory, on five hosts with engines 20.10, 26 and 28.
+# Changes of the inventory, on hosts with engines 20.10, 26 and 28. The scenario default runs this test too.
 prerun: false
 driver:
   name: default
@@ -9,7 +9,7 @@ ansible:
       ansible_playbook:
         - --inventory=${MOLECULE_PROJECT_DIRECTORY}/.cache/${SWARM_TEST_PREFIX:-swarm-test}/inventory
   env:
-    HOSTS: 1 2@engine28 3@engine28-containerd-api144 4@trixie 5 --managers 3
+    HOSTS: 1 2@engine28 3@engine28-containerd-api144 4@trixie --managers 3
     ANSIBLE_CONFIG: ${MOLECULE_PROJECT_DIRECTORY}/ansible.cfg
   playbooks:
     create: ../shared/create.yml

@@ -1,5 +1,5 @@
 ---
-# Drains, reboots, prunes and resets hosts that hold data.
+# Drains, reboots, prunes and resets hosts that hold data, with engines 20.10, 26 and 28.
 prerun: false
 driver:
   name: default
@@ -9,7 +9,8 @@ ansible:
       ansible_playbook:
         - --inventory=${MOLECULE_PROJECT_DIRECTORY}/.cache/${SWARM_TEST_PREFIX:-swarm-test}/inventory
   env:
-    HOSTS: 1 2 3 --managers 3
+    HOSTS: 1 2@engine26 3@engine28-containerd-api144 --managers 3
+    SCENARIO_TESTS: molecule/readme/tests/test_tasks.py molecule/maintenance/tests molecule/reset/tests
     ANSIBLE_CONFIG: ${MOLECULE_PROJECT_DIRECTORY}/ansible.cfg
   playbooks:
     create: ../shared/create.yml
@@ -23,9 +24,9 @@ verifier:
   name: ansible
 scenario:
   name: maintenance
-  # A fixture runs site.yml, because some tests remove hosts.
   test_sequence:
     - destroy
     - create
+    - converge
     - verify
     - destroy

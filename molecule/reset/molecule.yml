@@ -1,5 +1,5 @@
 ---
-# Takes a worker and then the whole swarm away, and looks for anything that is left.
+# Takes a worker and then the whole swarm away, and looks for anything that is left. The scenario maintenance runs this test too.
 prerun: false
 driver:
   name: default
@@ -9,7 +9,7 @@ ansible:
       ansible_playbook:
         - --inventory=${MOLECULE_PROJECT_DIRECTORY}/.cache/${SWARM_TEST_PREFIX:-swarm-test}/inventory
   env:
-    HOSTS: 1@engine28-api144 2@trixie --managers 1
+    HOSTS: 7@engine28-api144 8@trixie --managers 1
     ANSIBLE_CONFIG: ${MOLECULE_PROJECT_DIRECTORY}/ansible.cfg
   playbooks:
     create: ../shared/create.yml

@@ -6,20 +6,21 @@
   vars:
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
     project: "{{ lookup('ansible.builtin.env', 'MOLECULE_PROJECT_DIRECTORY') }}"
+    scenario: "{{ lookup('ansible.builtin.env', 'MOLECULE_SCENARIO_NAME') }}"
+    # A scenario may name tests of other scenarios, which then share its hosts.
+    tests: "{{ lookup('ansible.builtin.env', 'SCENARIO_TESTS') or 'molecule/' ~ scenario ~ '/tests' }}"
   tasks:
+    - name: Show where the progress is logged
+      ansible.builtin.debug:
+        msg: "{{ project }}/.cache/logs/molecule/{{ scenario }}.log"
+
     - name: Run the acceptance tests against the hosts
       ansible.builtin.command:
-        argv:
-          - "{{ ansible_playbook_python }}"
-          - -m
-          - pytest
-          - --quiet
-          - -rA
-          - "{{ lookup('ansible.builtin.env', 'MOLECULE_SCENARIO_DIRECTORY') }}/tests"
+        argv: "{{ [ansible_playbook_python, '-m', 'pytest', '--quiet', '-rA'] + tests.split() }}"
         chdir: "{{ project }}"
       environment:
-        # The caller's options come last, so that --maxfail overrides this.
-        PYTEST_ADDOPTS: "--exitfirst {{ lookup('ansible.builtin.env', 'PYTEST_ADDOPTS') }}"
+        # A failure can leave the hosts broken for all later tests. The caller's options override this limit.
+        PYTEST_ADDOPTS: "--maxfail=5 {{ lookup('ansible.builtin.env', 'PYTEST_ADDOPTS') }}"
       register: tried
       changed_when: true
 

@@ -10,7 +10,7 @@ from devtools.hosts.calls import calling
 from devtools.hosts.runs import copy_checkout
 from devtools.hosts.swarm import Swarm, play
 
-pytestmark = pytest.mark.usefixtures("spread_echo", "reconverge")
+pytestmark = pytest.mark.usefixtures("spread_echo")
 
 PORT = 8080
 
@@ -21,22 +21,7 @@ def _versions(swarm: Swarm, numbers: list[int]) -> set[str]:
     return {swarm.hosts.ssh(number, line).split("/")[3] for number in numbers}
 
 
-def test_an_upgrade_costs_no_request(swarm: Swarm, inventory: Path, other_version: Path) -> None:
-    hosts = [1, 2, 3, 4]
-    before = _versions(swarm, hosts)
-    words = ("--extra-vars", f"swarm_agent_source={other_version} cluster_engine=false")
-    with calling(swarm, hosts, PORT) as calls:
-        done = play(inventory, *words, playbook="playbooks/upgrade.yml")
-    assert done.code == 0, done.said
-    after = _versions(swarm, hosts)
-    assert len({version.partition("-cp")[0] for version in after}) == 1  # hosts differ in their Python
-    assert after.isdisjoint(before)
-    assert not calls.lost, f"{calls.answered} were answered"
-    assert {node["Spec"]["Availability"] for node in swarm.nodes(1).values()} == {"active"}
-    again = play(inventory, *words, playbook="playbooks/upgrade.yml")
-    assert (again.code, again.changed) == (0, set()), again.said
-
-
+@pytest.mark.usefixtures("reconverge")
 def test_a_version_that_does_not_start_is_taken_back(swarm: Swarm, inventory: Path, tmp_path: Path) -> None:
     """It passes the state check. No host is restarted after the first."""
     before = _versions(swarm, [1, 2, 3])
@@ -52,3 +37,20 @@ def test_a_version_that_does_not_start_is_taken_back(swarm: Swarm, inventory: Pa
     assert f"Rolled back to version {min(before)} and its configuration" in words
     assert _versions(swarm, [1, 2, 3]) == before
     assert {node["Status"]["State"] for node in swarm.nodes(1).values()} == {"ready"}
+
+
+def test_an_upgrade_costs_no_request(swarm: Swarm, inventory: Path, other_version: Path) -> None:
+    """This test is the last, because it leaves the other version installed."""
+    hosts = [1, 2, 3, 4]
+    before = _versions(swarm, hosts)
+    words = ("--extra-vars", f"swarm_agent_source={other_version} cluster_engine=false")
+    with calling(swarm, hosts, PORT) as calls:
+        done = play(inventory, *words, playbook="playbooks/upgrade.yml")
+    assert done.code == 0, done.said
+    after = _versions(swarm, hosts)
+    assert len({version.partition("-cp")[0] for version in after}) == 1  # hosts differ in their Python
+    assert after.isdisjoint(before)
+    assert not calls.lost, f"{calls.answered} were answered"
+    assert {node["Spec"]["Availability"] for node in swarm.nodes(1).values()} == {"active"}
+    again = play(inventory, *words, playbook="playbooks/upgrade.yml")
+    assert (again.code, again.changed) == (0, set()), again.said

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from devtools.hosts.swarm import Swarm, play
 
-HOST = 5
+HOST = 4
 
 
 def _containers(swarm: Swarm, socket: str) -> set[str]:

@@ -29,7 +29,7 @@ socketserver.UnixStreamServer("/run/docker.sock", Handler).serve_forever()
 def stranger(swarm: Swarm) -> str:
     """A host that the inventory names and that is in no swarm yet."""
     swarm.hosts.up([STRANGER])
-    swarm.hosts.write_inventory([1, 2, 3], [4, 5, STRANGER])
+    swarm.hosts.write_inventory([1, 2, 3], [4, STRANGER])
     return swarm.hosts.name(STRANGER)
 
 
@@ -203,10 +203,10 @@ def test_host_joins_and_leaves_after_failed_joins(
 
 
 def test_a_node_that_the_inventory_does_not_name_is_reported_and_stays(swarm: Swarm, inventory: Path) -> None:
-    swarm.hosts.write_inventory([1, 2, 3], [4])
+    swarm.hosts.write_inventory([1, 2, 3], [])
     told = play(inventory)
     assert (told.code, told.changed) == (0, set()), told.said
-    name, address = swarm.hosts.name(5), swarm.hosts.address(5)
+    name, address = swarm.hosts.name(4), swarm.hosts.address(4)
     words = " ".join(told.said.split())
     assert f"the swarm has nodes that are not in the inventory: {name} ({address}, ready)" in words
     assert name in swarm.nodes(1)

@@ -35,7 +35,6 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return place
 
 
-@pytest.mark.usefixtures("reconverge")
 def test_it_runs_without_a_checkout(swarm: Swarm, inventory: Path, installed: Path, tmp_path: Path) -> None:
     before = {task for tasks in swarm.running(1, "echo").values() for task in tasks}
     words: dict[str, Any] = {"playbook": "swarm.cluster.site", "cwd": tmp_path, "collections": installed}

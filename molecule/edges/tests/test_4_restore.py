@@ -5,13 +5,10 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-import pytest
-
 from devtools.hosts.shell import wait_for
 from devtools.hosts.swarm import Swarm, play
 
 
-@pytest.mark.usefixtures("reconverge")
 def test_a_swarm_is_restored(swarm: Swarm, inventory: Path, tmp_path: Path) -> None:
     files = f"cluster_backup={tmp_path}/backup cluster_backup_key={tmp_path}/key"
     before = swarm.get(1, "/services/echo")
@@ -20,8 +17,8 @@ def test_a_swarm_is_restored(swarm: Swarm, inventory: Path, tmp_path: Path) -> N
         (inventory / "hosts.yml").read_text()
     )  # without this host's labels, so that others may set them
     del stated["all"]["children"]["swarm"]["children"]["managers"]["hosts"][name]["swarm_node_labels"]
-    # Host 5 is not reset, and has to find the restored managers by itself.
-    del stated["all"]["children"]["swarm"]["children"]["workers"]["hosts"][swarm.hosts.name(5)]
+    # Host 4 is not reset, and has to find the restored managers by itself.
+    del stated["all"]["children"]["swarm"]["children"]["workers"]["hosts"][swarm.hosts.name(4)]
     inventory = tmp_path / "inventory.json"
     inventory.write_text(json.dumps(stated))
     swarm.docker(1, "node", "update", "--label-add", "by=hand", name)

@@ -18,7 +18,7 @@ sed --in-place 's/^Version: .*/&.planted1/' new/DEBIAN/control && dpkg-deb -Znon
 
 def test_a_newer_engine_costs_no_request(swarm: Swarm, inventory: Path, tmp_path: Path) -> None:
     """The same engine, in a package with a higher version. It is made here, as the hosts reach no mirror."""
-    hosts = [1, 2, 3, 4, 5]
+    hosts = [1, 2, 3, 4]
     subprocess.run(["sh", "-c", _REPACK, "sh", downloads.require("debian")], cwd=tmp_path, check=True)
 
     def versions() -> list[bool]:

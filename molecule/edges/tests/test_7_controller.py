@@ -41,7 +41,7 @@ def test_it_joins_itself(swarm: Swarm, tmp_path: Path) -> None:
     shutil.copytree(downloads.require("ansible-newest"), tmp_path / "wheels")
     shutil.copytree(downloads.require("wheels"), tmp_path / "agent")
     run([sys.executable, str(BUILD), str(tmp_path)])
-    inventory = swarm.hosts.write_inventory([1, 2, 3], [4, 5, HOST])
+    inventory = swarm.hosts.write_inventory([1, 2, 3], [4, HOST])
     (tmp_path / "inventory").mkdir()
     (tmp_path / "inventory" / "hosts.yml").write_text(
         inventory.read_text().replace(str(swarm.hosts.directory), PLACE)

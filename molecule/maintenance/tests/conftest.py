@@ -30,6 +30,8 @@ def run(swarm, inventory):
 
 @pytest.fixture
 def ensure_members(swarm, run):
+    """Join the hosts that an earlier test has removed."""
+
     def ensure(count):
         if swarm.docker(1, "node", "ls", check=False).count("Ready") < count:
             run("site", "--limit", ",".join(swarm.hosts.name(n + 1) for n in range(count)))

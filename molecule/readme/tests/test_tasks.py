@@ -4,6 +4,8 @@ import json
 
 import pytest
 
+from devtools.hosts import registry
+from devtools.hosts.images import tutorial
 from devtools.hosts.readme import HOSTS, REGISTRY
 from devtools.hosts.shell import wait_for
 
@@ -11,8 +13,9 @@ SOCKET = "/var/run/docker.sock"
 
 
 @pytest.fixture(scope="module", autouse=True)
-def peers(docker):
+def peers(docker, hosts):
     """One task on each host."""
+    registry.fill(hosts.registry_address, hosts.ca, tutorial.build())
     docker("network", "create", "--driver=overlay", "peers")
     docker(
         "service", "create", "--quiet", "--name=peer", "--network=peers", "--hostname=peer{{.Task.Slot}}",

@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from devtools.hosts.hosts import REGISTRY_NAME
+import pytest
+
+from devtools.hosts.hosts import REGISTRY_NAME, HostSet
+from devtools.hosts.image import Kind
 from devtools.hosts.registry import OPEN_PORT
 from devtools.hosts.shell import wait_for
 from devtools.hosts.swarm import Swarm, play
 
-MANAGER, WORKER = 1, 2
+MANAGER, WORKER = 7, 8
 # Images and volumes stay by intention.
 _FILES = r"""
 find /etc /opt /usr /root /run /srv /var/lib /var/cache /var/spool -xdev \
@@ -29,6 +33,17 @@ docker --context default network ls --format '{{.Name}} {{.Driver}}'; docker --c
 docker --context default plugin ls --quiet; docker context ls --format '{{.Name}}'
 """
 _SYSTEM = "cat /etc/environment /etc/docker/daemon.json; systemctl list-unit-files --no-legend | awk '{print $1, $2}'; ls -l /etc/environment | cut -c1-10"
+
+
+@pytest.fixture
+def inventory(hosts: HostSet, inventory: Path) -> Iterator[Path]:
+    """Two hosts on which no playbook has run."""
+    before = (inventory / "hosts.yml").read_text()
+    hosts.up([MANAGER, WORKER], kinds={MANAGER: Kind.parse("engine28-api144"), WORKER: Kind("trixie")})
+    yield hosts.write_inventory([MANAGER], [WORKER])
+    (inventory / "hosts.yml").write_text(before)
+    for number in (MANAGER, WORKER):
+        hosts.remove(number)
 
 
 def traces(swarm: Swarm, number: int) -> dict[str, set[str]]:

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
+import yaml
 
 from devtools import runner
 from devtools.parts import PARTS, Part, resolve_alias
@@ -120,7 +121,7 @@ def test_runner_counts_every_outcome(project, monkeypatch, capsys, ci, total):
         ("test-all", "takeover-move", ["takeover"]),
         ("test-all", "sim", ["sim-quick", "sim-long"]),
         ("test-all", "ordinary-work", ["soak"]),
-        ("test", "molecule reset", ["molecule-reset"]),
+        ("test", "molecule reset", ["molecule-maintenance"]),
         *[("test-all", name, [name]) for name in PARTS],
     ],
 )
@@ -151,5 +152,12 @@ def test_optional_parts_run_only_by_name():
 def test_tables_match_the_tree(pytestconfig):
     root = pytestconfig.rootpath
     assert [place for place in PLACES if not (root / place.partition("::")[0]).exists()] == []
-    scenarios = {part.command.split()[-1] for part in PARTS.values() if part.name.startswith("molecule")}
-    assert scenarios == {path.parent.name for path in root.glob("molecule/*/molecule.yml")}
+
+
+def test_every_molecule_test_runs_in_a_part(pytestconfig):
+    root, paths = pytestconfig.rootpath, []
+    for scenario in {part.command.split()[-1] for part in PARTS.values() if part.name.startswith("molecule")}:
+        env = yaml.safe_load((root / "molecule" / scenario / "molecule.yml").read_text())["ansible"]["env"]
+        paths += [root / path for path in env.get("SCENARIO_TESTS", f"molecule/{scenario}/tests").split()]
+    assert [path for path in paths if not path.exists()] == []
+    assert set(root.glob("molecule/*/tests")) <= set(paths)

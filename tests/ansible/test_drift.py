@@ -41,6 +41,7 @@ COVERED = {
         "Start stopped services": "units, own_files",
         "Restart outdated services": "source, files",
         "Start the remaining services": "units",
+        "Move the engine's socket": "below",
     },
     "swarm_agent/tasks/install.yml": {
         "Install the agent's Python": "swarm_agent_due",
@@ -48,6 +49,9 @@ COVERED = {
         "Set up optional features": "extras.yml",
         "Write the configuration and unit files": "files",
         "Configure DOCKER_HOST": "environment_line",
+        "Link the engine's future socket to its present one": "swarm_agent_due",
+    },
+    "swarm_agent/tasks/move_socket.yml": {
         "Move the engine's socket": "swarm_agent_due",
         "Update the Docker socket link": "files",
     },

@@ -271,7 +271,9 @@ def inspect_smoke_test(answering, units):
 
 def engine(path):
     """The engine's state. Its socket is at its usual path or, if the agent's socket has taken that path, where the role has moved it."""
-    for path in [path] if path else [MOVED_SOCKET, USUAL_SOCKET]:
+    # A link at the other path only prepares the move.
+    known = [USUAL_SOCKET] if os.path.islink(MOVED_SOCKET) else [MOVED_SOCKET, USUAL_SOCKET]
+    for path in [path] if path else known:
         found = ask_engine(path)
         if found["answers"] or (path == MOVED_SOCKET and os.path.islink(USUAL_SOCKET)):
             break

@@ -34,14 +34,11 @@
     create: true
     mode: "0644"
 
-- name: Move the engine's socket
-  ansible.builtin.include_tasks: socket.yml
-  # This depends on where the socket was found, not on what has changed in this run. So an interrupted run is continued.
-  when:
-    - swarm_agent_engine != ansible_facts.cluster_host.engine.socket
-    - ansible_facts.cluster_host.engine.answers or ansible_check_mode
-
-- name: Update the Docker socket link
+# Agents restart one at a time, and one that loses its engine for long loses its tasks. So both paths must work.
+- name: Link the engine's future socket to its present one
   swarm.cluster.swarm_files:
-    files: ["{{ swarm_agent_place }}"]
-  when: swarm_agent_has_place
+    files:
+      - path: "{{ swarm_agent_engine }}"
+        state: link
+        target: "{{ ansible_facts.cluster_host.engine.socket }}"
+  when: swarm_agent_moves_socket

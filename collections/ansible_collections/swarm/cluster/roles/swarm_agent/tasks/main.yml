@@ -17,3 +17,6 @@
 - name: Start the remaining services
   ansible.builtin.import_tasks: start.yml
   when: swarm_agent_stale | length > 0
+
+- name: Move the engine's socket
+  ansible.builtin.import_tasks: move_socket.yml

@@ -108,5 +108,8 @@
              if swarm_agent_rolled_back and swarm_agent_migration.coordinator else '' }}
       when: swarm_agent_rolled_back is defined
 
+    - name: Move the engine's socket
+      ansible.builtin.import_tasks: move_socket.yml
+
     - name: Gather facts about the migrated host
       ansible.builtin.import_tasks: requirements.yml

@@ -1,10 +1,6 @@
 ---
 # Moves the engine's socket away from its usual path, or back. live-restore is in force, so containers keep running.
-- name: Remove the agent's socket from the engine's usual path
-  swarm.cluster.swarm_files:
-    files:
-      - {path: /run/docker.sock, state: absent}
-  when: swarm_agent_socket != 'replace'
+# systemd replaces a link that it finds at the new path.
 
 # The service is bound to its socket's unit and restarts with it.
 - name: Restart the engine's socket

@@ -195,6 +195,10 @@ swarm_agent_due:
   the agent's Python: "{{ ansible_facts.cluster_host.agent_python.package != '' }}"
   the engine's socket: "{{ swarm_agent_engine != ansible_facts.cluster_host.engine.socket }}"
   an unfinished upgrade: "{{ ansible_facts.cluster_host.unfinished_upgrade }}"
+# This depends on where the socket was found, not on what has changed in this run. So an interrupted run is continued.
+swarm_agent_moves_socket: >-
+  {{ swarm_agent_engine != ansible_facts.cluster_host.engine.socket
+     and (ansible_facts.cluster_host.engine.answers or ansible_check_mode) }}
 swarm_agent_has_place: "{{ swarm_agent_socket == 'replace' or ansible_facts.cluster_host.engine.aside }}"
 # With replace, a link to the agent's socket at the engine's usual path. Otherwise, nothing is left at the path that replace moves the
 # engine's socket to.

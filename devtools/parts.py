@@ -101,7 +101,7 @@ _WITHOUT_HOSTS = (
         aliases=("sim-scripted", "sim-raft", "sim-cluster"),
         covers=_SIMULATION + _CONTROL + _AGENT + _MEMBER + _FINDINGS + _daemon("certificates/ autoscale/"),
     ),
-    Part("browser-long", "long", 5, BROWSER, covers=_DASHBOARD),
+    Part("browser-long", "long", 4, BROWSER, covers=_DASHBOARD),
     Part(
         "sanity",
         "long",
@@ -201,7 +201,7 @@ _FAULTS = (
         aliases=("fault-notifications",),
         covers="tests/faults/ " + _AGENT + _NETWORK + _FINDINGS + _daemon("host/"),
     ),
-    Part("load", "long", 8, ENGINE, timeout=1200, covers=_AGENT + _NETWORK + _LOOP),
+    Part("load", "long", 7, ENGINE, timeout=1200, covers=_AGENT + _NETWORK + _LOOP),
     Part(
         "soak",
         "optional",

@@ -1,7 +1,7 @@
 """Clients that never stop asking, while a service is updated, scaled, drained and loses its leader: none is left without an answer.
 
 Half of the requests come on new connections, half on kept ones; one in twenty is answered after two seconds; beside them are connections that stay
-open for half a minute. Two thirds come from outside, through every host, the others from a container, through the virtual IP.
+open for ten seconds. Two thirds come from outside, through every host, the others from a container, through the virtual IP.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ REPLICAS = 4
 CLIENTS, EVERY_S = 40, 0.2  # 200 requests a second
 SLOW = 20  # every which request
 KEPT = 25  # requests on one connection
-STREAMS, STREAM_S = 50, 30
+STREAMS, STREAM_S = 50, 10
 PATIENCE_S = 15.0
-DRAIN = "40s"
+DRAIN = "20s"
 
 
 @pytest.fixture

@@ -8,6 +8,7 @@ import time
 import tracemalloc
 from pathlib import Path
 
+import pytest
 from playwright.sync_api import Browser, CDPSession, expect
 
 from swarm_agent.control.scheduler.usage import MAX_CHANGELOG
@@ -16,7 +17,7 @@ from swarm_agent.objects.limits import PAST_CHANGES
 from tests.browser.test_pages import Change, Visitor, a_swarm, see
 from tests.unit.api.backend_double import BackendDouble, replace
 
-MINUTES = float(os.environ.get("SWARM_OFFICE_MINUTES", "5"))
+SOAK_MINUTES = float(os.environ.get("SWARM_OFFICE_MINUTES", "60"))
 COUNTED = ("Nodes", "Documents", "JSEventListeners", "JSHeapUsedSize")
 
 
@@ -34,7 +35,14 @@ def held() -> int:
     return sum(one.size for one in ours.statistics("filename")) >> 10
 
 
-def test_an_office_screen_does_not_grow(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("minutes", "batch"),  # the changes in a round, of which there is at least one
+    [
+        pytest.param(0, 50, id="short"),
+        pytest.param(SOAK_MINUTES, 100, id="soak", marks=pytest.mark.part("soak")),
+    ],
+)
+def test_an_office_screen_does_not_grow(tmp_path: Path, minutes: float, batch: int) -> None:
     def look(found: Browser, link: str, change: Change) -> None:
         visitor = Visitor(found.new_context(), link)
         visitor.go("nodes")
@@ -57,14 +65,14 @@ def test_an_office_screen_does_not_grow(tmp_path: Path) -> None:
 
         before: dict[str, float] = dict.fromkeys(COUNTED, 0.0)
         for _ in range(5):  # a page that was just fetched counts or not
-            turns(20)
+            turns(batch // 5)
             before = {name: max(before[name], number) for name, number in counted(tools).items()}
-        memory, end = held(), time.monotonic() + MINUTES * 60
+        memory, end = held(), time.monotonic() + minutes * 60
         rounds = 0
         while time.monotonic() < end or not rounds:
-            turns(100)
+            turns(batch)
             rounds += 1
-            print(f"{rounds * 100} changes: {counted(tools)}, {held()} KB", flush=True)
+            print(f"{rounds * batch} changes: {counted(tools)}, {held()} KB", flush=True)
         after = counted(tools)
         assert {name: number for name, number in after.items() if number > before[name] * 1.1} == {}, before
         # what is remembered of the day, and the scheduler's list of changed nodes

@@ -1,6 +1,6 @@
-"""A host with no CPU to spare, for SWARM_SATURATED_MINUTES (default 2): both cores are busy with other work while services come and go.
+"""A host with no CPU to spare: both cores are busy with other work while services come and go.
 
-Nothing fails here, so every election, and every node that is taken for lost, is a false alarm. ``./run test-all`` runs it for 30 minutes.
+Nothing fails here, so every election, and every node that is taken for lost, is a false alarm. The soak lasts SWARM_SATURATED_MINUTES.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from tests.cluster.swarm_lab import IMAGE, Lab, SwarmHost, swarm_lab
 
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
 
-MINUTES = float(os.environ.get("SWARM_SATURATED_MINUTES", "2"))
+SOAK_MINUTES = float(os.environ.get("SWARM_SATURATED_MINUTES", "30"))
 BUSY = 2 * (os.cpu_count() or 2)  # processes that only burn
 PORT = 8090
 STEADY = 6
@@ -145,15 +145,19 @@ def spec(name: str, replicas: int, published: int = 0) -> dict[str, Any]:
     return out
 
 
-def test_no_false_alarm(lab: Lab) -> None:
+@pytest.mark.parametrize(
+    "minutes",
+    [pytest.param(1, id="short"), pytest.param(SOAK_MINUTES, id="soak", marks=pytest.mark.part("soak"))],
+)
+def test_no_false_alarm(lab: Lab, minutes: float) -> None:
     status, answer = lab[1].call_api("POST", "/services/create", spec("steady", STEADY, PORT))
     assert status == 201, answer
     lab.running(1, "steady", STEADY)
     until(lambda: lab.greeting(1, PORT), "the port")
     with no_cpu_to_spare(), Watch(lab) as seen:
-        time.sleep(MINUTES * 60)
+        time.sleep(minutes * 60)
     print(
-        f"{MINUTES:g} minutes with {BUSY} busy processes on {os.cpu_count()} cores: {len(seen.terms) - 1} elections, "
+        f"{minutes:g} minutes with {BUSY} busy processes on {os.cpu_count()} cores: {len(seen.terms) - 1} elections, "
         f"{sum(seen.away.values())} times a node was not ready {dict(seen.away)}, {len(seen.steady) - STEADY} steady tasks replaced, "
         f"{seen.churned} services made, {len(seen.refused)} writes refused, {seen.answers[True]} requests answered, "
         f"{seen.answers[False]} not, longest silence of the port {seen.silent_s:.1f} s, of the API {seen.mute_s:.1f} s"
@@ -163,7 +167,7 @@ def test_no_false_alarm(lab: Lab) -> None:
     assert len(seen.steady) == STEADY
     assert not seen.refused
     assert not seen.answers[False]
-    assert seen.churned > MINUTES * 10
+    assert seen.churned > minutes * 10
 
 
 def restart(host: SwarmHost) -> float:

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+import subprocess
 import webbrowser
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -16,9 +17,11 @@ import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_playwright
 
+from devtools.parts import find_missing
 from swarm_agent.api.dashboard import serving
 from swarm_agent.cli.dashboard import PAGES, opened
 from swarm_agent.manager.log_reading import LogLine
+from swarm_agent.network.kernel import namespaces
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.spec.specs import NodeSpec
 from tests.cluster.network.lab import until
@@ -69,6 +72,17 @@ class Visitor:
         assert self.page.url.endswith(f"{PAGES}/{page}"), "or another page would be looked at"
 
 
+@contextmanager
+def isolate_network() -> Iterator[None]:
+    """Chromium aborts its requests when an address of the machine changes, as when another run starts hosts."""
+    if find_missing("root ip"):
+        yield
+        return
+    with namespaces.entered_new():  # threads and processes that start here inherit it
+        subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+        yield
+
+
 def see(
     tmp_path: Path,
     look: Callable[[Browser, str, Change], None],
@@ -93,7 +107,8 @@ def see(
         with door_to(home) as door:
             await asyncio.to_thread(run, door.link)
 
-    play(tmp_path, story)
+    with isolate_network():
+        play(tmp_path, story)
 
 
 async def a_swarm(home: House) -> None:

@@ -16,6 +16,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 COLLECTION = "collections/ansible_collections/swarm/cluster"
+# ansible-lint has no rule for these files, but spends much of its time on them.
+_NOT_ANSIBLE = ["--exclude", "swarm_agent/**/*.py", "devtools/**/*.py", "tests/**/*.py"]
 
 
 def _shell_scripts() -> list[str]:
@@ -46,7 +48,14 @@ def _typed_collection_files() -> list[str]:
 def commands() -> dict[str, list[str]]:
     return {
         # The slowest first: the others run beside it.
-        "ansible-lint": ["ansible-lint", "--offline", "--profile=production", "--strict", "-q"],
+        "ansible-lint": [
+            "ansible-lint",
+            "--offline",
+            "--profile=production",
+            "--strict",
+            "-q",
+            *_NOT_ANSIBLE,
+        ],
         "mypy": ["mypy", "swarm_agent", "devtools", *_typed_collection_files()],
         "ruff check": ["ruff", "check", "."],
         "ruff format": ["ruff", "format", "--check", "."],

@@ -96,7 +96,7 @@ _WITHOUT_HOSTS = (
     Part(
         "sim-long",
         "long",
-        15,
+        10,
         env="SWARM_SIM_SEEDS=6 SWARM_VOLUME_SEEDS=4",
         aliases=("sim-scripted", "sim-raft", "sim-cluster"),
         covers=_SIMULATION + _CONTROL + _AGENT + _MEMBER + _FINDINGS + _daemon("certificates/ autoscale/"),

@@ -15,7 +15,7 @@ def choose_hosts(environment: Mapping[str, str]) -> tuple[str, str]:
     subnet = ipaddress.IPv4Network(environment.get("SWARM_TEST_SUBNET", "172.30.78.0/24"))
     worker = int(environment.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
     first = subnet.network_address + worker * subnet.num_addresses
-    return f"{prefix}-w{worker}" if worker else prefix, f"{first}/{subnet.prefixlen}"
+    return f"w{worker}-{prefix}" if worker else prefix, f"{first}/{subnet.prefixlen}"
 
 
 TEST_PREFIX, TEST_SUBNET = choose_hosts(os.environ)

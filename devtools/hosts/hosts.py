@@ -291,7 +291,8 @@ class HostSet:
                 )
         networks = self.engine.docker("network", "ls", "--quiet").split()
         ours = False
-        for network in json.loads(self.engine.docker("network", "inspect", *networks)):
+        # Another lab may have removed its network meanwhile.
+        for network in json.loads(self.engine.docker("network", "inspect", *networks, check=False)):
             for pool in network["IPAM"]["Config"] or ():
                 taken = ipaddress.ip_network(pool["Subnet"])
                 if taken.version == 4 and taken.overlaps(self.subnet):

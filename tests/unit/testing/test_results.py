@@ -145,7 +145,7 @@ def test_each_worker_gets_hosts_of_its_own():
     chosen = {"SWARM_TEST_PREFIX": "one", "SWARM_TEST_SUBNET": "10.1.2.0/24"}
     assert reservation.choose_hosts(chosen) == ("one", "10.1.2.0/24")
     assert reservation.choose_hosts(chosen | {"PYTEST_XDIST_WORKER": "gw0"}) == ("one", "10.1.2.0/24")
-    assert reservation.choose_hosts(chosen | {"PYTEST_XDIST_WORKER": "gw1"}) == ("one-w1", "10.1.3.0/24")
+    assert reservation.choose_hosts(chosen | {"PYTEST_XDIST_WORKER": "gw1"}) == ("w1-one", "10.1.3.0/24")
 
 
 def test_second_run_cannot_take_the_same_hosts(tmp_path, monkeypatch, pytestconfig):

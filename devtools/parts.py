@@ -13,6 +13,7 @@ BROWSER = "chromium-headless-shell"
 PREPARE = "devtools.hosts prepare"
 PACKAGES = "tests.install.downloads"
 UNPACK = "tests.cluster.programs"
+_RESTIC = "tests.cluster.backup_programs"
 TIERS = ("quick", "integration", "long", "optional")  # an optional part runs only by name
 
 
@@ -25,7 +26,8 @@ class Part(NamedTuple):
     command: str = ""  # arguments of `python -m`, if the part is not run by pytest
     env: str = ""  # defaults, as NAME=VALUE words
     timeout: int = 600  # seconds per test
-    split: str = ""  # pytest-xdist's --dist for two workers with a lab each, if the tests mostly wait
+    split: str = ""  # pytest-xdist's --dist, if the tests mostly wait
+    workers: int = 2  # with ``split``; at most two if each has a lab
     aliases: tuple[str, ...] = ()  # other names, such as those of the parts that it replaces
     covers: str = ""  # beginnings of the paths whose changes make the part stale, besides its own tests
 
@@ -65,6 +67,12 @@ _MEMBER = _daemon("node/ manager/ ca/ rpc/ files/ config.py daemon.py")
 _NETWORK = _daemon("network/ netd/")
 _LOOP = _daemon("process/ connections/ daemon.py")
 _VOLUMES = _daemon("volumes/ control/volumes/ cli/volumes/ dispatcher/volume_steps.py agent/volume_")
+_BACKUPS = _daemon("manager/state_backup.py manager/backup.py cli/backups.py api/extensions/backup")
+_BACKUPS += _collection("playbooks/backup.yml playbooks/restore.yml plugins/modules/swarm_volume_")
+_IMAGES = "tests/cluster/builds/ " + _daemon("builds/ images/ cli/images/ upstream/")
+_IMAGES += _collection(
+    "plugins/modules/swarm_stack.py plugins/action/swarm_stack.py plugins/modules/swarm_image_"
+)
 _FINDINGS = _daemon("notifications/ control/diagnostics/") + _collection(
     "roles/swarm_agent/tasks/silence.yml"
 )
@@ -124,7 +132,16 @@ _FEATURES = (
         + _daemon("api/ http/ cli/ observe/ compose/ dashboard/ deployments/ discovery/ access/ policy/")
         + _collection("plugins/"),
     ),
-    _cluster("services", 12, covers=_CONTROL + _AGENT + _NETWORK),
+    _cluster(
+        "services",
+        15,
+        f"{HOSTS} skopeo",
+        "builds",
+        "image-copies",
+        setup=f"{UNPACK}, tests.cluster.builds.workstation",
+        timeout=1200,
+        covers=_CONTROL + _AGENT + _NETWORK + _IMAGES,
+    ),
     _cluster(
         "faults",
         18,
@@ -148,18 +165,25 @@ _FEATURES = (
         split="",
         covers="tests/parity/ " + _daemon("api/docker/ agent/attached/ network/dns"),
     ),
-    _cluster("volumes", 10, f"{ENGINE} rsync btrfs restic", timeout=1500, covers=_VOLUMES),
-    Part(
+    _cluster(
+        "volumes",
+        24,
+        f"{HOSTS} rsync btrfs restic",
         "volume-backups",
+        setup=f"{UNPACK}, {_RESTIC}",
+        timeout=1500,
+        covers=_VOLUMES + _BACKUPS,
+    ),
+    Part(
+        "restic",
         "long",
-        20,
-        f"{HOSTS} restic rsync",
-        "tests.cluster.backup_programs",
-        timeout=1200,
-        split="loadfile",
-        covers=_VOLUMES
-        + _daemon("manager/state_backup.py manager/backup.py cli/backups.py api/extensions/backup")
-        + _collection("playbooks/backup.yml playbooks/restore.yml plugins/modules/swarm_volume_"),
+        7,
+        "root ssh docker",
+        _RESTIC,
+        split="worksteal",
+        workers=6,
+        aliases=("volume-backups",),
+        covers=_BACKUPS + _daemon("volumes/"),
     ),
     Part(
         "https",
@@ -174,20 +198,6 @@ _FEATURES = (
         + _UNITS
         + _daemon("certificates/ autoscale/")
         + _collection("roles/swarm_agent/tasks/proxy"),
-    ),
-    Part(
-        "images",
-        "long",
-        5,
-        f"{HOSTS} skopeo",
-        f"{UNPACK}, tests.cluster.builds.workstation",
-        timeout=1200,
-        split="loadfile",
-        aliases=("builds", "image-copies"),
-        covers="tests/cluster/builds/ "
-        + _daemon("builds/ images/ cli/images/ upstream/")
-        + _collection("plugins/modules/swarm_stack.py plugins/action/swarm_stack.py")
-        + _collection("plugins/modules/swarm_image_backup.py"),
     ),
 )
 _FAULTS = (
@@ -321,7 +331,7 @@ PARTS = {
 
 
 def resolve_alias(name: str) -> str:
-    """Return the name of the part that has this alias, or else the name itself."""
+    """Return the name of the first part that has this alias, or else the name itself."""
     return next((part.name for part in PARTS.values() if name in part.aliases), name)
 
 

@@ -63,7 +63,7 @@ def set_up(part: Part) -> Outcomes:
 def choose_workers(part: Part) -> list[str]:
     """Return pytest-xdist's options. Real daemons have deadlines, so at most two labs share the machine."""
     if part.split:
-        return ["--numprocesses=2", f"--dist={part.split}"]
+        return [f"--numprocesses={part.workers}", f"--dist={part.split}"]
     return [] if part.needs else ["--numprocesses=logical", "--dist=worksteal"]
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from devtools.hosts.swarm import play
 
-pytestmark = pytest.mark.part("images")
+pytestmark = pytest.mark.part("cluster-services")
 
 TASKS = Path(__file__).parents[2] / "playbooks/tasks/restored.yml"
 MODES = {"slow": {"Replicated": {}}, "broken": {"Replicated": {}}, "job": {"ReplicatedJob": {}}}

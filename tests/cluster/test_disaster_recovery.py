@@ -16,7 +16,7 @@ from devtools.hosts.shell import wait_for
 from devtools.hosts.swarm import Swarm, play
 from tests.cluster import backup_programs
 
-pytestmark = [pytest.mark.host, pytest.mark.engine, pytest.mark.part("volume-backups")]
+pytestmark = [pytest.mark.host, pytest.mark.engine, pytest.mark.part("cluster-volumes")]
 
 PASSWORD = "kept-outside-the-swarm"
 LABELS = {

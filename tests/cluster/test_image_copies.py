@@ -18,7 +18,7 @@ from tests.lib import upstream_registry
 from tests.lib.sim_images import MadeImage
 from tests.unit.agent.test_image_cleanup import build_disks
 
-pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("images")]
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("cluster-services")]
 
 
 @pytest.fixture(scope="module")

@@ -12,7 +12,7 @@ from devtools.hosts.swarm import Swarm, play
 from tests.cluster import backup_programs
 from tests.cluster.test_disaster_recovery import open_hosts
 
-pytestmark = [pytest.mark.host, pytest.mark.engine, pytest.mark.part("images")]
+pytestmark = [pytest.mark.host, pytest.mark.engine, pytest.mark.part("cluster-services")]
 
 SOURCE = f"{REGISTRY_NAME}:{registry.OPEN_PORT}/echo"
 UPLOADED = "swarm.internal/shop/web:1"
@@ -52,7 +52,7 @@ def test_images_return_on_a_new_host(hosts, tmp_path):
     assert "IMAGE_" not in hosts.ssh(2, "swarmctl doctor || test $? = 3")
 
 
-@pytest.mark.part("volume-backups")
+@pytest.mark.part("cluster-volumes")
 def test_images_return_from_the_target_after_the_state(hosts, tmp_path):
     login = f"RESTIC_REST_USERNAME={backup_programs.USER}\nRESTIC_REST_PASSWORD={backup_programs.PASSWORD}"
     secrets = {"restic": "for-volumes", "login": login, "state": "only-for-managers"}

@@ -12,7 +12,7 @@ from tests.cluster.test_upgrade import switch
 from tests.cluster.test_volume_backups import DUMP, BackedUpDatabase
 from tests.lib.ansible_modules import run_module
 
-pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("volume-backups")]
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("cluster-volumes")]
 
 
 def test_backups_of_the_latest_release_are_restored(tmp_path_factory, tmp_path, capsys):

@@ -15,7 +15,7 @@ from devtools.hosts.swarm import play
 from tests.cluster import backup_programs, test_disaster_recovery
 from tests.cluster.test_disaster_recovery import Site
 
-pytestmark = [pytest.mark.host, pytest.mark.engine, pytest.mark.part("volume-backups")]
+pytestmark = [pytest.mark.host, pytest.mark.engine, pytest.mark.part("cluster-volumes")]
 
 hosts, repository = test_disaster_recovery.hosts, test_disaster_recovery.repository  # fixtures
 

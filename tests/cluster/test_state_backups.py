@@ -9,7 +9,7 @@ from tests.cluster.network.lab import until
 from tests.cluster.swarm_lab import swarm_lab
 from tests.lib.ansible_modules import run_module
 
-pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("volume-backups")]
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("cluster-volumes")]
 
 
 def test_state_is_stored_rekeyed_and_repaired(tmp_path_factory, tmp_path, capsys):

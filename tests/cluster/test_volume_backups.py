@@ -12,7 +12,7 @@ from tests.cluster.swarm_lab import ROOT, swarm_lab
 from tests.cluster.test_volumes import Database
 from tests.lib.ansible_modules import run_module
 
-pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("volume-backups")]
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("cluster-volumes")]
 
 PREFIX = "swarm-agent.volume.backup."
 DUMP = "pg_basebackup -U postgres -D - -F tar -X fetch -c fast"

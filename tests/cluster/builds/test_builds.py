@@ -16,7 +16,7 @@ from tests.cluster.network.lab import ROOT, run, side_by_side, until
 from tests.cluster.swarm_lab import SHELL, swarm_lab
 from tests.cluster.swarms import wait_until_ready
 
-pytestmark = [pytest.mark.engine, pytest.mark.part("images")]
+pytestmark = [pytest.mark.engine, pytest.mark.part("cluster-services")]
 
 MANAGERS, WORKER, LAPTOP = (1, 2, 3), 4, 5
 ENGINES = {1: "20.10", 2: "28", 3: "26", WORKER: "26", LAPTOP: "28"}

@@ -22,7 +22,7 @@ from swarm_agent.volumes import backup_files
 from tests.lib.local_backups import PASSWORD, LocalNode, release  # noqa: F401
 from tests.unit.api.backend_double import NODE_ID, play
 
-with_restic = pytest.mark.part("volume-backups")
+with_restic = pytest.mark.part("restic")
 NAMES = (
     *(b"a b", b" lead", b"line\nbreak", b"esc\x1b[2J", b"*", b"[a]", b"-rf", b"-", b"..x", b"it's\\", b"%41"),
     *(b"bad\xfe", b"bad\xff", b"dir\xe9\n/in\xfd", "é\ufffd".encode(), b"sub/deep/f", b"x:y", b"z\r\xff"),

@@ -120,6 +120,7 @@ def test_runner_counts_every_outcome(project, monkeypatch, capsys, ci, total):
         ("test-all", "https-role", ["https"]),
         ("test-all", "takeover-move", ["takeover"]),
         ("test-all", "sim", ["sim-quick", "sim-long"]),
+        ("test-all", "volume-backups", ["cluster-volumes", "restic"]),
         ("test-all", "ordinary-work", ["soak"]),
         ("test", "molecule reset", ["molecule-maintenance"]),
         *[("test-all", name, [name]) for name in PARTS],
@@ -140,9 +141,9 @@ RELEASED_PARTS = """
 """
 
 
-def test_each_released_name_selects_one_part():
+def test_each_released_name_selects_its_part():
     for name in RELEASED_PARTS.split():
-        assert runner.select_parts("test-all", [name]) == [PARTS[resolve_alias(name)]]
+        assert runner.select_parts("test-all", [name])[0] == PARTS[resolve_alias(name)]
 
 
 def test_optional_parts_run_only_by_name():

@@ -14,7 +14,7 @@ from swarm_agent.volumes.restic import ResticSnapshot
 from swarm_agent.volumes.retention import DAY
 from tests.lib.local_backups import LocalNode, release  # noqa: F401
 
-pytestmark = [pytest.mark.part("volume-backups"), pytest.mark.usefixtures("release")]
+pytestmark = [pytest.mark.part("restic"), pytest.mark.usefixtures("release")]
 NOW = time.time_ns()
 
 

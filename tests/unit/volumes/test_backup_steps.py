@@ -18,7 +18,7 @@ from swarm_agent.volumes.processes import VolumeError
 from tests.cluster import backup_programs
 from tests.lib import fake_s3
 
-pytestmark = pytest.mark.part("volume-backups")
+pytestmark = pytest.mark.part("restic")
 
 
 @pytest.fixture(autouse=True, params=["bookworm", "trixie"])

@@ -17,7 +17,7 @@ from swarm_agent.volumes.restic import RepositoryDamaged
 from tests.lib import fake_s3
 from tests.unit.volumes import test_backup_steps
 
-pytestmark = pytest.mark.part("volume-backups")
+pytestmark = pytest.mark.part("restic")
 node, release = test_backup_steps.node, test_backup_steps.release
 
 

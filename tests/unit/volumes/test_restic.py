@@ -15,7 +15,7 @@ from swarm_agent.volumes import restic
 from swarm_agent.volumes.processes import VolumeError
 from tests.cluster import backup_programs
 
-pytestmark = pytest.mark.part("volume-backups")
+pytestmark = pytest.mark.part("restic")
 PASSWORD = "correct horse"
 
 

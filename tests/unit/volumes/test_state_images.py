@@ -30,7 +30,7 @@ from tests.unit.api.test_image_use import NAME, make_spec
 from tests.unit.api.test_swarmctl_calls import create
 from tests.unit.volumes.test_backup_steps import release  # noqa: F401 - runs each test with two releases
 
-pytestmark = pytest.mark.part("volume-backups")
+pytestmark = pytest.mark.part("restic")
 
 BASE, OLD_LAYER, NEW_LAYER = make_layer(0, 5_000_000), make_layer(1, 100_000), make_layer(2, 100_000)
 OLD, NEW = MadeImage(BASE, OLD_LAYER), MadeImage(BASE, NEW_LAYER, b"")

@@ -1,4 +1,4 @@
-"""The part of each test that has no marker."""
+"""The part of each test that has no marker, and the files that a part starts with."""
 
 # Prefixes of test ids. The longest match decides, unless the test has a `part` marker.
 PLACES = {
@@ -71,3 +71,15 @@ PLACES = {
     "tests/cluster/network/test_many_descriptors.py": "cluster-core",
     "tests/cluster/network/test_watch.py": "cluster-core",
 }
+
+# Workers take the files with the most tests first. These have few tests, but would end long after the others.
+LONGEST = (
+    "tests/access/test_identities_on_hosts.py",
+    "tests/cluster/applications/test_applications.py",
+    "tests/cluster/builds/test_builds.py",
+    "tests/cluster/https/test_role.py",
+    "tests/cluster/test_disaster_recovery.py",
+    "tests/cluster/test_random_operations.py",
+    "tests/cluster/test_site_recovery.py",
+    "tests/cluster/test_volume_moves.py",
+)

@@ -3,11 +3,12 @@
 import functools
 import os
 import re
+from collections import Counter
 
 import pytest
 
 from devtools.parts import PARTS, TIERS, find_missing, is_ci, resolve_alias
-from devtools.places import PLACES
+from devtools.places import LONGEST, PLACES
 from devtools.reservation import HostsInUse, reserve
 
 PART = pytest.StashKey()
@@ -91,7 +92,13 @@ def pytest_collection_modifyitems(config, items):
         keep = part.tier == "quick" if quick_only else wanted in (None, part.name)
         (selected if keep else deselected).append(item)
     config.hook.pytest_deselected(items=deselected)
-    items[:] = selected
+    items[:] = sort_longest_first(selected) if wanted and PARTS[wanted].split == "loadfile" else selected
+
+
+def sort_longest_first(items):
+    """Order the files so that two workers end at about the same time."""
+    sizes = Counter(item.path for item in items)
+    return sorted(items, key=lambda item: (not item.nodeid.startswith(LONGEST), -sizes[item.path]))
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -562,13 +562,13 @@ class LocalMember:
     # --- leaving -----------------------------------------------------------------------------------------------------
     async def leave(self, *, force: bool) -> None:
         """Leave for good: stop the tasks, tell the leader, stop. Succeeds even if no manager answers. With ``force``, tasks have two seconds to
-        stop and managers five to answer."""
+        stop and managers five to answer, or longer on a slow host."""
         self.worker.leave()
         removing = asyncio.create_task(self.worker.remove_all(FORCED_S if force else None))
         alone = self.manager is not None and len(self.manager.status.members) <= 1
         if not alone:
             with contextlib.suppress(SwarmError, TimeoutError):
-                async with asyncio.timeout(FORCED_TELL_S if force else None):
+                async with slowness.timeout(FORCED_TELL_S) if force else contextlib.nullcontext():
                     if self.manager is not None:
                         await self.leader.ask("Leave", Leave(), LEAVE_TIMEOUT_S)
                     await self.session.leave()

@@ -10,6 +10,8 @@ from swarm_agent.agent.session import session
 from swarm_agent.config import AgentConfig
 from swarm_agent.dispatcher.dispatcher import Dispatcher
 from swarm_agent.dispatcher.liveness import Liveness
+from swarm_agent.manager.rpc_handlers import RpcHandlers
+from swarm_agent.node.member import FORCED_TELL_S
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.leases import FENCE_S
 from swarm_agent.objects.spec.specs import NodeSpec
@@ -115,5 +117,28 @@ def test_lease_outlasts_the_loss_of_a_slow_leader(monkeypatch, timing):
         assert host.engine.running() == containers
 
     monkeypatch.setattr("tests.lib.sim_host.AgentConfig", partial(AgentConfig, timing=timing))
+    with simulation(1) as sim:
+        sim.run(story(sim.cluster))
+
+
+def test_forced_leave_of_a_slow_manager_reaches_the_leader(monkeypatch):
+    """Otherwise the other hosts send requests to its tasks until its heartbeats time out."""
+    leave = RpcHandlers._leave
+
+    async def leave_slowly(*arguments):
+        await asyncio.sleep(FORCED_TELL_S + 1)
+        return await leave(*arguments)
+
+    async def story(cluster):
+        await cluster.start(3, 0)
+        assert cluster.leader().name == "m1"
+        nodes = cluster["m1"].manager.store.nodes
+        monkeypatch.setattr(slowness, "get_factor", lambda *_: slowness.MAX)
+        await cluster.leave("m3", force=True)
+        await asyncio.sleep(1)
+        down = [node.status.message for node in nodes.all() if node.status.state == NodeState.DOWN]
+        assert down == ["the node left the swarm"]
+
+    monkeypatch.setattr(RpcHandlers, "_leave", leave_slowly)
     with simulation(1) as sim:
         sim.run(story(sim.cluster))

@@ -211,7 +211,7 @@ _FAULTS = (
         aliases=("fault-notifications",),
         covers="tests/faults/ " + _AGENT + _NETWORK + _FINDINGS + _daemon("host/"),
     ),
-    Part("load", "long", 7, ENGINE, timeout=1200, covers=_AGENT + _NETWORK + _LOOP),
+    Part("load", "long", 7, ENGINE, timeout=1200, split="loadgroup", covers=_AGENT + _NETWORK + _LOOP),
     Part(
         "soak",
         "optional",

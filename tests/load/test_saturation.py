@@ -22,7 +22,7 @@ import pytest
 from tests.cluster.network.lab import until
 from tests.cluster.swarm_lab import IMAGE, Lab, SwarmHost, swarm_lab
 
-pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow, pytest.mark.xdist_group("busy")]
 
 SOAK_MINUTES = float(os.environ.get("SWARM_SATURATED_MINUTES", "30"))
 BUSY = 2 * (os.cpu_count() or 2)  # processes that only burn

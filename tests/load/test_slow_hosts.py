@@ -12,7 +12,8 @@ import pytest
 from tests.cluster.network.lab import until
 from tests.cluster.swarm_lab import IMAGE, swarm_lab
 
-pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow]
+# These hosts leave most of the CPU free, so they run beside the other load tests, which take turns.
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow, pytest.mark.xdist_group("throttled")]
 
 CGROUPS = Path("/sys/fs/cgroup")
 QUOTA_US, PERIOD_US = 10_000, 100_000

@@ -16,6 +16,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from devtools.hosts import traces
+from devtools.hosts.packages import hold_lock
 from devtools.hosts.shell import Failure, run, say, wait_for
 
 RUN_DIR = Path("/run/swarm-demo-engine")
@@ -83,6 +84,7 @@ class Engine:
         return (done.stdout + done.stderr).strip()
 
 
+@hold_lock("engine")
 def start() -> Engine:
     """An engine that answers: the running one, else one started here."""
     found = find()

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from devtools.hosts.engine import Engine
-from devtools.hosts.packages import CACHE, list_sources
+from devtools.hosts.packages import CACHE, hold_lock, list_sources
 from devtools.hosts.releases import find_own_engine
 from devtools.hosts.shell import Failure, run, say
 from devtools.hosts.variants import VARIANTS, apply, describe_own_engine
@@ -131,6 +131,7 @@ def tarball(kind: Kind) -> Path:
     return path
 
 
+@hold_lock("host-images")
 def ensure(engine: Engine, kind: Kind = USUAL) -> str:
     """The tag of the host image in this engine."""
     if not engine.docker("images", "--quiet", kind.tag):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import fcntl
 import hashlib
 import os
@@ -10,7 +11,7 @@ import shutil
 import tempfile
 import urllib.request
 import zipfile
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from devtools.hosts.shell import Failure, run, say
@@ -19,12 +20,20 @@ CACHE = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "swarm-
 CONDA_FORGE = os.environ.get("SWARM_TEST_CONDA_FORGE", "https://conda.anaconda.org/conda-forge")
 
 
+@contextlib.contextmanager
+def hold_lock(name: str) -> Iterator[None]:
+    """Wait until no other process or thread holds this name, and hold it during the block."""
+    path = CACHE / f"{name}.lock"
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with path.open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
 def build_once(name: str, build: Callable[[Path], object]) -> Path:
     """Return the cache directory ``name``, which ``build`` fills on first use. Safe across processes."""
     path = CACHE / name
-    path.parent.mkdir(parents=True, exist_ok=True)
-    with path.with_name(f"{path.name}.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    with hold_lock(name):
         if not path.exists():
             say(f"preparing {path}")
             with tempfile.TemporaryDirectory(dir=path.parent) as scratch:

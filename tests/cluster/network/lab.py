@@ -63,9 +63,9 @@ IMAGE = "swnet-task"
 
 def until(condition: Callable[[], Any], what: str, seconds: float = 20.0) -> Any:
     """The condition's first true value; fails saying what was awaited."""
-    deadline = time.monotonic() + seconds
+    start = time.monotonic()
     last: Any = None
-    while time.monotonic() < deadline:
+    while (polled := time.monotonic()) < start + seconds:
         try:
             last = condition()
         except (OSError, subprocess.CalledProcessError, KeyError) as error:
@@ -73,7 +73,8 @@ def until(condition: Callable[[], Any], what: str, seconds: float = 20.0) -> Any
         else:
             if last:
                 return last
-        time.sleep(0.02)
+        # A costly condition must not take a core from the hosts during a long wait.
+        time.sleep(max(0.02, min(4 * (time.monotonic() - polled), (polled - start) / 10, 0.5)))
     raise AssertionError(f"waited {seconds} s for {what}; last seen: {last!r}")
 
 

@@ -7,7 +7,8 @@ Scripts run as root on the faulty host. They can use ``$WEB_PID`` and ``$RELAY_P
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from tests.faults.fault_lab import FaultLab
+from tests.faults.alerts import Alert
+from tests.faults.fault_lab import POOL_HOST, FaultLab
 
 ENGINE_20, ENGINE_26, ENGINE_28, WORKER = 1, 2, 3, 4  # the worker has Engine 28 with the containerd store
 
@@ -19,6 +20,7 @@ ADDRESS_LOST = {"AddressLost": "ADDRESS_LOST"}
 UNREACHABLE = {"ManagerUnreachable": "MANAGER_UNREACHABLE"}
 NETWORK = {"NetworkUnavailable": "NAMES_AWAY"}
 DUPLICATE = {"DuplicateIdentity": "NODE_DUPLICATED"}
+ENGINE = "ENGINE_AWAY ENGINE_FAILING"
 
 Step = str | Callable[[FaultLab, int], object]
 
@@ -28,7 +30,7 @@ class Fault:
     """A fault and its expected effects. ``None`` means that either outcome is right."""
 
     name: str
-    host: int
+    host: int  # 0: a service has the fault
     inject: Step
     repair: Step
     prepare: Step = ""  # before the services exist
@@ -39,6 +41,8 @@ class Fault:
     resolves: bool = True  # the host's tasks still resolve service names
     brief: bool = False  # ends by itself, too soon for a scale-up and an update
     graceful: bool = False  # tasks get their stop signal, and no request is lost
+    alert: Alert | None = None  # the notification about it
+    alone: bool = False  # it involves other hosts, so no other host may have a fault meanwhile
 
 
 STOP_ENGINE = "systemctl stop docker.socket docker"
@@ -110,6 +114,15 @@ def fill(path):
     return {"inject": script, "repair": f"rm -f {path}/filler"}
 
 
+def drop(match):
+    return f"nft 'table inet fault {{ chain in {{ type filter hook input priority -10; {match} drop; }}; }}'"
+
+
+def fill_to(path, percent):
+    script = f"set -- $(stat -fc '%b %a %S' {path}); fallocate -l $((($2 - $1 * {100 - percent} / 100) * $3))"
+    return f"{script} {path}/filler", f"rm {path}/filler"
+
+
 def limit_files(unit):
     limit = f"prlimit --pid $(systemctl show --value -p MainPID {unit}) --nofile"
     return {"inject": f"{limit}=3:", "repair": f"{limit}=$({limit} --noheadings --raw -o HARD):"}
@@ -133,8 +146,23 @@ FAULTS = (
         conditions=UNAVAILABLE,
         brief=True,
     ),
-    Fault("engine_stopped_long", ENGINE_20, STOP_ENGINE, START_ENGINE, conditions=UNAVAILABLE, stays=False),
-    Fault("engine_frozen", WORKER, **freeze("docker"), conditions=UNAVAILABLE, stays=False),
+    Fault(
+        "engine_stopped_long",
+        ENGINE_20,
+        STOP_ENGINE,
+        START_ENGINE,
+        conditions=UNAVAILABLE,
+        stays=False,
+        alert=Alert("ENGINE_AWAY", "Engine"),
+    ),
+    Fault(
+        "engine_frozen",
+        WORKER,
+        **freeze("docker"),
+        conditions=UNAVAILABLE,
+        stays=False,
+        alert=Alert("ENGINE_AWAY", "respon"),
+    ),
     Fault("engine_killed", ENGINE_28, send("KILL", "docker"), START_ENGINE, brief=True),
     Fault(
         "engine_crash_loop",
@@ -143,6 +171,7 @@ FAULTS = (
         f"{STOP_UNIT}; {START_ENGINE}",
         stays=None,
         takes_tasks=None,
+        alert=Alert(ENGINE, "Engine"),
     ),
     Fault(
         "engine_socket_deleted",
@@ -151,6 +180,7 @@ FAULTS = (
         RESTART_ENGINE,
         conditions=UNAVAILABLE,
         stays=None,
+        alert=Alert("ENGINE_AWAY", "socket accepts no"),
     ),
     Fault(
         "engine_out_of_files",
@@ -158,6 +188,7 @@ FAULTS = (
         **limit_files("docker"),
         conditions=UNAVAILABLE | FAILING,
         stays=None,
+        alert=Alert(ENGINE, "respon|open files"),
     ),
     Fault(
         "engine_pruned",
@@ -175,9 +206,15 @@ FAULTS = (
         START_ENGINE,
         conditions=UNAVAILABLE | FAILING,
         stays=None,
+        alert=Alert(ENGINE, "containerd"),
     ),
     Fault(
-        "containerd_frozen", ENGINE_28, **freeze("containerd"), conditions=UNAVAILABLE | FAILING, stays=None
+        "containerd_frozen",
+        ENGINE_28,
+        **freeze("containerd"),
+        conditions=UNAVAILABLE | FAILING,
+        stays=None,
+        alert=Alert(ENGINE, "containerd"),
     ),
     Fault(
         "shim_killed",
@@ -196,12 +233,37 @@ FAULTS = (
         takes_tasks=None,
     ),
     Fault(
-        "runc_missing", ENGINE_20, "mv /usr/sbin/runc /usr/sbin/runc.real", RESTORE_RUNC, conditions=FAILING
+        "runc_missing",
+        ENGINE_20,
+        "mv /usr/sbin/runc /usr/sbin/runc.real",
+        RESTORE_RUNC,
+        conditions=FAILING,
+        alert=Alert("ENGINE_FAILING", "runc"),
     ),
-    Fault("runc_hanging", WORKER, HANGING_RUNC, RESTORE_RUNC, conditions=UNAVAILABLE | FAILING, stays=None),
+    Fault(
+        "runc_hanging",
+        WORKER,
+        HANGING_RUNC,
+        RESTORE_RUNC,
+        conditions=UNAVAILABLE | FAILING,
+        stays=None,
+        alert=Alert(ENGINE, "start|respon"),
+    ),
     # Disks
-    Fault("engine_disk_full", ENGINE_20, **fill("/var/lib/docker"), conditions=ENGINE_DISK),
-    Fault("containerd_disk_full", WORKER, **fill("/var/lib/containerd"), conditions=ENGINE_DISK),
+    Fault(
+        "engine_disk_full",
+        ENGINE_20,
+        **fill("/var/lib/docker"),
+        conditions=ENGINE_DISK,
+        alert=Alert("ENGINE_DISK_FULL", "No space left.*/var/lib/docker"),
+    ),
+    Fault(
+        "containerd_disk_full",
+        WORKER,
+        **fill("/var/lib/containerd"),
+        conditions=ENGINE_DISK,
+        alert=Alert("ENGINE_DISK_FULL", "No space left.*/var/lib/containerd"),
+    ),
     Fault(
         "engine_disk_read_only",
         ENGINE_28,
@@ -209,6 +271,7 @@ FAULTS = (
         FaultLab.reboot,
         down=None,
         conditions=ENGINE_DISK,
+        alert=Alert("ENGINE_DISK_FULL", "Read-only"),
     ),
     Fault(
         "inodes_exhausted",
@@ -216,14 +279,22 @@ FAULTS = (
         "mkdir /var/lib/docker/filler; cd /var/lib/docker/filler; seq 9000 | xargs touch 2>/dev/null || true",
         "rm -rf /var/lib/docker/filler",
         conditions=ENGINE_DISK,
+        alert=Alert("ENGINE_DISK_FULL", "inodes"),
     ),
-    Fault("state_disk_full", ENGINE_28, **fill("/var/lib/swarm-agent"), conditions=STATE_DISK),
+    Fault(
+        "state_disk_full",
+        ENGINE_28,
+        **fill("/var/lib/swarm-agent"),
+        conditions=STATE_DISK,
+        alert=Alert("NODE_FULL", "No space left.*/var/lib/swarm-agent"),
+    ),
     Fault(
         "run_full",
         ENGINE_20,
         FULL_RUN,
         f"{STOP_UNIT}; rm -f /run/filler; mount -o remount,size=50% /run",
         conditions=ENGINE_DISK | STATE_DISK | FAILING,
+        alert=Alert("ENGINE_DISK_FULL NODE_FULL ENGINE_FAILING", "space left.*/run|/run.*space left"),
     ),
     # Other resources
     Fault(
@@ -233,6 +304,7 @@ FAULTS = (
         f"systemctl set-property --runtime containerd TasksMax=infinity; {START_ENGINE}",
         conditions=UNAVAILABLE | FAILING,
         stays=None,  # a shim that cannot start a thread exits
+        alert=Alert(ENGINE, "containerd|temporarily unavailable"),
     ),
     Fault(
         "memory_pressure",
@@ -254,6 +326,7 @@ FAULTS = (
         down=None,
         conditions=UNAVAILABLE,
         stays=False,
+        alert=Alert("ENGINE_AWAY", "Engine"),
     ),
     Fault(
         "netd_stopped",
@@ -263,9 +336,16 @@ FAULTS = (
         conditions=NETWORK,
         stays=None,
         resolves=False,
+        alert=Alert("NAMES_AWAY", "swarm-agent-net"),
     ),
     Fault(
-        "netd_frozen", ENGINE_26, **freeze("swarm-agent-net"), conditions=NETWORK, stays=None, resolves=False
+        "netd_frozen",
+        ENGINE_26,
+        **freeze("swarm-agent-net"),
+        conditions=NETWORK,
+        stays=None,
+        resolves=False,
+        alert=Alert("NAMES_AWAY", "swarm-agent-net"),
     ),
     # Identity
     Fault(
@@ -288,6 +368,7 @@ FAULTS = (
         conditions=ADDRESS_LOST,
         stays=False,
         resolves=False,
+        alert=Alert("ADDRESS_LOST", "address"),
     ),
     Fault(
         "hostname_changed",
@@ -298,7 +379,13 @@ FAULTS = (
         takes_tasks=True,
     ),
     Fault(
-        "host_cloned", WORKER, FaultLab.clone, FaultLab.remove_clone, conditions=DUPLICATE, takes_tasks=True
+        "host_cloned",
+        WORKER,
+        FaultLab.clone,
+        FaultLab.remove_clone,
+        conditions=DUPLICATE,
+        takes_tasks=True,
+        alert=Alert("NODE_DUPLICATED", "identity|second host"),
     ),
     # The network
     Fault(
@@ -308,6 +395,7 @@ FAULTS = (
         UNBLOCK,
         conditions=UNREACHABLE,
         takes_tasks=True,
+        alert=Alert("MANAGER_UNREACHABLE", "7946"),
     ),
     Fault(
         "firewall_flushed", ENGINE_20, "nft flush ruleset", RESTART_ENGINE, conditions={}, takes_tasks=True
@@ -319,6 +407,7 @@ FAULTS = (
         f"{UNBLOCK}; cat /root/hosts >/etc/hosts; cat /root/resolv.conf >/etc/resolv.conf",
         conditions={},
         takes_tasks=True,
+        alert=Alert("RESOLVER_UNREACHABLE", "no DNS server"),
     ),
     Fault(
         "registry_hanging",
@@ -337,6 +426,7 @@ FAULTS = (
         down=True,
         stays=False,
         resolves=False,
+        alert=Alert("NODE_DOWN", "heartbeat"),
     ),
     Fault(
         "host_shut_down",
@@ -347,5 +437,42 @@ FAULTS = (
         stays=False,
         resolves=False,
         graceful=True,
+        alert=Alert("NODE_DOWN", "shut down"),
+    ),
+)
+
+# Only the notifications of these are checked: they move no task, or a fault above has the same effects.
+ALERT_ONLY = (
+    Fault(
+        "engine_disk_filling", ENGINE_26, *fill_to("/var/lib/docker", 93), alert=Alert("DISK_FILLING", "9.%")
+    ),
+    Fault(
+        "pool_filling",
+        POOL_HOST,
+        *fill_to("/var/lib/swarm-volumes", 90),
+        alert=Alert("VOLUME_POOL_FULL", "%"),
+    ),
+    Fault(
+        "manager_stopped",
+        ENGINE_28,
+        "systemctl stop swarm-agent",
+        "systemctl start swarm-agent",
+        alert=Alert("NODE_DOWN", "heartbeat"),
+    ),
+    Fault(
+        "overlay_port_blocked",
+        ENGINE_26,
+        drop("udp dport 4789"),
+        UNBLOCK,
+        alert=Alert("PATH_BLOCKED", "4789"),
+        alone=True,
+    ),
+    Fault(
+        "large_packets_dropped",
+        WORKER,
+        drop("udp dport 4789 meta length gt 1000"),
+        UNBLOCK,
+        alert=Alert("PATH_NARROW", "large|bytes"),
+        alone=True,
     ),
 )

@@ -4,6 +4,7 @@ import contextlib
 import ctypes
 import ipaddress
 import json
+import re
 import shlex
 import socket
 import threading
@@ -20,7 +21,8 @@ from devtools.hosts.swarm import SOCKET, play
 from tests.cluster.network.daemon_side import engine_request
 
 KINDS = {1: "bookworm", 2: "engine26", 3: "engine28", 4: "engine28-containerd"}
-MANAGERS, CLONE = (1, 2, 3), 5
+MANAGERS, CLONE, POOL_HOST = (1, 2, 3), 5, 1
+LOGS = ROOT / ".cache/logs/host-faults"
 PORTS = {"web": 8080, "relay": 8081}
 REPLICAS = {"web": 3, "relay": 2, "writer": 1}
 TIMEOUT_S = 75
@@ -31,6 +33,11 @@ COMMANDS = {
     "relay": ["nc", "-ll", "-p", "8080", "-e", "/server", "get", "web", "8080", "/"],
     "writer": ["sh", "-c", WRITER],
     "extra": ["/server", "echo", "8080"],
+}
+# Written into the installed modules. The simulations and the soak run with the real delays.
+SHORT_DELAYS = {
+    "rules": {"LASTING": 15 * SECOND, "CONSEQUENCES_DELAY": 0, "CLEARING": 8 * SECOND, "SPACING": 2 * SECOND},
+    "notifier": {"EVALUATION_PERIOD_S": 1.0},
 }
 # File systems that can be filled or broken without harm to the machine. Their files are sparse.
 DISKS = """
@@ -81,31 +88,50 @@ def wait_until(check, what):
 
 
 class FaultLab:
-    def __init__(self, kinds=KINDS):
-        self.kinds = kinds
+    def __init__(self):
         subnet = ipaddress.IPv4Network(TEST_SUBNET)
         self.hosts = HostSet(engine.start(), TEST_PREFIX, subnet, ROOT / ".cache" / TEST_PREFIX)
         self.via = 1  # the manager that gets the API requests
         self.node_ids = {}
         self._inits = {}
 
-    def install(self, host_variables=None):
+    def install(self):
         hosts = self.hosts
-        hosts.up(list(self.kinds), kinds={number: Kind.parse(kind) for number, kind in self.kinds.items()})
+        hosts.up(list(KINDS), kinds={number: Kind.parse(kind) for number, kind in KINDS.items()})
         pair = "".join((hosts.ca.parent / f"{name}.pem").read_text() for name in ("registry", "registry-key"))
-        for number in self.kinds:
+        for number in KINDS:
             self.run(number, f"{DISKS}\necho {shlex.quote(pair)} >/root/registry.pem")
-        inventory = hosts.write_inventory(MANAGERS, [n for n in self.kinds if n not in MANAGERS])
+        inventory = hosts.write_inventory(MANAGERS, [n for n in KINDS if n not in MANAGERS])
         (inventory.parent / "host_vars").mkdir(exist_ok=True)
-        for number in self.kinds:
-            variables = json.dumps((host_variables or {}).get(number, {}))
-            (inventory.parent / "host_vars" / f"{hosts.name(number)}.yml").write_text(variables)
+        pool = {"swarm_agent_volumes": True, "swarm_agent_volume_pool_size": "1G"}
+        (inventory.parent / "host_vars" / f"{hosts.name(POOL_HOST)}.yml").write_text(json.dumps(pool))
         result = play(inventory, timeout=1200)
         assert result.code == 0, result.said
         self.call("POST", "/networks/create", {"Name": "app", "Driver": "overlay"})
+        for number in reversed(MANAGERS):
+            self._shorten_notification_delays(number)
+
+    def _shorten_notification_delays(self, number):
+        for module, constants in SHORT_DELAYS.items():
+            (path,) = (self.find_root(number) / "opt/swarm-agent").rglob(f"notifications/{module}.py")
+            text = path.read_text()
+            for name, value in constants.items():
+                text, count = re.subn(f"(?m)^{name} = .*", f"{name} = {value}", text)
+                assert count == 1, f"{path} has no constant {name}"
+            path.write_text(text)
+            for compiled in path.parent.glob(f"__pycache__/{module}.*"):
+                compiled.unlink()
+        self.run(number, "systemctl restart swarm-agent")
+        wait_until(lambda: self.call("GET", "/nodes", via=number), f"the manager on host {number}")
+
+    def subscribe(self, receiver):
+        """Make it the only receiver, without a history. A host with several faults would be flapping."""
+        for receivers in ({}, {"test": receiver.url}):
+            request = "POST", "/swarm-agent/notifications", {"Receivers": receivers, "Replace": True}
+            wait_until(lambda request=request: [self.call(*request)], "the change of receivers")
 
     def read_node_ids(self):
-        self.node_ids = {n: self.call("GET", "/info", via=n)["Swarm"]["NodeID"] for n in self.kinds}
+        self.node_ids = {n: self.call("GET", "/info", via=n)["Swarm"]["NodeID"] for n in KINDS}
 
     # Hosts are entered through their namespaces, because some faults would break SSH.
 
@@ -140,7 +166,7 @@ class FaultLab:
 
     def clone(self, number):
         """Start a copy of a host's installation and state at another address."""
-        self.hosts.up([CLONE], kinds={CLONE: Kind.parse(self.kinds[number])}, with_registry=False)
+        self.hosts.up([CLONE], kinds={CLONE: Kind.parse(KINDS[number])}, with_registry=False)
         paths = (
             "opt/swarm-agent etc/swarm-agent etc/docker etc/systemd/system/swarm-agent* var/lib/swarm-agent"
         )
@@ -157,7 +183,7 @@ class FaultLab:
         for path in ("nodes", "services", "tasks", "swarm-agent/doctor"):
             with contextlib.suppress(OSError, Failure):
                 (folder / f"{Path(path).name}.json").write_text(json.dumps(self.get(f"/{path}"), indent=1))
-        for number in self.kinds:
+        for number in KINDS:
             with contextlib.suppress(Failure):
                 journal = self.run(number, "journalctl -S -10min -o short-precise")
                 (folder / f"host{number}.log").write_text(journal)
@@ -165,7 +191,7 @@ class FaultLab:
     def find_processes(self):
         """Return the live main process of each task, by task id. No engine or agent is asked."""
         found = {}
-        for number in self.kinds:
+        for number in KINDS:
             with contextlib.suppress(OSError, Failure):
                 for folder in (self.find_root(number) / "proc").glob("[0-9]*"):
                     with contextlib.suppress(OSError):
@@ -253,9 +279,7 @@ class FaultLab:
             wait_until(lambda path=f"/services/{service['ID']}": [self.call("DELETE", path)], "the removal")
 
         def is_empty():
-            return not any(
-                self.run(number, "docker -H unix:///run/docker.sock ps -aq") for number in self.kinds
-            )
+            return not any(self.run(number, "docker -H unix:///run/docker.sock ps -aq") for number in KINDS)
 
         wait_until(is_empty, "the containers of removed services to be removed")
 

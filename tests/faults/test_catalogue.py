@@ -1,7 +1,6 @@
 """Injects each fault of the catalogue under client load, checks what must follow, and repairs it."""
 
 import contextlib
-import os
 import shutil
 import socket
 import threading
@@ -10,14 +9,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from devtools.hosts.hosts import ROOT
 from devtools.hosts.shell import Failure
+from tests.faults.alerts import Inbox
 from tests.faults.catalogue import FAULTS
-from tests.faults.fault_lab import KINDS, MANAGERS, PORTS, REPLICAS, TIMEOUT_S, FaultLab, wait_until
+from tests.faults.fault_lab import KINDS, LOGS, MANAGERS, PORTS, REPLICAS, TIMEOUT_S, wait_until
 
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("host-faults")]
 
-LOGS = ROOT / ".cache/logs/host-faults"
 HEADER = """\
 | Fault | Host | Whole after | Lost requests | Lost with a name lookup | Result |
 |---|---|---|---|---|---|
@@ -25,35 +23,17 @@ HEADER = """\
 
 
 @pytest.fixture(scope="module")
-def lab():
-    lab, keep = FaultLab(), bool(os.environ.get("SWARM_FAULTS_KEEP"))
-    try:
-        if not (keep and lab.hosts.running()):
-            lab.hosts.down()
-            lab.install()
-        lab.read_node_ids()
-        lab.remove_services()  # of an interrupted run
-        yield lab
-    finally:
-        if not keep:
-            lab.hosts.down()
-
-
-@pytest.fixture(scope="module")
-def table(pytestconfig):
-    LOGS.mkdir(parents=True, exist_ok=True)
-    path = LOGS / "table.md"
+def table(lab):
+    path = LOGS / f"table-{lab.hosts.prefix}.md"
     path.write_text(HEADER)
-    yield path
-    with pytestconfig.pluginmanager.getplugin("capturemanager").global_and_fixture_disabled():
-        print(f"\n\n{path.read_text()}\nSaved in {path}")
+    return path
 
 
 class Trial:
     """One fault on one deployment. Unmet expectations are collected, so that one does not hide the next."""
 
-    def __init__(self, lab, fault):
-        self.lab, self.fault = lab, fault
+    def __init__(self, lab, receiver, fault):
+        self.lab, self.receiver, self.fault = lab, receiver, fault
         self.others = [number for number in KINDS if number != fault.host]
         self.errors = []
         self.whole_s = None
@@ -90,6 +70,8 @@ class Trial:
                 self.tasks[process.service] = task_id
                 self.pids[f"{process.service.upper()}_PID"] = process.pid
         wait_until(lambda: self.is_serving(KINDS, PORTS), "the services to respond before the fault")
+        lab.subscribe(self.receiver)
+        inbox = Inbox(self.receiver)
         with (
             self.watch_writers(),
             self.hold_connections() as connections,
@@ -101,13 +83,19 @@ class Trial:
                 self.check_names()
                 if not fault.brief:
                     self.check_changes()
+                self.check_alert(inbox.wait_for_report)  # before the doctor's request for checks
                 self.check_reports()
                 self.check_tasks()
                 if self.errors:
                     lab.save_logs(LOGS / fault.name / "during")
             finally:
+                after_repair = Inbox(self.receiver)
                 self.apply(fault.repair)
             self.check_recovery()
+        if fault.alert and not self.errors:
+            self.check_alert(after_repair.wait_for_resolution)
+            others = inbox.list_unexpected([lab.hosts.name(fault.host)])
+            self.check(not others, f"no other notification, not {others}")
         if fault.graceful:
             self.check(all(success for _, success in self.requests), "no lost request")
             logs = lab.run(
@@ -218,6 +206,13 @@ class Trial:
             self.check(not found, f"no condition, not {found}")
         return None
 
+    def check_alert(self, wait):
+        try:
+            if self.fault.alert:
+                wait(self.fault, self.lab.hosts.name(self.fault.host))
+        except Failure as error:
+            self.errors.append(str(error))
+
     def check_reports(self):
         lab, fault = self.lab, self.fault
         if fault.down:
@@ -299,10 +294,10 @@ class Trial:
 
 
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.name)
-def test_services_survive(lab, table, fault):
+def test_services_survive(lab, receiver, table, fault):
     lab.via = next(number for number in MANAGERS if number != fault.host)
     shutil.rmtree(LOGS / fault.name, ignore_errors=True)
-    trial = Trial(lab, fault)
+    trial = Trial(lab, receiver, fault)
     try:
         wait_until(trial.is_healthy, "a healthy swarm before the fault")
         trial.run()

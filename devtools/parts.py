@@ -14,6 +14,7 @@ PREPARE = "devtools.hosts prepare"
 PACKAGES = "tests.install.downloads"
 UNPACK = "tests.cluster.programs"
 _RESTIC = "tests.cluster.backup_programs"
+_BUILDX = "tests.cluster.builds.workstation"
 TIERS = ("quick", "integration", "long", "optional")  # an optional part runs only by name
 
 
@@ -97,7 +98,9 @@ _CI = (
     Part("unit", "quick", 3, timeout=180),
     Part("sim-quick", "quick", 1, timeout=180),
     Part("browser", "integration", 1, BROWSER, aliases=("pages in a browser",)),
-    _cluster("core", 5, split="")._replace(tier="integration"),
+    _cluster(
+        "core", 5, f"{ENGINE} rsync restic", split="", setup=f"{UNPACK} pebble haproxy, {_BUILDX}"
+    )._replace(tier="integration"),
     _molecule("readme", 5, tier="integration", env="PYTEST_ADDOPTS='-k \"not test_tasks.py\"'"),
 )
 _WITHOUT_HOSTS = (
@@ -138,7 +141,7 @@ _FEATURES = (
         f"{HOSTS} skopeo",
         "builds",
         "image-copies",
-        setup=f"{UNPACK}, tests.cluster.builds.workstation",
+        setup=f"{UNPACK}, {_BUILDX}",
         timeout=1200,
         covers=_CONTROL + _AGENT + _NETWORK + _IMAGES,
     ),
@@ -208,6 +211,7 @@ _FAULTS = (
         HOSTS,
         PREPARE,
         timeout=1800,
+        split="loadgroup",
         aliases=("fault-notifications",),
         covers="tests/faults/ " + _AGENT + _NETWORK + _FINDINGS + _daemon("host/"),
     ),

@@ -101,10 +101,11 @@ def play_until(
     at: str,
     then: Callable[[int], object],
     patience: float = 300,
+    playbook: str = "site.yml",
 ) -> Play:
-    """Run site.yml and call ``then`` with its process group when the task ``at`` begins; it is killed ``patience`` seconds later."""
+    """Run a playbook and call ``then`` with its process group when the task ``at`` begins; it is killed ``patience`` seconds later."""
     process = subprocess.Popen(
-        ["ansible-playbook", "site.yml", "--inventory", str(inventory), *words],
+        ["ansible-playbook", playbook, "--inventory", str(inventory), *words],
         cwd=ROOT,
         # A task is named when it begins, not when its first result shows that it is not skipped.
         env={**_environment(None), "ANSIBLE_DISPLAY_SKIPPED_HOSTS": "true"},

@@ -5,6 +5,7 @@ import ipaddress
 import json
 import os
 import shlex
+import signal
 import subprocess
 
 import pytest
@@ -13,7 +14,7 @@ from devtools.hosts import engine, registry
 from devtools.hosts.hosts import REGISTRY_NAME, ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
 from devtools.hosts.images import tutorial
 from devtools.hosts.shell import wait_for
-from devtools.hosts.swarm import Swarm, play
+from devtools.hosts.swarm import Swarm, play, play_until
 from tests.cluster import backup_programs
 
 pytestmark = [pytest.mark.host, pytest.mark.engine, pytest.mark.part("cluster-volumes")]
@@ -26,6 +27,11 @@ LABELS = {
         "backup.command": "pg_basebackup -U postgres -D - -F tar -X fetch -c fast",
         "backup.restore-command": "busybox tar -x",
     },
+}
+VARIABLES = {
+    "swarm_agent_volumes": True,
+    "swarm_agent_volume_pool_size": "1G",
+    "swarm_agent_smoke_test": False,
 }
 # a container has no udev
 LOOP_DEVICES = "cd /dev; mknod loop-control c 10 237; for n in $(seq 0 63); do mknod loop$n b 7 $n; done"
@@ -63,11 +69,24 @@ class Site:
         self.inventory = hosts.write_inventory([1], list(self.numbers[1:]))
 
     def play(self, playbook, **variables):
-        variables |= {"swarm_agent_volumes": True, "swarm_agent_volume_pool_size": "1G"}
-        variables["swarm_agent_smoke_test"] = False
-        done = play(self.inventory, "-e", json.dumps(variables), playbook=f"playbooks/{playbook}.yml")
+        done = play(
+            self.inventory, "-e", json.dumps(variables | VARIABLES), playbook=f"playbooks/{playbook}.yml"
+        )
         assert done.code == 0, done.said[-5000:]
         return done
+
+    def kill_restore(self, task, condition, **variables):
+        """Kill restore.yml once it has reached ``task`` and ``condition`` holds."""
+
+        def kill(group):
+            try:
+                wait_for(f"the moment to kill {task!r}", condition, timeout=60)
+            finally:
+                os.killpg(group, signal.SIGKILL)
+
+        options = "-e", json.dumps(variables | VARIABLES)
+        done = play_until(self.inventory, *options, playbook="playbooks/restore.yml", at=task, then=kill)
+        assert done.code == -signal.SIGKILL, done.said[-5000:]
 
     def send(self, text, command):
         self.hosts.ssh(1, f"printf %s {shlex.quote(text)} | {command}")
@@ -161,7 +180,7 @@ def test_stack_returns_with_its_rows_on_new_hosts(hosts, repository, tmp_path):
     assert read_with_restic(tmp_path / "served/shop_dump", "/dump").startswith(b"backup_label")
 
 
-def test_swarm_returns_from_its_backup_target_alone(hosts, repository, tmp_path):
+def test_killed_restore_from_a_target_can_be_repeated(hosts, repository, tmp_path):
     target = {"repository": repository, "secret": "restic", "env_secret": "login", "schedule": "@yearly"}
     targets = {"swarm_backup_targets": {"offsite": target | {"state_secret": "state"}}}
     login = f"RESTIC_REST_USERNAME={backup_programs.USER}\nRESTIC_REST_PASSWORD={backup_programs.PASSWORD}"
@@ -189,11 +208,19 @@ def test_swarm_returns_from_its_backup_target_alone(hosts, repository, tmp_path)
     hosts.remove(1)
 
     new = Site(hosts)
-    files = {
+    options = targets | {
+        "cluster_backup_target": "offsite",
         "cluster_backup_password_file": str(tmp_path / "state"),
         "cluster_backup_env_file": str(tmp_path / "login"),
     }
-    output = new.play("restore", cluster_backup_target="offsite", **targets, **files).said
+    new.kill_restore("Restore the uploaded images from the target", lambda: True, **options)
+    new.kill_restore(
+        "Restore lost volumes from their latest backups",
+        lambda: new.swarm.get(1, "/swarm-agent/volumes/shop_stop")["Operation"],
+        **options,
+    )
+    output = new.play("restore", **options).said
+    hosts.ssh(1, "test ! -e /var/lib/swarm-agent/backup/password")
     new.wait_for_databases(["stop"])
     assert new.query("stop", CONTENTS) == expected
     assert "only-for-managers" not in output + new.read_logs()

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import subprocess
 from argparse import Namespace
 
 import pytest
@@ -166,6 +167,36 @@ def test_unresponsive_target_ends_a_stop_backup(node, fault, monkeypatch):
     with pytest.raises(VolumeError, match="has accepted no data for 4 s"):
         node.run("backup")
     assert node.list_ids() == []
+
+
+@pytest.fixture
+def small_disk(tmp_path):
+    disk = tmp_path / "disk"
+    disk.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", disk], check=True)
+    yield disk
+    subprocess.run(["umount", "--lazy", disk], check=True)
+
+
+def test_full_storage_is_named_and_keeps_the_earlier_backup(node, small_disk):
+    node.policy = replace(node.policy, repository=str(small_disk), keep=(("last", 1),))
+    node.run("check")
+    earlier = node.run("backup").backups[0].id
+    (node.data / "rows").write_bytes(os.urandom(3_000_000))
+    with pytest.raises(VolumeError, match="no space left on device"):
+        node.run("backup")
+    with pytest.raises(OSError, match="No space"):
+        (small_disk / "filler").write_bytes(bytes(2_000_000))
+    with pytest.raises(VolumeError, match="no space left on device"):  # not even for a lock
+        node.run("backup")
+    assert node.list_ids() == [earlier]
+    repository = restic.ResticRepository(str(small_disk), "db", "correct horse", {}, node.folder / "cache")
+    (restored := node.folder / "restored").mkdir()
+    asyncio.run(repository.restore(earlier, restored))
+    assert (restored / "rows").read_text() == "1"
+
+    subprocess.run(["mount", "-o", "remount,size=10m", small_disk], check=True)
+    assert [earlier, node.run("backup").backups[0].id] == node.list_ids()
 
 
 def test_slow_upload_is_no_stall(node, monkeypatch):

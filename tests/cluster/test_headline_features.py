@@ -16,8 +16,9 @@ pytestmark = [pytest.mark.engine, pytest.mark.host]
 
 HOST = "notes.example.com"
 DOCKERFILE = f"""FROM {SHELL}
-COPY index.html note /www/
-RUN busybox mkdir /www/cgi-bin && busybox install -m 755 /www/note /www/cgi-bin
+COPY index.html /www/
+COPY note /www/cgi-bin/
+RUN busybox chmod +x /www/cgi-bin/note
 CMD ["busybox", "httpd", "-f", "-p", "8000", "-h", "/www"]
 """
 NOTE = """#!/bin/sh

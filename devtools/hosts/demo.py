@@ -37,7 +37,7 @@ def _hosts(machine: engine.Engine) -> HostSet:
         raise Failure(f"SWARM_DEMO_SUBNET: {error}; write it as 172.30.77.0/24") from error
     if subnet.prefixlen != 24:
         raise Failure(f"SWARM_DEMO_SUBNET must be a /24, not {subnet}")
-    return HostSet(machine, PREFIX, subnet, ROOT / ".cache" / PREFIX)
+    return HostSet(machine, PREFIX, subnet, ROOT / ".cache" / PREFIX, isolated=False)
 
 
 def up() -> None:

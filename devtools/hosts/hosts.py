@@ -14,7 +14,7 @@ from pathlib import Path
 from types import MappingProxyType
 
 from devtools import reservation
-from devtools.hosts import image, images, limits, pki, registry
+from devtools.hosts import image, images, isolation, limits, pki, registry
 from devtools.hosts.engine import Engine
 from devtools.hosts.shell import Failure, run, say, wait_for
 
@@ -45,6 +45,7 @@ class HostSet:
     prefix: str
     subnet: ipaddress.IPv4Network
     directory: Path  # keys and configuration of this set
+    isolated: bool = True  # from every other network
 
     # -- names
 
@@ -80,6 +81,9 @@ class HostSet:
         tags = {number: image.ensure(self.engine, kinds.get(number, image.USUAL)) for number in numbers}
         self._make_key()
         changed = self._make_network()
+        if self.isolated:
+            network = self.engine.docker("network", "inspect", "--format={{.Id}}", self.prefix)
+            isolation.isolate(self.subnet, f"br-{network[:12]}")
         if with_registry:
             # The registry program is in the image that has Docker, too.
             changed |= self._start_registry(image.ensure(self.engine))
@@ -146,6 +150,8 @@ class HostSet:
         options = [
             option.replace("_", " ") if "a_*" in option else option for option in _HOST_OPTIONS.split()
         ]
+        if self.isolated:
+            options.append(f"--volume={isolation.write_resolv_conf(self.directory, name)}:/etc/resolv.conf")
         return self._start(
             name,
             tag,
@@ -331,6 +337,8 @@ class HostSet:
         if self.engine.docker("network", "ls", "--quiet", "--filter", f"label={LABEL}={self.prefix}"):
             self.engine.docker("network", "rm", self.prefix)
             removed.append(f"network {self.prefix}")
+            if self.isolated:
+                isolation.remove_isolation(self.subnet)
         if self.directory.exists():
             shutil.rmtree(self.directory)
             removed.append(str(self.directory))

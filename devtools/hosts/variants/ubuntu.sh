@@ -6,8 +6,8 @@ set -eu
 umount /etc/resolv.conf
 DEBIAN_FRONTEND=noninteractive dpkg --install --skip-same-version /debs/*.deb
 rm -r /debs
-# 127.0.0.11 is the outer engine's resolver.
-printf '[Resolve]\nDNS=127.0.0.11\nFallbackDNS=\nLLMNR=no\nMulticastDNS=no\n' >/etc/systemd/resolved.conf
+# Test hosts have no name server, so lookups are refused.
+printf '[Resolve]\nDNS=127.0.0.1\nFallbackDNS=\nLLMNR=no\nMulticastDNS=no\n' >/etc/systemd/resolved.conf
 sed -i '/^exec /i umount /etc/resolv.conf\nln -sf ../run/systemd/resolve/stub-resolv.conf /etc/resolv.conf' \
     /usr/local/sbin/host-init
 

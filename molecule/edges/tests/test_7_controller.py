@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from devtools.hosts import image
 from devtools.hosts.hosts import ROOT
 from devtools.hosts.shell import run
@@ -35,9 +37,18 @@ def _copy(swarm: Swarm, directory: Path) -> None:
     subprocess.run([*ssh, line], input=packed.stdout, check=True)
 
 
-def test_it_joins_itself(swarm: Swarm, tmp_path: Path) -> None:
+@pytest.fixture
+def name(swarm):
+    """The name of a new host, which is removed from the swarm even if the test fails."""
     swarm.hosts.up([HOST], kinds={HOST: image.Kind("trixie")})
     name = swarm.hosts.name(HOST)
+    yield name
+    swarm.hosts.remove(HOST)
+    if name in swarm.nodes(1):
+        swarm.docker(1, "node", "rm", "--force", name)
+
+
+def test_it_joins_itself(swarm: Swarm, name: str, tmp_path: Path) -> None:
     shutil.copytree(downloads.require("ansible-newest"), tmp_path / "wheels")
     shutil.copytree(downloads.require("wheels"), tmp_path / "agent")
     run([sys.executable, str(BUILD), str(tmp_path)])
@@ -53,5 +64,3 @@ def test_it_joins_itself(swarm: Swarm, tmp_path: Path) -> None:
     said = swarm.hosts.ssh(HOST, f"export LC_ALL=C.UTF-8; {_PLAY} {name} 2>&1", timeout=600)
     assert "WARNING" not in said, said
     assert swarm.nodes(1)[name]["Status"]["State"] == "ready"
-    swarm.hosts.remove(HOST)
-    swarm.docker(1, "node", "rm", "--force", name)

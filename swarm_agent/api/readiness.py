@@ -29,14 +29,19 @@ def is_managing(backend: Backend) -> bool:
     return backend.state == "active" and backend.is_manager
 
 
+async def wait_for_start(backend: Backend) -> None:
+    """Wait for an agent that is starting, because until then it would respond as a host without a swarm."""
+    if backend.state == "pending":
+        await backend.started(START_S)
+
+
 async def must_be_manager(backend: Backend, status: int = 503) -> None:
     """Wait for a manager that is just starting, as clients that connected while the agent restarted expect.
 
     Raises:
         HttpError: it is not a ready manager; with ``status`` and Docker's message for what it is instead.
     """
-    if backend.state == "pending":
-        await backend.started(START_S)
+    await wait_for_start(backend)
     if backend.state == "locked":
         raise HttpError(status, LOCKED)
     why = f" ({backend.error})" if backend.error else ""

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from swarm_agent.api import versions
 from swarm_agent.api.backend import Backend
-from swarm_agent.api.readiness import current, must_be_manager, without_leader
+from swarm_agent.api.readiness import current, must_be_manager, wait_for_start, without_leader
 from swarm_agent.api.routes import ApiRoute, Where, find_route
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.http.proxy import pass_through
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from swarm_agent.api.identities.guard import RequestGuard
 
 _VERSION = re.compile(r"/v(\d{1,4}\.\d{1,4})(/.*)")
+_STATUS_PATHS = ("/_ping", "/info")  # they report that the agent is starting
 
 
 def _refuse_other_sites(request: Request) -> None:
@@ -70,6 +71,8 @@ class Api:
         if match := _VERSION.fullmatch(request.path):
             request.api_version = await self._version(match[1])
         if route.where is Where.NODE:
+            if route.path not in _STATUS_PATHS:
+                await wait_for_start(backend)
             return await route.serve(backend, request, **ids)
         await must_be_manager(backend)
         if route.where is Where.LEADER:

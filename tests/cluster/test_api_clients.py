@@ -535,18 +535,23 @@ def test_containers_without_the_agent(lab: Lab, cli: Any) -> None:
     """Its socket works on: for containers at once, for the swarm when it is back."""
     host = lab[1]
     cli("network", "create", "-d", "overlay", "kept")
+    node_id = lab.node_id(1)
     host.kill_agent()
     try:
-        assert cli("run", "-d", "--name=plain", "--network=bridge", *IDLE).strip()
-        assert cli("exec", "-i", "plain", "cat", input="typed") == "typed"
         listing = subprocess.Popen(
             ["docker", "-H", f"unix://{host.socket}", "node", "ls", "-q"], stdout=subprocess.PIPE, text=True
         )
     finally:
         host.start_agent()
-    assert listing.communicate(timeout=60)[0].strip() == lab.node_id(1)
-    cli("rm", "-f", "plain")
     cli("network", "rm", "kept")
+    assert listing.communicate(timeout=60)[0].strip() == node_id
+    host.kill_agent()
+    try:
+        assert cli("run", "-d", "--name=plain", "--network=bridge", *IDLE).strip()
+        assert cli("exec", "-i", "plain", "cat", input="typed") == "typed"
+    finally:
+        host.start_agent()
+    cli("rm", "-f", "plain")
 
 
 def test_sdk_services(lab: Lab, sdk: docker.DockerClient) -> None:

@@ -107,6 +107,7 @@ async def parse_remove(backend: Backend, request: Request, wanted: str) -> Remov
 
 async def resolve(backend: Backend, reference: str) -> dict[str, Any] | None:
     """Return an uploaded image's distribution; None if the image is unknown or this is no manager."""
+    await readiness.wait_for_start(backend)
     if not readiness.is_managing(backend):
         return None
     await backend.staleness()

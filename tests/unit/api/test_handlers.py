@@ -116,6 +116,32 @@ def test_calls_wait_for_a_manager_that_is_starting(tmp_path: Path) -> None:
     play(tmp_path, story)
 
 
+@pytest.mark.parametrize(
+    ("method", "path"), [("GET", "/networks"), ("GET", "/networks/kept"), ("DELETE", "/networks/kept")]
+)
+def test_starting_manager_does_not_deny_its_networks(tmp_path, method, path):
+    async def story(home):
+        async def no_networks(call):
+            await call.whole(b"[]")
+
+        home.engine.answers["/networks"] = no_networks
+        assert (await home.ask("POST", "/networks/create", {"Name": "kept", "Driver": "overlay"}))[0] == 201
+        home.backend.state = "pending"
+        status, response = await home.ask(method, path)
+        assert status == 204 if method == "DELETE" else "'Name': 'kept'" in str(response)
+
+    play(tmp_path, story)
+
+
+def test_ping_does_not_wait_for_a_starting_manager(tmp_path):
+    async def story(home):
+        home.backend.state = "pending"
+        await home.ask("HEAD", "/_ping")
+        assert home.backend.state == "pending"
+
+    play(tmp_path, story)
+
+
 def test_a_follower_sends_the_leader_a_typed_command(tmp_path: Path) -> None:
     async def story(home: House) -> None:
         commands: list[Any] = []

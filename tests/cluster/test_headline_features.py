@@ -12,7 +12,7 @@ from tests.cluster.network.lab import until
 from tests.cluster.swarm_lab import SHELL, swarm_lab
 from tests.cluster.swarms import join_managers
 
-pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("https")]
+pytestmark = [pytest.mark.engine, pytest.mark.host]
 
 HOST = "notes.example.com"
 DOCKERFILE = f"""FROM {SHELL}

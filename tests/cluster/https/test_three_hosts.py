@@ -65,7 +65,7 @@ class Site:
         def find():
             options = "-f", "-o", "/dev/null", "-w", "%{exitcode} %{certs}"
             first, *others = (self.fetch(host, one, *options) for one in addresses or self.addresses)
-            return first.startswith("0 ") and first != other_than and set(others) == {first} and first
+            return first.startswith("0 ") and first != other_than and set(others) <= {first} and first
 
         return until(find, f"one certificate for {host} on all hosts")
 

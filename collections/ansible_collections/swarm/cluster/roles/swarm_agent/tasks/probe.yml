@@ -1,5 +1,6 @@
 ---
 # Each host runs the steps for itself, and for its share of the members outside --limit.
+# No loop is filtered: reading the result of an empty one causes a warning since ansible-core 2.22.
 - name: Read the addresses and observe probes
   swarm.cluster.swarm_port_probe:
     step: observe
@@ -36,8 +37,8 @@
         ports: "{{ swarm_agent_probe_work.openings[item] }}"
         exclusive: "{{ swarm_agent_probe_work.exclusive }}"
       delegate_to: "{{ item }}"
-      loop: >-
-        {{ swarm_agent_probe_plan.delegates[inventory_hostname] | select('in', swarm_agent_probe_work.openings) }}
+      loop: "{{ swarm_agent_probe_plan.delegates[inventory_hostname] }}"
+      when: item in swarm_agent_probe_work.openings
       register: swarm_agent_probe_opened
 
     - name: Send the probes
@@ -45,8 +46,8 @@
         step: send
         job: "{{ swarm_agent_probe_plan.job | combine(swarm_agent_probe_work.sends[item]) }}"
       delegate_to: "{{ item }}"
-      loop: >-
-        {{ swarm_agent_probe_plan.delegates[inventory_hostname] | select('in', swarm_agent_probe_work.sends) }}
+      loop: "{{ swarm_agent_probe_plan.delegates[inventory_hostname] }}"
+      when: item in swarm_agent_probe_work.sends
       ignore_unreachable: true
       failed_when: false
       register: swarm_agent_probe_sent
@@ -56,8 +57,8 @@
         step: collect
         job: "{{ swarm_agent_probe_plan.job }}"
       delegate_to: "{{ item }}"
-      loop: >-
-        {{ swarm_agent_probe_plan.delegates[inventory_hostname] | select('in', swarm_agent_probe_work.observers) }}
+      loop: "{{ swarm_agent_probe_plan.delegates[inventory_hostname] }}"
+      when: item in swarm_agent_probe_work.observers
       ignore_unreachable: true
       failed_when: false
       register: swarm_agent_probe_collected

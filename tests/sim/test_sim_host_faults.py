@@ -347,6 +347,23 @@ def test_flapping_engine_counts_as_one_outage():
 
 
 @scripted
+@pytest.mark.parametrize(("crashes", "expected"), [(2, []), (10, [conditions.ENGINE_UNAVAILABLE])])
+def test_crash_loop_is_noticed_although_every_request_gets_a_response(crashes, expected):
+    """systemd holds the connections to the engine's socket until the engine is back."""
+
+    async def story(c):
+        await create_on(c, "w1", "web")
+        for _ in range(crashes):
+            c["w1"].engine.go_down()
+            c["w1"].engine.come_up()
+            await asyncio.sleep(2)
+        assert list_types(c, "w1") == expected
+        await wait_for(c, "no condition", lambda: not list_types(c, "w1"), 20)
+
+    run(story)
+
+
+@scripted
 def test_conditions_keep_new_tasks_away_below_feature_level_6():
     async def story(c):
         await create_on(c, "w1", "web")

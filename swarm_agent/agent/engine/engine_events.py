@@ -35,22 +35,24 @@ async def network_events(engine: Engine) -> AsyncIterator[str | None]:
 
 
 async def container_events(
-    engine: Engine, lost: Callable[[], None] = lambda: None
+    engine: Engine, lost: Callable[[bool], None] = lambda _: None
 ) -> AsyncIterator[str | None]:
     """Yields ids of tasks whose containers have changed; None if any may have. Never ends.
 
-    ``lost`` is called when the stream breaks.
+    ``lost`` is called with True when the stream breaks, and with False when it cannot be opened.
     """
     filters = '{"type":["container"],"label":["com.docker.swarm.task.id"]}'
     while True:
+        was_open = False
         try:
             async with engine.stream("GET", "/events", query={"filters": filters}) as pieces:
+                was_open = True
                 yield None
                 async for event in json_lines(pieces):
                     yield event["Actor"]["Attributes"].get("com.docker.swarm.task.id", "")
         except (EngineError, EngineUnreachable) as err:
             log.warning("lost the engine's event stream for containers, reconnecting: %s", err)
-            lost()
+            lost(was_open)
         except Exception:  # keep listening: otherwise the end of containers would go unnoticed
             log.exception("cannot handle an event of the engine's containers, reconnecting")
         await asyncio.sleep(1.0)

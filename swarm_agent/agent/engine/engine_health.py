@@ -37,6 +37,7 @@ STUCK_S = 10.0  # for any start to succeed, and for the test container
 PROBE_INTERVAL_S = 10.0
 FLAPPING_S = 60.0  # an engine that fails again within this time ...
 STABLE_S = 10.0  # ... must respond for this long before its condition clears
+CRASH_LOOP = 3  # crashes within FLAPPING_S
 FAILED_WRITE_S = 300.0  # how long a failed write counts against a disk that gains no space
 NO_RESPONSE = "the Docker Engine or containerd does not respond"
 NO_SPACE = "no space left on device"
@@ -76,6 +77,7 @@ class EngineHealth:
         self._probed_at = self._cleared_at = -math.inf
         self._flapping_until = -math.inf
         self._flapping = False
+        self._crashed_at: list[float] = []
         self._clean = False  # whether no test container is left, also by an earlier agent
         self._failed_write: tuple[float, int] | None = None  # when, and the free bytes then
 
@@ -89,6 +91,19 @@ class EngineHealth:
     def suspect(self) -> None:
         """Have the engine checked now."""
         self._suspected.set()
+
+    def record_lost_events(self, was_open: bool) -> None:
+        """Count the engine's crashes by its event stream.
+
+        Checks can miss a crash loop, because systemd holds their connections until the engine is back.
+        """
+        if was_open:
+            now = _now()
+            self._crashed_at = [*(at for at in self._crashed_at if now < at + FLAPPING_S), now]
+            if len(self._crashed_at) >= CRASH_LOOP:
+                self.set_unavailable("the Docker Engine keeps restarting")
+                self._flapping, self._flapping_until = True, now + STABLE_S
+        self.suspect()
 
     def record_missed_exit(self, at: float) -> None:
         """The engine has not collected a process that ended at this time: keep its successor away."""

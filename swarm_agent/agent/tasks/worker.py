@@ -366,7 +366,7 @@ class Worker:
 
     # --- events of the engine and the network ----------------------------------------------------------------------
     async def _listen(self) -> None:
-        async for task_id in container_events(self._engine, self.health.suspect):
+        async for task_id in container_events(self._engine, self.health.record_lost_events):
             if task_id is None or not self.owns(task_id):
                 self._look.set()
             runners = self.runners.values() if task_id is None else filter(None, (self.runners.get(task_id),))

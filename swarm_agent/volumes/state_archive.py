@@ -57,6 +57,12 @@ async def fetch(repository: ResticRepository, wanted: str, directory: Path) -> R
     if wanted == "latest" and len(latest) > 1:
         choices = ", ".join(f"{snapshot.id[:8]} of swarm {swarm}" for swarm, snapshot in latest.items())
         raise VolumeError(f"repository {repository.location} has backups of several swarms: choose {choices}")
+    known = [*(one.id for one in snapshots), *repository.unreadable]
+    if wanted != "latest" and snapshots and not any(id_.startswith(wanted[:8]) for id_ in known):
+        raise VolumeError(
+            f"repository {repository.location} has no backup {wanted!r} of the state. "
+            f"Its newest backups: {_list_backups(snapshots[::-1])}"
+        )
     snapshot = None
     with open_buffer() as buffer:
         try:
@@ -80,10 +86,14 @@ def _suggest_earlier(snapshots: list[ResticSnapshot], damaged: ResticSnapshot | 
         earlier = [one for one in earlier if one.order < damaged.order and one.tags.get("swarm") == swarm]
     if not earlier:
         return "There is no earlier backup"
-    names = ", ".join(f"{one.id[:8]} of {format_time(one)}" for one in earlier[:MAX_SUGGESTED])
-    more = f" and {len(earlier) - MAX_SUGGESTED} more" if len(earlier) > MAX_SUGGESTED else ""
     how = "with --backup ID, or with cluster_backup_id=ID for restore.yml"
-    return f"Choose an earlier backup {how}: {names}{more}"
+    return f"Choose an earlier backup {how}: {_list_backups(earlier)}"
+
+
+def _list_backups(snapshots: list[ResticSnapshot]) -> str:
+    names = ", ".join(f"{one.id[:8]} of {format_time(one)}" for one in snapshots[:MAX_SUGGESTED])
+    more = f" and {len(snapshots) - MAX_SUGGESTED} more" if len(snapshots) > MAX_SUGGESTED else ""
+    return names + more
 
 
 def _unpack(source: IO[bytes], directory: Path) -> None:

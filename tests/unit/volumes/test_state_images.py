@@ -278,6 +278,18 @@ def test_restore_gets_past_damage_and_names_it(run):
     run(story)
 
 
+def test_unknown_id_names_the_backups_of_the_state(run):
+    async def story(site):
+        stored = (await site.back_up()).backups[0].id
+        arguments = site.make_arguments(backup="nothing", directory=site.root)
+        with pytest.raises(
+            Failed, match=f"no backup 'nothing' of the state. Its newest backups: {stored} of 20"
+        ):
+            await asyncio.to_thread(backups.fetch, "", arguments)
+
+    run(story)
+
+
 def test_damaged_state_names_the_earlier_backups(run):
     async def story(site):
         async def make_archive(_key):

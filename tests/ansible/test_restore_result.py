@@ -76,6 +76,15 @@ def test_each_problem_is_named_beside_the_running_services(tmp_path):
     assert "Services that run: slow" in output
 
 
+def test_report_names_the_volumes_and_the_nodes_that_were_not_replaced(tmp_path):
+    states = [("lost", "down"), ("reused", "down"), ("reused", "ready")]
+    nodes = [{"Description": {"Hostname": name}, "Status": {"State": state}} for name, state in states]
+    restored = {"volumes": ["shop_data"]}
+    output = list_problems(tmp_path, [], cluster_found={"nodes": nodes}, cluster_volumes_restored=restored)[2]
+    assert "from their latest backups: shop_data" in output
+    assert "Former nodes that are down: lost. Remove" in " ".join(output.split())
+
+
 def test_services_are_not_awaited_without_their_volumes(tmp_path):
     problems, polls, output = list_problems(tmp_path, ["broken"], cluster_volumes=False)
     assert (problems, polls, "Service broken is not ready" in output) == ([], 1, True)

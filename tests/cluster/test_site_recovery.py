@@ -63,7 +63,7 @@ COMPOSE = {
 }
 
 
-def run_playbook(hosts, numbers, location, playbook, *options):
+def run_playbook(hosts, numbers, location, playbook, *options, code=0):
     """Run a playbook on a new manager, which is also the proxy, and a new worker."""
     hosts.up(numbers)
     inventory = hosts.write_inventory(numbers[:1], numbers[1:])
@@ -80,7 +80,7 @@ def run_playbook(hosts, numbers, location, playbook, *options):
     }
     inventory.write_text(json.dumps(groups))
     done = play(inventory, *options, playbook=f"playbooks/{playbook}.yml", timeout=1200)
-    assert done.code == 0, done.said[-5000:]
+    assert done.code == code, done.said[-5000:]
     return done.said
 
 
@@ -115,12 +115,16 @@ def read_start(snapshot):
     return int(started) / 1e9 if started else datetime.fromisoformat(snapshot["time"]).timestamp()
 
 
+def list_backups(directory, password):
+    listed = run_restic(directory, password, "snapshots", "--json", "--tag=swarm-agent").stdout
+    return json.loads(listed or "[]")
+
+
 def wait_for_backup(directory, password, since):
     """Wait until the storage itself has a backup that started after ``since``."""
 
     def is_stored():
-        listed = run_restic(directory, password, "snapshots", "--json", "--tag=swarm-agent").stdout
-        return any(read_start(snapshot) > since for snapshot in json.loads(listed or "[]"))
+        return any(read_start(snapshot) > since for snapshot in list_backups(directory, password))
 
     wait_for(f"a backup in {directory.name}", is_stored, timeout=300, every=3)
 
@@ -155,10 +159,15 @@ def test_site_returns_from_its_target_on_other_addresses(hosts, repository, tmp_
     for name in ("state", "login"):
         (tmp_path / name).write_text(SECRETS[name])
     options = {"target": "offsite", "password_file": tmp_path / "state", "env_file": tmp_path / "login"}
-    words = (f"--extra-vars=cluster_backup_{key}={value}" for key, value in options.items())
+    words = [f"--extra-vars=cluster_backup_{key}={value}" for key, value in options.items()]
+    stored = list_backups(served / "_swarm", SECRETS["state"])
+    oldest, *_, newest = (snapshot["short_id"] for snapshot in sorted(stored, key=read_start))
     output += run_playbook(hosts, [3, 4], repository, "restore", *words)
     # The playbook's success is the promise, so there is no wait.
     assert read_page(hosts.address(3), root) == expected
+    assert f"The state was restored from backup {newest} of" in output
+    words.append(f"--extra-vars=cluster_backup_id={oldest}")
+    assert "Nothing was restored" in run_playbook(hosts, [3, 4], repository, "restore", *words, code=2)
     findings = hosts.ssh(3, "swarmctl doctor || test $? = 3")
     assert not [code for code in ("VOLUME_", "IMAGE_", "STATE_BACKUP") if code in findings], findings
     hosts.ssh(3, "swarmctl volume backup shop_data && swarmctl volume verify shop_data", timeout=300)

@@ -28,6 +28,16 @@
           (cluster_backup | default('') | ansible.builtin.expanduser) is not ansible.builtin.file
           or (cluster_backup_key | default('') | ansible.builtin.expanduser) is not ansible.builtin.file
 
+    - name: Fail if a file with credentials does not exist
+      ansible.builtin.fail:
+        msg: "{{ item }} is not a file on the controller"
+      loop: "{{ [cluster_backup_password_file | default(''), cluster_backup_env_file | default('')] }}"
+      run_once: true
+      when:
+        - cluster_backup_target is defined
+        - item | default('', true) != ''
+        - (item | ansible.builtin.expanduser) is not ansible.builtin.file
+
     - name: Check the backup target and its credentials
       ansible.builtin.assert:
         that:
@@ -121,8 +131,18 @@
               {{ ['/usr/local/bin/swarmctl', 'fetch-backup'] + cluster_target_options
                  + ['--backup=' ~ cluster_backup_id | default('latest'), cluster_scratch] }}
           timeout: 3600
+          register: cluster_fetched
           when: cluster_backup_target is defined
           changed_when: false
+          failed_when: false  # the next task fails with the cause as its message
+
+        - name: Fail if the backup was not fetched
+          ansible.builtin.fail:
+            msg: "{{ cluster_fetched.stderr | default('', true) or cluster_fetched.msg }}"
+          when: cluster_fetched is not skipped and cluster_fetched.rc | default(1) != 0
+
+        - name: Check the choice of the backup
+          ansible.builtin.import_tasks: tasks/restore_source.yml
 
         - name: Recover the swarm from the backup
           swarm.cluster.swarm_recover:

@@ -31,9 +31,22 @@
              | rejectattr('service.Spec.Mode.GlobalJob', 'defined') }}
         cluster_others: "{{ cluster_listed | rejectattr('converged') }}"
 
-    - name: Report the services
+    - name: Report the result
       ansible.builtin.debug:
-        msg: "{{ ['Services that run: ' ~ cluster_running | join(', ') | default('none', true)] + cluster_stopped }}"
+        msg: >-
+          {{ ([cluster_source_report | default(''),
+               'Volumes restored from their latest backups: ' ~ cluster_names | join(', ') if cluster_names else '',
+               'Services that run: ' ~ cluster_running | join(', ') | default('none', true)]
+              + cluster_stopped
+              + ['Former nodes that are down: ' ~ cluster_lost | join(', ') ~ '. Remove those that will not return: '
+                 ~ 'docker node rm --force NODE' if cluster_lost else '']) | select }}
+      vars:
+        cluster_names: "{{ cluster_volumes_restored.volumes | default([]) }}"
+        cluster_known: "{{ cluster_found.nodes | default([]) }}"
+        cluster_lost: >-
+          {{ cluster_known | selectattr('Status.State', 'equalto', 'down') | map(attribute='Description.Hostname')
+             | reject('in', cluster_known | selectattr('Status.State', 'equalto', 'ready')
+                            | map(attribute='Description.Hostname') | list) }}
 
     - name: List what is not back
       ansible.builtin.set_fact:

@@ -23,7 +23,7 @@ SOCKET = AgentConfig().socket
 
 
 def test_the_page_has_commands_of_both_kinds() -> None:
-    kinds = {"docker", "swarmctl", "systemctl", "advertise_addr", "ansible-playbook"}
+    kinds = {"docker", "swarmctl", "systemctl", "advertise_addr", "ansible-playbook", "restic"}
     assert {line.split()[0] for line in COMMANDS} == kinds
 
 

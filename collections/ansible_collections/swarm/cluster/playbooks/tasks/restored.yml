@@ -38,8 +38,8 @@
                'Volumes restored from their latest backups: ' ~ cluster_names | join(', ') if cluster_names else '',
                'Services that run: ' ~ cluster_running | join(', ') | default('none', true)]
               + cluster_stopped
-              + ['Former nodes that are down: ' ~ cluster_lost | join(', ') ~ '. Remove those that will not return: '
-                 ~ 'docker node rm --force NODE' if cluster_lost else '']) | select }}
+              + ['Former nodes that are down: ' ~ cluster_lost | join(', ') ~ '. Remove each that will not return, '
+                 ~ 'which ends all its tasks: docker node rm --force NODE' if cluster_lost else '']) | select }}
       vars:
         cluster_names: "{{ cluster_volumes_restored.volumes | default([]) }}"
         cluster_known: "{{ cluster_found.nodes | default([]) }}"

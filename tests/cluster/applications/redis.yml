@@ -23,6 +23,7 @@ services:
     healthcheck:
       test: "redis-cli role | grep -Ex 'master|connected'"
       interval: 3s
+      retries: 10  # a replica is not connected during a failover, which takes 5 s or more
       start_period: 2m
     deploy:
       replicas: 3

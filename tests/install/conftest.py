@@ -2,6 +2,7 @@
 
 import ipaddress
 import sys
+import tempfile
 
 import pytest
 
@@ -35,7 +36,10 @@ def ansible_venv(tmp_path_factory):
 def controller(tmp_path, ansible_venv, repository, wheels):
     shell = UserShell(tmp_path, ansible_venv, repository)
     shell.environment |= {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(wheels)}
-    return shell
+    # A socket below this home could exceed the limit on the length of its path.
+    with tempfile.TemporaryDirectory(prefix="ssh") as sockets:
+        shell.environment["ANSIBLE_SSH_CONTROL_PATH_DIR"] = sockets
+        yield shell
 
 
 @pytest.fixture

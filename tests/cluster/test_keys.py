@@ -72,7 +72,11 @@ def settled(lab: Lab, lock_version: int, on: int = 1) -> None:
     until(lambda: f'"lock_version":{lock_version}' in path.read_text(), "the new lock")
     said = f"(version {lock_version})"
     log = lab[on].folder / "agent.log"
-    until(lambda: "certificate renewed" in log.read_text().partition(said)[2], "the new certificate")
+    try:
+        until(lambda: "certificate renewed" in log.read_text().partition(said)[2], "the new certificate")
+    except AssertionError as error:
+        error.add_note(f"The log of host {on} ends with:\n{log.read_text()[-6000:]}")
+        raise
 
 
 @pytest.fixture

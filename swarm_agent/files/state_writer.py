@@ -3,27 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import functools
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import ParamSpec, TypeVar
+
+from swarm_agent.process.waiting import defer_cancellation
 
 P = ParamSpec("P")
 T = TypeVar("T")
-
-
-async def defer_cancellation(work: Awaitable[T]) -> T:
-    """Await ``work``. If the caller is cancelled, that takes effect once the work has ended."""
-    future = asyncio.ensure_future(work)
-    try:
-        return await asyncio.shield(future)
-    except asyncio.CancelledError:
-        while not future.done():
-            with contextlib.suppress(asyncio.CancelledError):
-                await asyncio.wait([future])
-        if not future.cancelled():
-            future.exception()  # mark it as retrieved
-        raise
 
 
 class StateWriter:

@@ -16,11 +16,11 @@ import msgspec
 from swarm_agent.ca import ca, join_server
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.ca.join_server import Issued, ReissueRequest
-from swarm_agent.files.state_writer import defer_cancellation
 from swarm_agent.host.environment import Environment
 from swarm_agent.node.state import NodeStateFiles
 from swarm_agent.objects.errors import NodeRemoved, SwarmError, Unavailable
 from swarm_agent.objects.examination import Trouble
+from swarm_agent.process.waiting import defer_cancellation
 from swarm_agent.rpc.messages import Renew, Trust
 
 log = logging.getLogger(__name__)

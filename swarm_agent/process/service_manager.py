@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import logging
 import os
 import socket
+import subprocess
+
+from swarm_agent.process.programs import run_program
 
 log = logging.getLogger(__name__)
 
@@ -36,11 +38,11 @@ async def is_host_stopping() -> bool:
     if "NOTIFY_SOCKET" not in os.environ:
         return False
     try:
-        _, state = await _run_systemctl("is-system-running", stderr=asyncio.subprocess.DEVNULL)
+        done = await run_program(["systemctl", "is-system-running"], QUERY_S)
     except (OSError, TimeoutError) as err:
         log.warning("cannot ask systemd whether the host is shutting down, assuming it is not: %r", err)
         return False
-    return state.strip() == b"stopping"
+    return done.stdout.strip() == b"stopping"
 
 
 async def control_unit(verb: str, unit: str) -> None:
@@ -48,25 +50,11 @@ async def control_unit(verb: str, unit: str) -> None:
     if "NOTIFY_SOCKET" not in os.environ:
         return
     try:
-        status, output = await _run_systemctl("--no-block", verb, unit, stderr=asyncio.subprocess.STDOUT)
+        done = await run_program(["systemctl", "--no-block", verb, unit], QUERY_S, stderr=subprocess.STDOUT)
     except TimeoutError as err:
         raise OSError(f"systemctl {verb} {unit} did not finish within {QUERY_S:g} s") from err
-    if status:
-        raise OSError(f"systemctl {verb} {unit} failed: {output.decode(errors='replace').strip()}")
-
-
-async def _run_systemctl(*arguments: str, stderr: int) -> tuple[int | None, bytes]:
-    process = await asyncio.create_subprocess_exec(
-        "systemctl", *arguments, stdout=asyncio.subprocess.PIPE, stderr=stderr
-    )
-    try:
-        async with asyncio.timeout(QUERY_S):
-            output, _ = await process.communicate()
-    finally:
-        if process.returncode is None:
-            process.kill()
-            await process.wait()
-    return process.returncode, output
+    if done.returncode:
+        raise OSError(f"systemctl {verb} {unit} failed: {done.stdout.decode(errors='replace').strip()}")
 
 
 def keep(name: str, listener: socket.socket) -> None:

@@ -19,8 +19,8 @@ from swarm_agent.objects import limits
 from swarm_agent.objects.errors import SwarmError, Unavailable
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.units import format_bytes
+from swarm_agent.process.waiting import supervise
 from swarm_agent.upstream import selection, skopeo
-from swarm_agent.volumes.processes import supervise
 
 log = logging.getLogger(__name__)
 

@@ -23,7 +23,7 @@ from swarm_agent.objects import limits
 from swarm_agent.objects.errors import UNDECODABLE, Unavailable
 from swarm_agent.objects.registries import HUB, registry_of
 from swarm_agent.process import syscalls
-from swarm_agent.volumes import processes
+from swarm_agent.process.programs import DIES_WITH_AGENT, build_minimal_environment, run_program
 
 MAX_CAUSE = 400
 _PROXIES = {"HTTP_PROXY": "HttpProxy", "HTTPS_PROXY": "HttpsProxy", "NO_PROXY": "NoProxy"}
@@ -129,12 +129,17 @@ class Skopeo:
             argv += [f"--{side}tls-verify=false"] * source.insecure
             argv += [f"docker://{source.repository}@{digest}", *rest]
             last: deque[str] = deque(maxlen=1)
-            try:
-                await processes.run(
-                    argv, env=self._environment, stdout=stdout, pass_fds=(auth,), on_error=last.append
-                )
-            except processes.ProgramFailed as err:
-                raise Unavailable(f"skopeo failed: {_extract_cause(last[0])}" if last else str(err)) from err
+            done = await run_program(
+                [*DIES_WITH_AGENT, *argv],
+                None,
+                on_error=last.append,
+                env=build_minimal_environment(self._environment),
+                stdout=stdout,
+                pass_fds=(auth,),
+            )
+        if done.returncode:
+            cause = f": {_extract_cause(last[0])}" if last else f" with exit code {done.returncode}"
+            raise Unavailable(f"skopeo failed{cause}")
 
 
 def _extract_cause(line: str) -> str:

@@ -14,8 +14,9 @@ from collections.abc import AsyncGenerator
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from swarm_agent.process.readiness import wait_until_ready
-from swarm_agent.volumes.processes import CHUNK, VolumeError
+from swarm_agent.process.programs import CHUNK
+from swarm_agent.process.waiting import wait_until_ready
+from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import ResticRepository, ResticSnapshot
 
 READ_TIMEOUT_S = 300.0  # without output; restic may first have to download a large index

@@ -18,13 +18,13 @@ from msgspec.structs import replace
 
 from swarm_agent.agent.engine.engine_client import EngineClient, EngineError
 from swarm_agent.config import IMAGE_FOLDER
-from swarm_agent.files.state_writer import defer_cancellation
 from swarm_agent.objects.backup_credentials import parse_password, parse_variables
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.labels.volume_options import PREFIX, SECOND, BackupPolicy
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
+from swarm_agent.process.waiting import defer_cancellation, supervise
 from swarm_agent.volumes import files, lookup, processes, repair, retention, state_steps, verification
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import (
@@ -172,7 +172,7 @@ class _Runner:
             if self._policy.consistency == "dump":
                 tags["root"] = f"{status.st_uid}:{status.st_gid}:{stat.S_IMODE(status.st_mode):o}"
             watchers = [self.repository.detect_stall()] if self._policy.consistency == "stop" else []
-            async with processes.supervise(*watchers):
+            async with supervise(*watchers):
                 saved = await self.repository.back_up(source, tags, self.progress)
         return VolumeReport(id=self._step.id, backups=(_describe(ResticSnapshot(saved, started, tags)),))
 

@@ -9,8 +9,8 @@ import shutil
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-from swarm_agent.files.state_writer import defer_cancellation
-from swarm_agent.volumes.processes import VolumeError, run, supervise
+from swarm_agent.process.waiting import defer_cancellation, supervise
+from swarm_agent.volumes.processes import VolumeError, run
 
 MIB = 1024 * 1024
 RESERVE = 256 * MIB  # left for Raft, the engine and other volumes

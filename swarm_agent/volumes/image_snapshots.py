@@ -20,10 +20,10 @@ from typing import IO, NamedTuple
 
 import msgspec
 
-from swarm_agent.files.state_writer import defer_cancellation
 from swarm_agent.images.manifests import is_digest
 from swarm_agent.objects.images import is_uploaded
-from swarm_agent.volumes import processes
+from swarm_agent.process.programs import CHUNK
+from swarm_agent.process.waiting import defer_cancellation
 from swarm_agent.volumes.restic import RepositoryDamaged, ResticRepository, ResticSnapshot
 
 KIND = "swarm-agent-images"
@@ -119,7 +119,7 @@ async def _read_path(
     def drain() -> None:
         with open(source, "rb") as data:
             consume(data)
-            while data.read(processes.CHUNK):
+            while data.read(CHUNK):
                 pass
 
     reading = asyncio.create_task(asyncio.to_thread(drain))

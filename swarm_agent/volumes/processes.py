@@ -7,18 +7,13 @@ import contextlib
 import fcntl
 import os
 import shutil
-import signal
-import subprocess
-from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextvars import ContextVar
 from pathlib import Path
-from typing import IO
 
-from swarm_agent.files.state_writer import defer_cancellation
 from swarm_agent.objects.errors import SwarmError
-from swarm_agent.process.readiness import wait_for_exit, wait_until_ready
+from swarm_agent.process.programs import DIES_WITH_AGENT, build_minimal_environment, run_program
 
-CHUNK = 64 * 1024
 ERROR_LINES = 3  # kept from each end of a program's error output
 ERROR_WIDTH = 300
 LOCK_RETRY_S = 0.05
@@ -63,19 +58,6 @@ async def lock(path: Path) -> AsyncIterator[None]:
         os.close(descriptor)
 
 
-@contextlib.asynccontextmanager
-async def supervise(*watchers: Coroutine[None, None, None]) -> AsyncIterator[None]:
-    """Run the watchers during the block, and abort it with the first error."""
-    try:
-        async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(watcher) for watcher in watchers]
-            yield
-            for task in tasks:
-                task.cancel()
-    except ExceptionGroup as errors:
-        raise errors.exceptions[0] from None
-
-
 async def run(
     argv: Sequence[str | Path],
     *,
@@ -106,36 +88,20 @@ async def run(
         errors.append(line[:ERROR_WIDTH])
         del errors[ERROR_LINES:-ERROR_LINES]
 
-    # Popen uses vfork. The event loop's own spawn would copy the agent's page tables.
-    with subprocess.Popen(  # noqa: ASYNC220
-        ["setpriv", "--pdeathsig", "KILL", *prefix, *argv],
-        env={"PATH": os.environ.get("PATH", os.defpath), "LC_ALL": "C", **(env or {})},
+    done = await run_program(
+        [*DIES_WITH_AGENT, *prefix, *argv],
+        None,  # the callers watch the progress instead
+        on_line=on_line or output.append,
+        on_error=keep_error,
+        on_start=on_start,
+        env=build_minimal_environment(env),
         cwd=cwd,
-        stdin=subprocess.DEVNULL if stdin is None else stdin,
-        stdout=subprocess.PIPE if stdout is None else stdout,
-        stderr=subprocess.PIPE,
+        stdin=stdin,
+        stdout=stdout,
         pass_fds=(*pass_fds, *_locks.get()),
-        start_new_session=True,
-    ) as process:
-        readers = [
-            asyncio.create_task(_read_lines(process.stdout, on_line or output.append)),
-            asyncio.create_task(_read_lines(process.stderr, keep_error)),
-        ]
-        try:
-            if on_start is not None:
-                on_start(process.pid)
-            await asyncio.gather(*readers)
-            await wait_for_exit(process.pid)
-        finally:
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)  # not reaped yet, so the id is still ours
-            for reader in readers:
-                reader.cancel()
-            await defer_cancellation(
-                asyncio.gather(wait_for_exit(process.pid), *readers, return_exceptions=True)
-            )
-    if process.returncode not in accept:
-        raise ProgramFailed(str(argv[0]), process.returncode, errors)
+    )
+    if done.returncode not in accept:
+        raise ProgramFailed(str(argv[0]), done.returncode, errors)
     return "\n".join(output)
 
 
@@ -146,15 +112,3 @@ def count_io(pid: int, *, written: bool = True) -> int | None:
     except OSError:
         return None
     return sum(int(fields[fields.index(name) + 1]) for name in ("rchar:", "wchar:")[: 1 + written])
-
-
-async def _read_lines(pipe: IO[bytes] | None, on_line: Callable[[str], None]) -> None:
-    rest = b""
-    while pipe is not None:
-        await wait_until_ready(pipe.fileno())
-        data = os.read(pipe.fileno(), CHUNK)
-        *lines, rest = (rest + (data or b"\n")).replace(b"\r", b"\n").split(b"\n")
-        for line in filter(None, lines):
-            on_line(line.decode(errors="replace"))
-        if not data:
-            return

@@ -19,10 +19,10 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from swarm_agent.files.state_writer import defer_cancellation
 from swarm_agent.objects.backup_credentials import build_environment, locate_repository, redact
 from swarm_agent.objects.volume_steps import DamagedBackup
 from swarm_agent.process import syscalls
+from swarm_agent.process.waiting import defer_cancellation, supervise
 from swarm_agent.volumes import damage, processes
 from swarm_agent.volumes.processes import ProgramFailed, VolumeError
 
@@ -302,7 +302,7 @@ class ResticRepository:
 
     async def read(self, command: str, *argv: str, **options: Any) -> None:
         """Run a command that only reads, without a lock, for as long as it makes progress."""
-        async with processes.supervise(self.detect_stall("sent")):
+        async with supervise(self.detect_stall("sent")):
             await self._run(command, "--no-lock", *argv, **options)
 
     async def execute(self, *argv: str, **options: Any) -> str:

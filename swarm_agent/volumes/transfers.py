@@ -17,9 +17,10 @@ from swarm_agent.connections.connection_limiter import Gate, Visitor, tcp_listen
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.limits import GateLimits
 from swarm_agent.objects.volume_steps import VolumeStep
+from swarm_agent.process.waiting import supervise
 from swarm_agent.volumes import btrfs, files, rsync
 from swarm_agent.volumes.channel import TransferChannel
-from swarm_agent.volumes.processes import VolumeError, require, supervise
+from swarm_agent.volumes.processes import VolumeError, require
 from swarm_agent.volumes.storage import VolumeStorage
 
 log = logging.getLogger(__name__)

@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
+from swarm_agent.process.waiting import supervise
 from swarm_agent.volumes import damage, image_snapshots, processes
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import (
@@ -103,7 +104,7 @@ async def list_damaged_backups(repository: ResticRepository) -> tuple[str, ...]:
 @contextlib.asynccontextmanager
 async def watch_progress(repository: ResticRepository, progress: Progress) -> AsyncIterator[None]:
     """Report the bytes that restic reads, and abort the block when they cease. It has no other timeout."""
-    async with processes.supervise(_detect_stall(repository, progress)):
+    async with supervise(_detect_stall(repository, progress)):
         yield
 
 

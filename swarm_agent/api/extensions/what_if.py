@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import subprocess
 import sys
 from collections import defaultdict
 from itertools import chain, combinations
@@ -20,6 +19,7 @@ from swarm_agent.dispatcher.session_timing import compute_timing
 from swarm_agent.http.server import HttpError, Request, Response
 from swarm_agent.objects.limits import WHAT_IF_PAIRS, WHAT_IF_S
 from swarm_agent.objects.stored.records import Node
+from swarm_agent.process.programs import run_program
 from swarm_agent.store import Store
 
 __all__ = ["Outcome", "Supposition", "ask", "forecast", "outcomes"]
@@ -113,8 +113,6 @@ def _named(store: Store, word: str) -> list[str]:
 async def forecast(store: Store, now: int, questions: tuple[Supposition, ...], cores: int) -> bytes:
     """A list of ``Outcome`` as JSON, by a process of its own: an answer takes longer than this one's loop may pause.
 
-    Threads write the state down and talk to the process: uvloop at times closes the pipe to a new one before anything is written (``handler is closed``).
-
     Raises:
         HttpError: it took too long.
     """
@@ -126,27 +124,13 @@ async def forecast(store: Store, now: int, questions: tuple[Supposition, ...], c
         return msgspec.msgpack.encode(paper)
 
     paper = await asyncio.to_thread(write)
-    process = await asyncio.to_thread(_started)
-    talk = asyncio.create_task(asyncio.to_thread(process.communicate, paper))
+    argv = sys.executable, "-m", "swarm_agent.control.diagnostics.what_if"
+    env = {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))}
     try:
-        async with asyncio.timeout(WHAT_IF_S):
-            answer, trouble = await asyncio.shield(talk)
+        done = await run_program(argv, WHAT_IF_S, request=paper, env=env)
     except TimeoutError as err:
         raise HttpError(503, f"the simulation timed out after {WHAT_IF_S:g} s: select fewer nodes") from err
-    finally:
-        if not talk.done():
-            process.kill()
-            await asyncio.wait({talk})  # so that its pipes are closed
-    if process.returncode:
-        raise RuntimeError(
-            f"what_if ended with {process.returncode}: {trouble.decode(errors='replace')[-2000:]}"
-        )
-    return answer
-
-
-def _started() -> subprocess.Popen[bytes]:
-    return subprocess.Popen(
-        (sys.executable, "-m", "swarm_agent.control.diagnostics.what_if"),
-        stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-        env={**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))},
-    )  # fmt: skip
+    if done.returncode:
+        errors = done.stderr.decode(errors="replace")[-2000:]
+        raise RuntimeError(f"what_if ended with {done.returncode}: {errors}")
+    return done.stdout

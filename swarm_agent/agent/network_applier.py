@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import itertools
 import logging
 from collections.abc import Callable
@@ -16,6 +15,7 @@ from swarm_agent.network.model.planner import only_adds
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.examination import Trouble
 from swarm_agent.process import slowness
+from swarm_agent.process.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 
@@ -137,9 +137,7 @@ class NetworkApplier:
 
     async def _coalesce(self) -> None:
         if delay := self._get_delay():
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(delay):
-                    await self._urgent.wait()
+            await wait_for_event(self._urgent, delay)
         self._urgent.clear()
         now = asyncio.get_running_loop().time()
         self._paid_until = min(max(self._paid_until, now), now + BURST * INTERVAL_S) + INTERVAL_S

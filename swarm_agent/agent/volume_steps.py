@@ -16,6 +16,7 @@ from swarm_agent.agent.volume_support import FOLDER, locate_journal
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.limits import TEXT
 from swarm_agent.objects.volume_steps import DamagedBackup, VolumeReport, VolumeStep
+from swarm_agent.process.backoff import generate_backoff
 
 log = logging.getLogger(__name__)
 
@@ -88,10 +89,10 @@ class StepRunner:
     async def _run(self, step: VolumeStep, ending: list[asyncio.Task[None]]) -> None:
         if ending:
             await asyncio.wait(ending)
-        result, delay = await self._attempt(step), SURVEY_RETRY_S[0]
+        result, delays = await self._attempt(step), generate_backoff(*SURVEY_RETRY_S)
         while result.error and step.action == "survey":  # other steps wait for it, and it is assigned once
-            await asyncio.sleep(delay)
-            result, delay = await self._attempt(step), min(2 * delay, SURVEY_RETRY_S[1])
+            await asyncio.sleep(next(delays))
+            result = await self._attempt(step)
         # If a target's engine has failed, the task can continue on the owner, so that error must not wait.
         waits = step.action == "adopt" or (step.action in _CHANGE_VOLUMES and not result.error)
         while waits and not await self._describe():

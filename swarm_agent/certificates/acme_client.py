@@ -28,6 +28,7 @@ from swarm_agent.certificates.rules import MAX_RETRY_AFTER
 from swarm_agent.certificates.settings import encode_base64url
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.certificate_records import AcmeAccount
+from swarm_agent.process.backoff import generate_backoff
 from swarm_agent.process.one_shot import find_trusted_roots
 
 SOCKET_TIMEOUT_S = 45  # ZeroSSL can take 25 s to create an account
@@ -198,7 +199,7 @@ class _Session:
         return JobResult(order_url=self._post(self._directory["newOrder"], order).headers["Location"])
 
     def finish(self, job: FinishOrder) -> JobResult:
-        pause_s, refusals = POLL_S[0], 0
+        pauses, refusals = generate_backoff(*POLL_S), 0
         while True:
             try:
                 if (chain := self._advance(job)) is not None:
@@ -207,11 +208,11 @@ class _Session:
                 refusals += 1
                 if self._status not in _REFUSED or error.code == "rateLimited" or refusals == REFUSALS:
                     raise
+            pause_s = next(pauses)
             delay_s = min(self._retry_after_s, MAX_SUGGESTED_POLL_S) or pause_s
             if time.monotonic() + delay_s > self._deadline:
                 raise _OrderUnfinished
             time.sleep(delay_s)
-            pause_s = min(2 * pause_s, POLL_S[1])
 
     def _advance(self, job: FinishOrder) -> bytes | None:
         """Take the step that the order's state calls for. Returns the chain once it is issued."""

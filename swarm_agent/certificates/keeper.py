@@ -7,7 +7,6 @@ secrets and the private CA, and the CA gets one request at a time.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import functools
 import itertools
 import logging
@@ -40,6 +39,7 @@ from swarm_agent.objects.stored.policy_records import StackPolicy
 from swarm_agent.objects.stored.records import Cluster, Node, Secret, Service
 from swarm_agent.policy.certificate_orders import charge_order, find_ordering_policy
 from swarm_agent.process import supervision
+from swarm_agent.process.waiting import wait_for_event
 from swarm_agent.store import ApplyResult, Change, Delete, Group, Put, Store
 
 log = logging.getLogger(__name__)
@@ -142,9 +142,7 @@ class CertificateKeeper:
         if not self._dirty:
             first = min(self._due.values(), default=None)
             delay_s = None if first is None else min((first - self._now()) / SECOND + 0.01, MAX_SLEEP_S)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(delay_s):
-                    await self._changed.wait()
+            await wait_for_event(self._changed, delay_s)
         now = self._now()
         self._mark([host for host, due in self._due.items() if due <= now])
 

@@ -11,6 +11,7 @@ from swarm_agent.control.controllers import Controllers
 from swarm_agent.control.transaction import MAX_WRITES, Key
 from swarm_agent.control.work_queue import Quarantine
 from swarm_agent.objects.errors import SwarmError, UserError
+from swarm_agent.process.waiting import wait_for_event
 from swarm_agent.store import ApplyResult, Change, Group, Store
 
 log = logging.getLogger(__name__)
@@ -74,11 +75,7 @@ class ControlLoop:
         if at == 0 or self._spoilt is not None:
             return
         delay = None if at is None else max(0.0, (at - self._clock()) / 1e9)
-        try:
-            async with asyncio.timeout(delay):
-                await self._wake.wait()
-        except TimeoutError:
-            pass
+        await wait_for_event(self._wake, delay)
 
     async def _once(self) -> None:
         started = asyncio.get_running_loop().time()

@@ -9,7 +9,6 @@ Created with the dispatcher for one term. It uses the event loop's clock only; i
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from typing import Protocol
@@ -21,6 +20,7 @@ from swarm_agent.objects.errors import NotFound, SwarmError
 from swarm_agent.objects.leases import FENCE_S
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.process import slowness
+from swarm_agent.process.waiting import wait_for_event_until
 from swarm_agent.rpc.messages import Down, Heard, Leased
 from swarm_agent.store import Store
 
@@ -109,9 +109,7 @@ class Fence:
         answered = loop.time() - ANSWER_S
         while True:
             await self._news.wait()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout_at(answered + ANSWER_S):
-                    await self._urgent.wait()
+            await wait_for_event_until(self._urgent, answered + ANSWER_S)
             if self._urgent.is_set():
                 await asyncio.sleep(COALESCE_S)
             self._news.clear()

@@ -12,7 +12,6 @@ Each pass, on a state that is up to date:
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import functools
 import logging
 from collections.abc import Sequence
@@ -26,6 +25,7 @@ from swarm_agent.objects.commands import ExpireImages, ReportImageCopy
 from swarm_agent.objects.errors import SwarmError, Unavailable
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.process import slowness
+from swarm_agent.process.waiting import wait_for_event
 from swarm_agent.rpc.messages import Order
 from swarm_agent.store import Change
 
@@ -71,9 +71,7 @@ class ImageKeeper:
             if error and error != self._logged:
                 log.warning("cannot maintain the stored images: %s", error)
             self._logged = error
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(RETRY_S if error else INTERVAL_S):
-                    await self._wake.wait()
+            await wait_for_event(self._wake, RETRY_S if error else INTERVAL_S)
 
     async def _reconcile(self) -> str:
         """Return the first error of a fetch, or ""."""

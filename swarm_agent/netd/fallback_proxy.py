@@ -30,6 +30,7 @@ import h11
 from swarm_agent.connections.hijacked_streams import INTERRUPTED, StreamLedger, detach_socket, splice
 from swarm_agent.connections.http_connection import ServerConnection
 from swarm_agent.process import service_manager
+from swarm_agent.process.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 
@@ -302,9 +303,7 @@ class StandIn:
     async def _agent_is_back(self) -> bool:
         left = self._went + BACK_SOON_S - time.monotonic()
         if left > 0:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(left):
-                    await self._back.wait()
+            await wait_for_event(self._back, left)
         return self._back.is_set()
 
     async def _until_back(self, carrying: Coroutine[None, None, None]) -> None:

@@ -39,6 +39,7 @@ from swarm_agent.network.kernel.veth import Sweeper
 from swarm_agent.network.state_files import DEFAULT_FOLDER, FOLDERS, StateFiles
 from swarm_agent.process import heap
 from swarm_agent.process.service_manager import notify
+from swarm_agent.process.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 
@@ -185,9 +186,7 @@ class Netd:
         sweeping = asyncio.create_task(self._sweep(worker))
         try:
             while not self._stopping.is_set():
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(TICK):
-                        await self._changed.wait()
+                await wait_for_event(self._changed, TICK)
                 self._changed.clear()
                 await self._refresh()
         finally:

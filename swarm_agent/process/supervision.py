@@ -18,6 +18,8 @@ from contextvars import ContextVar
 from pathlib import PurePath
 from typing import Any, NamedTuple, ParamSpec
 
+from swarm_agent.process.backoff import compute_backoff
+
 log = logging.getLogger(__name__)
 
 FIRST_DELAY_S = 1.0
@@ -79,9 +81,7 @@ class Supervisor:
                     raise asyncio.CancelledError from error
             else:
                 return
-            await asyncio.sleep(
-                min(FIRST_DELAY_S * 2 ** min(self._failures[feature].repeats, 10), MAX_DELAY_S)
-            )
+            await asyncio.sleep(compute_backoff(self._failures[feature].repeats, FIRST_DELAY_S, MAX_DELAY_S))
 
     async def _run_once(self, feature: str, loop: LoopFunction) -> None:
         _attempt.set(_Attempt(self, feature, asyncio.current_task()))

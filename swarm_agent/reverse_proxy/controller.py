@@ -7,7 +7,6 @@ reloaded only if it runs with the configuration of another release.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -22,6 +21,7 @@ from swarm_agent.objects.limits import USAGE_TASKS
 from swarm_agent.objects.samples import SAMPLE_INTERVAL_S, NodeSample
 from swarm_agent.objects.stored.conditions import PROXY_FAILING
 from swarm_agent.process import service_manager
+from swarm_agent.process.waiting import wait_for_event
 from swarm_agent.reverse_proxy.configuration import CERTIFICATES, CONFIG, ProxyListeners
 from swarm_agent.reverse_proxy.driver import ProxyDriver
 from swarm_agent.reverse_proxy.mirror import delete_files
@@ -113,9 +113,7 @@ class ReverseProxy:
             else:
                 working_at = clock()
                 self._set_condition(PROXY_FAILING, min(driver.rejected.values(), default=self._reload_error))
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(delay):
-                    await self._changed.wait()
+            await wait_for_event(self._changed, delay)
 
     async def _apply(self, driver: ProxyDriver, view: ProxyView) -> bool:
         """Returns whether more is to be done at once."""

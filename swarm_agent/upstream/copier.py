@@ -22,6 +22,8 @@ from swarm_agent.objects.findings import INFO
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.records import Cluster, Login, Node, Service
 from swarm_agent.process import slowness, supervision
+from swarm_agent.process.backoff import compute_backoff
+from swarm_agent.process.waiting import wait_for_event_until
 from swarm_agent.rpc.messages import CommandReply, CopyStatus, Order
 from swarm_agent.store import Change, Store
 from swarm_agent.upstream import selection, skopeo
@@ -84,9 +86,7 @@ class UpstreamCopier:
                 self._reconcile()
                 idle = (one for one in self._copies.values() if not one.task)
                 due = [one.retry_at for one in idle if one.error or one.retry_at > self._clock()]
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout_at(min(due, default=None)):
-                        await self._wake.wait()
+                await wait_for_event_until(self._wake, min(due, default=None))
                 await asyncio.sleep(BATCH_S)
         finally:
             unwatch()
@@ -143,7 +143,7 @@ class UpstreamCopier:
             expected = isinstance(err, SwarmError | OSError)
             log.warning("cannot keep a copy of %s: %s", name, err, exc_info=not expected)
             copy.error = (str(err) if expected else "") or supervision.describe_error(err)
-            copy.retry_at = self._clock() + min(MAX_RETRY_S, FIRST_RETRY_S * 2 ** min(copy.failures, 10))
+            copy.retry_at = self._clock() + compute_backoff(copy.failures, FIRST_RETRY_S, MAX_RETRY_S)
             copy.failures += 1
         finally:
             copy.task = None

@@ -14,6 +14,7 @@ from swarm_agent.agent.volume_support import FOLDER
 from swarm_agent.config import AgentConfig
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
+from swarm_agent.process.backoff import generate_backoff
 from swarm_agent.volumes import files, inspection, snapshot_sets, transfers
 from swarm_agent.volumes.processes import VolumeError, require
 from swarm_agent.volumes.storage import VolumeStorage, check_plain
@@ -132,8 +133,7 @@ class VolumeExecutor:
 
         Whoever next uses the volume would complete a journalled installation, so its errors are retried.
         """
-        delay = RETRY_S[0]
-        while True:
+        for delay in generate_backoff(*RETRY_S):
             try:
                 await self._change(step)
             except (SwarmError, OSError) as err:
@@ -143,7 +143,6 @@ class VolumeExecutor:
             else:
                 return
             await asyncio.sleep(delay)
-            delay = min(2 * delay, RETRY_S[1])
 
     def _may_have_installed(self, step: VolumeStep, err: Exception) -> bool:
         try:

@@ -17,6 +17,7 @@ from swarm_agent.connections.connection_limiter import Gate, Visitor, tcp_listen
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.limits import GateLimits
 from swarm_agent.objects.volume_steps import VolumeStep
+from swarm_agent.process.backoff import generate_backoff
 from swarm_agent.process.waiting import supervise
 from swarm_agent.volumes import btrfs, files, rsync
 from swarm_agent.volumes.channel import TransferChannel
@@ -220,8 +221,8 @@ async def _request(
     """Connect to the source, which may get its step later than this node."""
     host, _, port = step.peer_addr.rpartition(":")
     loop = asyncio.get_running_loop()
-    deadline, delay = loop.time() + CONNECT_DEADLINE_S, RETRY_S[0]
-    while True:
+    deadline = loop.time() + CONNECT_DEADLINE_S
+    for delay in generate_backoff(*RETRY_S):
         async with contextlib.AsyncExitStack() as stack:
             try:
                 connection = TransferChannel.connect(host, int(port), step.peer, identity())
@@ -241,4 +242,3 @@ async def _request(
         if loop.time() >= deadline:
             raise VolumeError(f"cannot copy volume {step.volume} from {step.peer_addr}: {error}")
         await asyncio.sleep(delay)
-        delay = min(2 * delay, RETRY_S[1])

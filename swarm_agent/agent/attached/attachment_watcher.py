@@ -26,6 +26,7 @@ from swarm_agent.network.model.contract import NodeNetwork
 from swarm_agent.network.model.gateway_networks import LEGACY, SHARED
 from swarm_agent.network.state_files import NOT_RESERVED, NOT_YET
 from swarm_agent.objects.errors import SwarmError
+from swarm_agent.process.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 
@@ -79,9 +80,7 @@ class AttachmentWatcher:
         """Never returns."""
         settled = False
         while True:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(INTERVAL_S if settled else RETRY_S):
-                    await self._changed.wait()
+            await wait_for_event(self._changed, INTERVAL_S if settled else RETRY_S)
             if settled and not self._changed.is_set() and not self._active:
                 continue
             self._changed.clear()

@@ -26,6 +26,7 @@ from swarm_agent.objects.stored.conditions import (
 )
 from swarm_agent.objects.stored.records import NODE_FAULT, UNFIT
 from swarm_agent.process import slowness, ticks
+from swarm_agent.process.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 
@@ -194,9 +195,7 @@ class EngineHealth:
             if thorough:
                 await asyncio.sleep(RETRY_S)  # the check is not free for a busy engine
             if not self.unavailable:
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(ticks.compute_delay(INTERVAL_S)):
-                        await self._suspected.wait()
+                await wait_for_event(self._suspected, ticks.compute_delay(INTERVAL_S))
 
     async def _check_response(self, *, thorough: bool) -> None:
         """Only ``/info`` needs containerd to respond. An open connection would hide a deleted socket."""

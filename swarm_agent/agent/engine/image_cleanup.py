@@ -12,7 +12,6 @@ An image stays if:
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
@@ -26,6 +25,7 @@ from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.images import to_pinned_name
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.process import ticks
+from swarm_agent.process.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 
@@ -90,9 +90,7 @@ class ImageCleaner:
     async def run(self) -> None:
         logged = ""
         while True:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(ticks.compute_delay(INTERVAL_S)):
-                    await self._pulled.added.wait()
+            await wait_for_event(self._pulled.added, ticks.compute_delay(INTERVAL_S))
             self._pulled.added.clear()
             await self._pulled.save()
             try:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Callable
 
 from swarm_agent.agent.network_applier import NetworkApplier
 from swarm_agent.network.model.contract import NetworkView, NodeNetwork
 from swarm_agent.objects.stored.records import PortHandover
+from swarm_agent.process.waiting import wait_for_event
 
 DRAINING_POLL_S = 0.5
 POLL_S = 2.0  # another program may bind or release a port, and a failed apply is retried
@@ -33,9 +33,7 @@ class HandoverReporter:
     async def run(self) -> None:
         while True:
             interval = DRAINING_POLL_S if any(one.draining for one in self.status.values()) else POLL_S
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(interval if self._active or self.status else None):
-                    await self._wake.wait()
+            await wait_for_event(self._wake, interval if self._active or self.status else None)
             self._wake.clear()
             await self._views.ready()
             status = await self._network.read_handover()

@@ -25,6 +25,8 @@ from swarm_agent.objects.samples import NodeSample
 from swarm_agent.objects.stored.records import Node, NodeDescription, TaskStatus
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.process import slowness, ticks
+from swarm_agent.process.backoff import compute_backoff, generate_backoff
+from swarm_agent.process.waiting import wait_for_event_until
 from swarm_agent.rpc.grpc import Call, Redirect, Rpc, is_connection_refused, is_handshake_timeout
 from swarm_agent.rpc.messages import (
     BEATS_A_PERIOD,
@@ -225,7 +227,7 @@ class SessionAgent:
         The first redirect to a manager is followed immediately. If that manager does not serve, further redirects to it are followed with the
         same growing pauses as all other attempts. Only a successful session resets the pause.
         """
-        pause = BACK_OFF_S[0]
+        pauses = generate_backoff(*BACK_OFF_S)
         hint = tried = ""
         vain = said = ""  # the last redirect that led to no session; the errors logged since the last session
         clock = asyncio.get_running_loop().time
@@ -271,7 +273,7 @@ class SessionAgent:
                     self.leader = ""
                 if opened:
                     retry_until = clock() + SAME_LEADER_S
-                    pause, vain, said = BACK_OFF_S[0], "", ""
+                    pauses, vain, said = generate_backoff(*BACK_OFF_S), "", ""
             if self._paused:
                 break
             # In a large swarm, retry the same leader soon. If it is gone, all nodes have lost it, and their
@@ -289,8 +291,7 @@ class SessionAgent:
             elif hint and hint != vain:
                 await asyncio.sleep(self._rng.uniform(0, BACK_OFF_S[0]))
             else:
-                await asyncio.sleep(self._rng.uniform(0, pause))
-                pause = min(BACK_OFF_S[1], pause * 2)
+                await asyncio.sleep(self._rng.uniform(0, next(pauses)))
         self._over.set()
 
     async def _back_off(self, refusal: str) -> None:
@@ -317,7 +318,7 @@ class SessionAgent:
     async def _session(self, addr: str, *, searching: bool) -> None:
         # The first retry is not longer yet: a frozen leader must not keep the node from its successor.
         timeouts = self._handshake_timeouts.pop(addr, 0)
-        factor = min(1 << max(0, timeouts - 1), slowness.MAX)
+        factor = compute_backoff(timeouts - 1, 1, slowness.MAX)
         if searching:  # all workers of a large swarm queue for a handshake with the next leader
             factor = max(factor, math.ceil(self._reconnect_window / 10))
         # A lease would expire during a stretched wait for a dead host.
@@ -500,10 +501,7 @@ class SessionAgent:
             waiting_since, until = loop.time(), next_beat
             if self._confirmed_at is not None:
                 until = min(until, self._confirmed_at + patience)
-            try:
-                async with asyncio.timeout_at(until):
-                    await self._news.wait()
-            except TimeoutError:
+            if not await wait_for_event_until(self._news, until):
                 late = loop.time() - until
                 slowness.record_delay(min(late, loop.time() - waiting_since))
                 if late > LATE_S and self._confirmed_at is not None:

@@ -37,6 +37,7 @@ from swarm_agent.objects.errors import FailedPrecondition, SwarmError, Unavailab
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.driver_options import get_sysctls
 from swarm_agent.objects.stored.records import ContainerStatus, Revision, Task
+from swarm_agent.process.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 
@@ -337,16 +338,7 @@ class ContainerController:
             if trouble != said and (not (trouble and said) or now() >= said_at + REPEAT_S):
                 said, said_at = trouble, now()
                 sick(trouble)
-            soon = await self._woken(RESULT_S if soon else None)
-
-    async def _woken(self, timeout_s: float | None) -> bool:
-        """Wait for the next ``poke``; returns whether it came in time."""
-        try:
-            async with asyncio.timeout(timeout_s):
-                await self._news.wait()
-        except TimeoutError:
-            return False
-        return True
+            soon = await wait_for_event(self._news, RESULT_S if soon else None)
 
     async def _run_step(self, step: PreStartStep) -> None:
         if not step.image:

@@ -37,6 +37,7 @@ from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import Node, Task, TaskStatus
 from swarm_agent.process import slowness, ticks
 from swarm_agent.process.supervision import Supervisor
+from swarm_agent.process.waiting import wait_for_event
 from swarm_agent.rpc.messages import Piece
 
 log = logging.getLogger(__name__)
@@ -228,9 +229,7 @@ class Worker:
     async def _sweep(self) -> None:
         """Remove strays when an event reports an unassigned container, and every ``LOOK_EVERY_S`` in any case. Never returns."""
         while True:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(ticks.compute_delay(LOOK_EVERY_S)):
-                    await self._look.wait()
+            await wait_for_event(self._look, ticks.compute_delay(LOOK_EVERY_S))
             self._look.clear()
             if self._told and not await self._remove_strays():
                 await asyncio.sleep(RETRY_S)

@@ -13,6 +13,7 @@ from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.options import RESTART_MAX_DELAY, options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import ENFORCED, NODE_FAULT, Service, Task
+from swarm_agent.process.backoff import compute_backoff
 
 STABLE = 60 * defaults.SECOND  # a task that ran this long is not in a crash loop
 FIRST_DOUBLED = defaults.SECOND // 2  # the delay to double if the policy has none
@@ -65,7 +66,7 @@ def delay(service: Service, slot_key: int | str, failures: int) -> int:
     if failures < 2 or (policy.max_attempts and policy.window and most is None):
         return rest
     longest = max(rest, RESTART_MAX_DELAY if most is None else most)
-    grown = min(longest, max(rest, FIRST_DOUBLED) << min(failures - 1, 32))
+    grown = compute_backoff(failures - 1, max(rest, FIRST_DOUBLED), longest)
     # deterministic, so that every leader computes the same delay
     spread = zlib.crc32(f"{service.id}/{slot_key}/{failures}".encode()) / 0xFFFFFFFF
     return int(grown * (1 - JITTER * spread))

@@ -13,11 +13,12 @@ from msgspec.structs import replace
 from swarm_agent.objects.labels.volume_options import SECOND, BackupPolicy
 from swarm_agent.objects.stored.volume_records import BackupHealth, VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
+from swarm_agent.process.backoff import compute_backoff
 
 MINUTE = 60 * SECOND
 HOUR = 60 * MINUTE
 FIRST_DELAY = 10 * MINUTE
-MAX_DOUBLINGS = 5  # of the hour before a retry, which may download the whole backup again
+RETRY = (HOUR, 32 * HOUR)  # first and longest delay; a retry may download the whole backup again
 
 
 def complete_step(health: BackupHealth, step: VolumeStep) -> VolumeStep:
@@ -77,5 +78,5 @@ def find_due_time(health: BackupHealth, policy: BackupPolicy, last: VolumeBackup
         return 0
     if not health.attempted_at:
         return min(last.at, since) + min(FIRST_DELAY, policy.verify)
-    retry = HOUR << min(health.failures - 1, MAX_DOUBLINGS) if health.failures else policy.verify
+    retry = compute_backoff(health.failures - 1, *RETRY) if health.failures else policy.verify
     return health.attempted_at + min(retry, policy.verify)

@@ -20,7 +20,7 @@ from swarm_agent.control.volumes import (
 )
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.control.volumes.replication import ReplicationPass
-from swarm_agent.control.volumes.steps import MAX_DOUBLINGS, RETRY
+from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
 from swarm_agent.objects.errors import UserError
 from swarm_agent.objects.labels.volume_options import BackupPolicy, VolumePolicy
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation
@@ -33,7 +33,7 @@ def _compute_delay(volume: ManagedVolume, last: VolumeOperation) -> int:
     """The time before a failed operation is tried again. It doubles with each failure, up to a limit."""
     stopped = (last.holds and last.kind != "failover" and volume.epoch) or operations.has_moved(last)
     first = RETRY_AFTER_STOP if stopped or last.error == operations.CANCELLED else RETRY
-    return first << min(last.failures, MAX_DOUBLINGS)
+    return compute_retry_delay(last.failures, first)
 
 
 class VolumePolicyPass:

@@ -18,7 +18,7 @@ from swarm_agent.control.tasks import MINUTE, lost_node
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes import managed, operations
 from swarm_agent.control.volumes.planning import VolumePlanner
-from swarm_agent.control.volumes.steps import MAX_DOUBLINGS, RETRY
+from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
 from swarm_agent.objects.labels.volume_options import VolumePolicy
 from swarm_agent.objects.stored.conditions import VOLUME_POOL
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation, VolumeStandby
@@ -56,8 +56,8 @@ def compute_due_time(standby: VolumeStandby, interval: int, *, current: bool) ->
     """When to replicate to a standby again. After a failure, the delay doubles up to a limit."""
     if not standby.error:
         return standby.attempted_at + (interval if current else 0)
-    doublings = min(max(standby.failures - 1, 0), MAX_DOUBLINGS)
-    return max(standby.failed_at, standby.attempted_at) + (min(interval, RETRY) << doublings)
+    delay = compute_retry_delay(standby.failures - 1, min(interval, RETRY))
+    return max(standby.failed_at, standby.attempted_at) + delay
 
 
 class ReplicationPass:

@@ -6,6 +6,7 @@ from typing import Literal, NamedTuple
 
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.volume_records import VolumeOperation
+from swarm_agent.process.backoff import compute_backoff
 
 MINUTE = 60 * SECOND
 HOUR = 60 * MINUTE
@@ -64,3 +65,7 @@ def compute_deadline(operation: VolumeOperation, now: int) -> int:
     elif step == "lookup" and operation.kind == "backup":  # no task waits for it
         timeout += 3 * MINUTE
     return min(now + timeout, (1 << 63) - 1)
+
+
+def compute_retry_delay(doublings: int, first: int) -> int:
+    return compute_backoff(doublings, first, first << MAX_DOUBLINGS)

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from swarm_agent.network.host.avoidance import UnreachablePeers
 from swarm_agent.network.host.probe import Echoes
 from swarm_agent.network.model.contract import NetworkView
+from swarm_agent.process.backoff import generate_backoff
 
 log = logging.getLogger(__name__)
 
@@ -161,8 +162,9 @@ class PeerMonitor:
         return self._own_responses > own_responses
 
     async def _await_recovery(self, target: _Target, echoes: Echoes) -> None:
-        interval = RECOVERY_S[0]
+        intervals = generate_backoff(*RECOVERY_S)
         while target.unreachable and self._is_suspected(target):
+            interval = next(intervals)
             if await self._probe(target, echoes, interval):
                 if interval < RECOVERY_S[1]:  # a distant or congested peer must not flap
                     target.max_misses = min(2 * target.max_misses, MAX_MISSES)
@@ -171,7 +173,6 @@ class PeerMonitor:
                 target.gone_s += interval
                 if target.gone_s >= LOST_S:
                     self._publish()
-            interval = min(2 * interval, RECOVERY_S[1])
 
     async def _probe(self, target: _Target, echoes: Echoes, timeout_s: float) -> bool:
         echoes.ask(target.gateway)

@@ -7,12 +7,12 @@ Owns the loop, its pace, and the list of known faults. The checks and repairs th
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Iterable
 from typing import NamedTuple
 
 from swarm_agent.process import ticks
+from swarm_agent.process.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 
@@ -90,9 +90,7 @@ class RepairLoop:
                 loop.add_reader(self._fd, self._hear)
                 self._listening = True
             tick_s = QUIET_TICK_S if loop.time() - active_at >= QUIET_S else TICK_S
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(ticks.compute_delay(tick_s)):
-                    await self._stirred.wait()
+            await wait_for_event(self._stirred, ticks.compute_delay(tick_s))
             # Poll at the short interval to retry failed repairs, and to run checks that were rate-limited.
             if self._stirred.is_set() or self.troubles:
                 active_at = loop.time()

@@ -9,8 +9,8 @@ import json
 from collections.abc import Iterable
 
 from swarm_agent import config
-from swarm_agent.access.route_classes import RouteClass, find_class
-from swarm_agent.api.openapi import CALLS
+from swarm_agent.access.route_classes import RouteClass
+from swarm_agent.api.routes import ROUTES
 from swarm_agent.migrations.files import RENAMED_KEYS
 from swarm_agent.observe.metrics import METRICS
 
@@ -55,12 +55,9 @@ def render_metrics() -> str:
 def render_routes() -> str:
     lead = "`GET /swarm-agent/openapi.json` has the schemas of these requests and their responses."
     lead += " The role is the least that an [identity](../access.md) needs; other paths are for admins."
-    rows = (
-        (f"`{method} {path}`", _name_role(method, path), call.what) for (method, path), call in CALLS.items()
-    )
+    rows = ((f"`{call.method} {call.path}`", _name_role(call.access), call.what) for call in ROUTES)
     return _render_page("API routes", lead, ("request", "role", "description"), rows)
 
 
-def _name_role(method: str, path: str) -> str:
-    needed = find_class(method, path) or RouteClass.ADMIN
+def _name_role(needed: RouteClass) -> str:
     return "viewer of `*`" if needed is RouteClass.VIEWER_OF_ALL else needed.name.lower()

@@ -9,7 +9,8 @@ from urllib.parse import urlsplit
 from swarm_agent.api import versions
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.readiness import current, must_be_manager, wait_for_start, without_leader
-from swarm_agent.api.routes import ApiRoute, Where, find_route
+from swarm_agent.api.routes import find_route
+from swarm_agent.api.routing import ApiRoute, Where
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.http.proxy import pass_through
 from swarm_agent.http.server import HANDED_OVER, HttpError, Request, error_response

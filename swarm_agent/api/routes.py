@@ -1,300 +1,461 @@
-"""The table of all calls served here: the handler of each, and where it runs. All other calls go to the engine.
+"""The table of all calls served here. All other calls go to the engine, and are for admins.
 
-Each route needs an access class in ``access.route_classes``.
+Each row has where the call runs, who may make it, its handler, and its description for the OpenAPI document.
+``routing.ApiRoute`` explains the columns. ``docs/reference/routes.md`` is generated from it.
 """
 
 from __future__ import annotations
 
-import asyncio
-import enum
-import importlib
-import re
-from collections.abc import Awaitable, Callable
-from typing import Any, NamedTuple
+from typing import Any
 from urllib.parse import unquote
 
+from swarm_agent.access.route_classes import RouteClass
 from swarm_agent.api.docker import attach, containers, distribution, events, info, networks, swarm
-from swarm_agent.process.deferred import DeferredHandlers
+from swarm_agent.api.routing import ApiRoute, DashboardModule, ManagerModule, Where, add_dry_runs, route
+from swarm_agent.objects.spec import specs
 
-openapi = DeferredHandlers("api.openapi")
-SECRETS = DeferredHandlers("api.docker.secrets:SECRETS")
-CONFIGS = DeferredHandlers("api.docker.secrets:CONFIGS")
-logs = DeferredHandlers("api.docker.logs")
-nodes = DeferredHandlers("api.docker.nodes")
-services = DeferredHandlers("api.docker.services")
-tasks = DeferredHandlers("api.docker.tasks")
-audit = DeferredHandlers("api.extensions.audit")
-backup = DeferredHandlers("api.extensions.backup")
-backup_files = DeferredHandlers("api.extensions.backup_files")
-certificates = DeferredHandlers("api.extensions.certificates")
-explain = DeferredHandlers("api.extensions.explain")
-identities = DeferredHandlers("api.extensions.identities")
-images = DeferredHandlers("api.extensions.images")
-logins = DeferredHandlers("api.extensions.logins")
-mutes = DeferredHandlers("api.extensions.mutes")
-node_engine = DeferredHandlers("api.extensions.node_engine")
-notifications = DeferredHandlers("api.extensions.notifications")
-policies = DeferredHandlers("api.extensions.policies")
-progress = DeferredHandlers("api.extensions.progress")
-revisions = DeferredHandlers("api.extensions.revisions")
-stacks = DeferredHandlers("api.extensions.stacks")
-stats = DeferredHandlers("api.extensions.stats")
-task_exec = DeferredHandlers("api.extensions.task_exec")
-volume_operations = DeferredHandlers("api.extensions.volume_operations")
-volumes = DeferredHandlers("api.extensions.volumes")
-what_if = DeferredHandlers("api.extensions.what_if")
+Json = dict[str, Any]
 
+# Modules with handlers
+openapi = ManagerModule("api.openapi")
+SECRETS = ManagerModule("api.docker.secrets:SECRETS")
+CONFIGS = ManagerModule("api.docker.secrets:CONFIGS")
+logs = ManagerModule("api.docker.logs")
+nodes = ManagerModule("api.docker.nodes")
+services = ManagerModule("api.docker.services")
+tasks = ManagerModule("api.docker.tasks")
+audit = ManagerModule("api.extensions.audit")
+backup = ManagerModule("api.extensions.backup")
+backup_files = ManagerModule("api.extensions.backup_files")
+certificates = ManagerModule("api.extensions.certificates")
+explain = ManagerModule("api.extensions.explain")
+identities = ManagerModule("api.extensions.identities")
+images = ManagerModule("api.extensions.images")
+logins = ManagerModule("api.extensions.logins")
+mutes = ManagerModule("api.extensions.mutes")
+node_engine = ManagerModule("api.extensions.node_engine")
+notifications = ManagerModule("api.extensions.notifications")
+policies = ManagerModule("api.extensions.policies")
+progress = ManagerModule("api.extensions.progress")
+revisions = ManagerModule("api.extensions.revisions")
+stacks = ManagerModule("api.extensions.stacks")
+stats = ManagerModule("api.extensions.stats")
+task_exec = ManagerModule("api.extensions.task_exec")
+volume_operations = ManagerModule("api.extensions.volume_operations")
+volumes = ManagerModule("api.extensions.volumes")
+what_if = ManagerModule("api.extensions.what_if")
+actions = DashboardModule("api.dashboard.dashboard_actions")
+log_pages = DashboardModule("api.dashboard.log_pages")
+pages = DashboardModule("api.dashboard.dashboard_pages")
+route_page = DashboardModule("api.dashboard.route_page")
+serving = DashboardModule("api.dashboard.serving")
+volume_page = DashboardModule("api.dashboard.volume_page")
 
-class Where(enum.Enum):
-    """Where a call is served, and what its handler returns accordingly."""
+# Modules with schemas only
+answers = ManagerModule("api.answers")
+docker = ManagerModule("api.docker_answers")
+certificate_views = ManagerModule("api.certificate_views")
+diagnostic_views = ManagerModule("api.diagnostic_views")
+image_views = ManagerModule("api.image_views")
+notification_views = ManagerModule("api.notification_views")
+state_backup_views = ManagerModule("api.state_backup_views")
+volume_views = ManagerModule("api.volume_views")
+what_if_model = ManagerModule("control.diagnostics.what_if")
+audit_log = ManagerModule("manager.audit")
+overview = ManagerModule("manager.overview")
+swarm_stats = ManagerModule("manager.stats")
 
-    ENGINE = "engine"  # by this node's engine, in any version of the API; the handler changes its answer and returns it
-    NODE = "node"  # on this node, in any state; the handler returns the response
-    MANAGER = "manager"  # on any manager, from its own store once that is up to date; returns the response
-    LEADER = "leader"  # on the leader; the handler returns the command to carry out
-    DRY_RUN = "dry run"  # likewise, but the command is only checked
+ENGINE, NODE, MANAGER, LEADER = Where.ENGINE, Where.NODE, Where.MANAGER, Where.LEADER
+VIEWER, VIEWER_OF_ALL = RouteClass.VIEWER, RouteClass.VIEWER_OF_ALL
+DEPLOYER, ADMIN = RouteClass.DEPLOYER, RouteClass.ADMIN
 
+LIST = ("filters",)
+VERSION = ("version",)
+IMPORT = ("id",)
+LOGIN = ("X-Registry-Auth",)
+LOGS = ("follow", "stdout", "stderr", "since", "until", "timestamps", "tail", "details")
+STREAM = "application/vnd.docker.raw-stream"
 
-class ApiRoute(NamedTuple):
-    """``serve(backend, request, **ids)``; ``ids`` are the parts of the path in braces, decoded."""
-
-    where: Where
-    method: str
-    pattern: re.Pattern[str]
-    serve: Callable[..., Awaitable[Any]]
-    path: str = ""  # as it is written here, and in ``access.route_classes``
-
-
-def make_route(where: Where, method: str, path: str, serve: Callable[..., Awaitable[Any]]) -> ApiRoute:
-    is_image = path.startswith("/distribution/")  # its name has slashes
-    wanted = "(?P<wanted>.+)" if is_image else "(?P<wanted>[^/]+)"
-    return ApiRoute(
-        where,
-        method,
-        re.compile(path.replace("{id}", wanted).replace("{exec}", "(?P<exec_id>[^/]+)")),
-        serve,
-        path,
-    )
-
-
-_route = make_route  # keeps the table's lines short
-
-
-def _secrets(word: str, own: DeferredHandlers) -> tuple[ApiRoute, ...]:
-    return (
-        _route(Where.MANAGER, "GET", f"/{word}", own.list_),
-        _route(Where.LEADER, "POST", f"/{word}/create", own.parse_create),
-        _route(Where.MANAGER, "GET", f"/{word}/{{id}}", own.inspect),
-        _route(Where.LEADER, "DELETE", f"/{word}/{{id}}", own.parse_remove),
-        _route(Where.LEADER, "POST", f"/{word}/{{id}}/update", own.parse_update),
-        # our own
-        _route(Where.MANAGER, "GET", f"/swarm-agent/{word}/{{id}}/versions", own.versions),
-        _route(Where.LEADER, "POST", f"/swarm-agent/{word}/{{id}}/versions", own.parse_add_version),
-        _dry_run("POST", f"/{word}/create", own.parse_create),
-        _dry_run("DELETE", f"/{word}/{{id}}", own.parse_remove),
-        _dry_run("POST", f"/{word}/{{id}}/update", own.parse_update),
-        _dry_run("POST", f"/swarm-agent/{word}/{{id}}/versions", own.parse_add_version),
-    )
-
-
-def _dry_run(method: str, path: str, serve: Callable[..., Awaitable[Any]]) -> ApiRoute:
-    return _route(Where.DRY_RUN, method, f"/swarm-agent/dry-run{path}", serve)
-
-
-def _defer(module: str, name: str) -> Callable[..., Awaitable[Any]]:
-    """A dashboard handler that is imported on first use: most nodes never serve a page."""
-    handler = None
-
-    async def serve(*arguments: Any, **ids: str) -> Any:
-        nonlocal handler
-        if handler is None:
-            imported = await asyncio.to_thread(importlib.import_module, f"swarm_agent.api.dashboard.{module}")
-            handler = getattr(imported, name)
-        return await handler(*arguments, **ids)
-
-    return serve
-
-
-ROUTES: tuple[ApiRoute, ...] = (
+ROUTES = add_dry_runs(
     # Docker's
-    _route(Where.NODE, "GET", "/_ping", info.ping),
-    _route(Where.NODE, "HEAD", "/_ping", info.ping),
-    _route(Where.NODE, "GET", "/info", info.info),
-    _route(Where.NODE, "GET", "/events", events.events),
-    _route(Where.NODE, "POST", "/swarm/init", swarm.init),
-    _route(Where.NODE, "POST", "/swarm/join", swarm.join),
-    _route(Where.NODE, "POST", "/swarm/leave", swarm.leave),
-    _route(Where.NODE, "POST", "/swarm/unlock", swarm.unlock),
-    _route(Where.MANAGER, "GET", "/swarm", swarm.inspect),
-    _route(Where.MANAGER, "GET", "/swarm/unlockkey", swarm.unlock_key),
-    _route(Where.LEADER, "POST", "/swarm/update", swarm.parse_update),
-    _route(Where.MANAGER, "GET", "/nodes", nodes.list_),
-    _route(Where.MANAGER, "GET", "/nodes/{id}", nodes.inspect),
-    _route(Where.LEADER, "POST", "/nodes/{id}/update", nodes.parse_update),
-    _route(Where.LEADER, "DELETE", "/nodes/{id}", nodes.parse_remove),
-    _route(Where.MANAGER, "GET", "/services", services.list_),
-    _route(Where.LEADER, "POST", "/services/create", services.parse_create),
-    _route(Where.MANAGER, "GET", "/services/{id}", services.inspect),
-    _route(Where.LEADER, "POST", "/services/{id}/update", services.parse_update),
-    _route(Where.LEADER, "DELETE", "/services/{id}", services.parse_remove),
-    _route(Where.MANAGER, "GET", "/services/{id}/logs", logs.of_service),
-    _route(Where.MANAGER, "GET", "/tasks", tasks.list_),
-    _route(Where.MANAGER, "GET", "/tasks/{id}", tasks.inspect),
-    _route(Where.MANAGER, "GET", "/tasks/{id}/logs", logs.of_task),
-    *_secrets("secrets", SECRETS),
-    *_secrets("configs", CONFIGS),
-    _route(Where.ENGINE, "GET", "/containers/json", containers.list_),
-    _route(Where.ENGINE, "POST", "/containers/create", attach.create),
-    _route(Where.ENGINE, "POST", "/containers/{id}/start", attach.start),
-    _route(Where.ENGINE, "POST", "/containers/{id}/restart", attach.start),
-    _route(Where.ENGINE, "POST", "/containers/{id}/stop", attach.change),
-    _route(Where.ENGINE, "POST", "/containers/{id}/kill", attach.change),
-    _route(Where.ENGINE, "POST", "/containers/{id}/rename", attach.change),
-    _route(Where.ENGINE, "DELETE", "/containers/{id}", attach.change),
-    _route(Where.ENGINE, "POST", "/networks/{id}/connect", attach.connect),
-    _route(Where.ENGINE, "POST", "/networks/{id}/disconnect", attach.disconnect),
-    _route(Where.ENGINE, "GET", "/containers/{id}/json", containers.inspect),
-    _route(Where.ENGINE, "GET", "/distribution/{id}/json", distribution.inspect),
-    _route(Where.NODE, "GET", "/networks", networks.list_),
-    _route(Where.NODE, "POST", "/networks/create", networks.create),
-    _route(Where.NODE, "POST", "/networks/prune", networks.prune),
-    _route(Where.NODE, "GET", "/networks/{id}", networks.inspect),
-    _route(Where.NODE, "DELETE", "/networks/{id}", networks.remove),
+    route(NODE, VIEWER, "GET /_ping", info.ping,
+          "Ping the engine; the Swarm header has the node's state and role", "text/plain"),
+    route(NODE, VIEWER, "HEAD /_ping", info.ping,
+          "Ping the engine, without a response body"),
+    route(NODE, VIEWER, "GET /info", info.info,
+          "Get system information and swarm membership", Json),
+    route(NODE, VIEWER, "GET /events", events.events,
+          "Stream engine events and, on managers, swarm events as JSON lines", "application/json",
+          query=("since", "until", "filters")),
+    route(NODE, ADMIN, "POST /swarm/init", swarm.init,
+          "Initialize a swarm; returns the node's id", str, takes=specs.InitRequest),
+    route(NODE, ADMIN, "POST /swarm/join", swarm.join,
+          "Join a swarm", docker.WarnedView, takes=specs.JoinRequest),
+    route(NODE, ADMIN, "POST /swarm/leave", swarm.leave,
+          "Leave the swarm", query=("force",)),
+    route(NODE, ADMIN, "POST /swarm/unlock", swarm.unlock,
+          "Unlock a manager that has restarted", takes=specs.UnlockRequest),
+    route(MANAGER, VIEWER, "GET /swarm", swarm.inspect,
+          "Inspect the swarm; the join tokens need an admin, and noTokens omits them", docker.SwarmView,
+          query=("noTokens",)),
+    route(MANAGER, ADMIN, "GET /swarm/unlockkey", swarm.unlock_key,
+          "Get the unlock key", docker.UnlockKeyView),
+    route(LEADER, ADMIN, "POST /swarm/update", swarm.parse_update,
+          "Update the swarm", docker.WarnedView, takes=specs.ClusterSpec,
+          query=(*VERSION, "rotateWorkerToken", "rotateManagerToken", "rotateManagerUnlockKey"),
+          dry_run=True),
+    route(MANAGER, VIEWER, "GET /nodes", nodes.list_,
+          "List nodes", [docker.NodeView], query=LIST),
+    route(MANAGER, VIEWER, "GET /nodes/{id}", nodes.inspect,
+          "Inspect a node", docker.NodeView),
+    route(LEADER, ADMIN, "POST /nodes/{id}/update", nodes.parse_update,
+          "Update a node's role, availability or labels", takes=specs.NodeSpec, query=VERSION, dry_run=True),
+    route(LEADER, ADMIN, "DELETE /nodes/{id}", nodes.parse_remove,
+          "Remove a node", query=("force",), dry_run=True),
+    route(MANAGER, VIEWER, "GET /services", services.list_,
+          "List services", [docker.ServiceView], query=(*LIST, "status")),
+    route(LEADER, DEPLOYER, "POST /services/create", services.parse_create,
+          "Create a service", docker.CreatedView, takes=specs.ServiceSpec, query=IMPORT, status=201,
+          headers=LOGIN, dry_run=True),
+    route(MANAGER, VIEWER, "GET /services/{id}", services.inspect,
+          "Inspect a service", docker.ServiceView, query=("insertDefaults",)),
+    route(LEADER, DEPLOYER, "POST /services/{id}/update", services.parse_update,
+          "Update or roll back a service", docker.WarnedView, takes=specs.ServiceSpec,
+          query=(*VERSION, "registryAuthFrom", "rollback"), headers=LOGIN, dry_run=True),
+    route(LEADER, DEPLOYER, "DELETE /services/{id}", services.parse_remove,
+          "Remove a service", dry_run=True),
+    route(MANAGER, VIEWER, "GET /services/{id}/logs", logs.of_service,
+          "Get service logs", STREAM, query=LOGS),
+    route(MANAGER, VIEWER, "GET /tasks", tasks.list_,
+          "List tasks", [docker.TaskView], query=LIST),
+    route(MANAGER, VIEWER, "GET /tasks/{id}", tasks.inspect,
+          "Inspect a task", docker.TaskView),
+    route(MANAGER, VIEWER, "GET /tasks/{id}/logs", logs.of_task,
+          "Get task logs", STREAM, query=LOGS),
+    route(MANAGER, VIEWER, "GET /secrets", SECRETS.list_,
+          "List secrets", [docker.SecretView], query=LIST),
+    route(LEADER, DEPLOYER, "POST /secrets/create", SECRETS.parse_create,
+          "Create a secret", docker.CreatedView, takes=specs.SecretSpec, query=IMPORT, status=201,
+          dry_run=True),
+    route(MANAGER, VIEWER, "GET /secrets/{id}", SECRETS.inspect,
+          "Inspect a secret, without its data", docker.SecretView),
+    route(LEADER, DEPLOYER, "DELETE /secrets/{id}", SECRETS.parse_remove,
+          "Remove a secret", status=204, dry_run=True),
+    route(LEADER, DEPLOYER, "POST /secrets/{id}/update", SECRETS.parse_update,
+          "Update a secret's labels", takes=specs.SecretSpec, query=VERSION, dry_run=True),
+    route(MANAGER, VIEWER, "GET /swarm-agent/secrets/{id}/versions", SECRETS.versions,
+          "List a secret's versions", [answers.ContentVersionView]),
+    route(LEADER, DEPLOYER, "POST /swarm-agent/secrets/{id}/versions", SECRETS.parse_add_version,
+          "Add a version; services that track the secret are updated", answers.NumberedView,
+          takes=openapi.ContentRequest, status=201, dry_run=True),
+    route(MANAGER, VIEWER, "GET /configs", CONFIGS.list_,
+          "List configs", [docker.ConfigView], query=LIST),
+    route(LEADER, DEPLOYER, "POST /configs/create", CONFIGS.parse_create,
+          "Create a config", docker.CreatedView, takes=specs.ConfigSpec, query=IMPORT, status=201,
+          dry_run=True),
+    route(MANAGER, VIEWER, "GET /configs/{id}", CONFIGS.inspect,
+          "Inspect a config", docker.ConfigView),
+    route(LEADER, DEPLOYER, "DELETE /configs/{id}", CONFIGS.parse_remove,
+          "Remove a config", status=204, dry_run=True),
+    route(LEADER, DEPLOYER, "POST /configs/{id}/update", CONFIGS.parse_update,
+          "Update a config's labels", takes=specs.ConfigSpec, query=VERSION, dry_run=True),
+    route(MANAGER, VIEWER, "GET /swarm-agent/configs/{id}/versions", CONFIGS.versions,
+          "List a config's versions", [answers.ContentVersionView]),
+    route(LEADER, DEPLOYER, "POST /swarm-agent/configs/{id}/versions", CONFIGS.parse_add_version,
+          "Add a version; services that track the config are updated", answers.NumberedView,
+          takes=openapi.ContentRequest, status=201, dry_run=True),
+    route(ENGINE, ADMIN, "GET /containers/json", containers.list_,
+          "List containers", [Json], query=("all", "limit", "size", "filters")),
+    route(ENGINE, ADMIN, "POST /containers/create", attach.create,
+          "Create a container, optionally on attachable swarm networks", Json, takes=Json,
+          query=("name", "platform"), status=201),
+    route(ENGINE, ADMIN, "GET /containers/{id}/json", containers.inspect,
+          "Inspect a container", Json),
+    route(ENGINE, ADMIN, "POST /containers/{id}/start", attach.start,
+          "Start a container", query=("detachKeys",), status=204),
+    route(ENGINE, ADMIN, "POST /containers/{id}/restart", attach.start,
+          "Restart a container", query=("signal", "t"), status=204),
+    route(ENGINE, ADMIN, "POST /containers/{id}/stop", attach.change,
+          "Stop a container", query=("signal", "t"), status=204),
+    route(ENGINE, ADMIN, "POST /containers/{id}/kill", attach.change,
+          "Signal a container", query=("signal",), status=204),
+    route(ENGINE, ADMIN, "POST /containers/{id}/rename", attach.change,
+          "Rename a container", query=("name",), status=204),
+    route(ENGINE, ADMIN, "DELETE /containers/{id}", attach.change,
+          "Remove a container", query=("v", "force", "link"), status=204),
+    route(ENGINE, ADMIN, "POST /networks/{id}/connect", attach.connect,
+          "Connect a container", takes=Json),
+    route(ENGINE, ADMIN, "POST /networks/{id}/disconnect", attach.disconnect,
+          "Disconnect a container", takes=Json),
+    route(ENGINE, DEPLOYER, "GET /distribution/{id}/json", distribution.inspect,
+          "Get an image's digest and platforms from its registry, or from the managers", Json, headers=LOGIN),
+    route(NODE, VIEWER, "GET /networks", networks.list_,
+          "List swarm and local networks", [docker.AnyNetworkView], query=LIST),
+    route(NODE, DEPLOYER, "POST /networks/create", networks.create,
+          "Create a network", docker.NetworkCreatedView, takes=specs.NetworkCreate, query=IMPORT, status=201,
+          dry_run=networks.parse_create),
+    route(NODE, ADMIN, "POST /networks/prune", networks.prune,
+          "Remove unused networks", docker.PrunedView, query=LIST),
+    route(NODE, VIEWER, "GET /networks/{id}", networks.inspect,
+          "Inspect a network", docker.AnyNetworkView, query=("verbose", "scope")),
+    route(NODE, DEPLOYER, "DELETE /networks/{id}", networks.remove,
+          "Remove a network", status=204, dry_run=networks.parse_remove),
     # our own, for what the docker command has no verb for
-    _route(Where.NODE, "GET", "/swarm-agent/openapi.json", openapi.serve),
-    _route(Where.NODE, "POST", "/swarm-agent/log-level", info.log_level),
-    _route(Where.NODE, "POST", "/swarm-agent/backup", backup.backup),
-    _route(Where.MANAGER, "GET", "/swarm-agent/state-backup", backup.inspect_target),
-    _route(Where.LEADER, "POST", "/swarm-agent/state-backup", backup.parse_target_backup),
-    _route(Where.NODE, "POST", "/swarm-agent/recover", backup.recover),
-    _route(Where.LEADER, "POST", "/swarm-agent/plan", explain.parse_plan),
-    _route(Where.LEADER, "POST", "/swarm-agent/rebalance", revisions.parse_rebalance),
-    _route(Where.MANAGER, "GET", "/swarm-agent/services/{id}/revisions", revisions.list_),
-    _route(Where.LEADER, "POST", "/swarm-agent/services/{id}/rollback", revisions.parse_roll_back),
-    _route(Where.LEADER, "POST", "/swarm-agent/services/{id}/pause", revisions.parse_pause),
-    _route(Where.LEADER, "POST", "/swarm-agent/services/{id}/registry-auth", revisions.parse_registry_auth),
-    _dry_run("POST", "/swarm-agent/services/{id}/registry-auth", revisions.parse_registry_auth),
-    _route(Where.LEADER, "POST", "/swarm-agent/services/{id}/retry", revisions.parse_retry),
-    _route(Where.LEADER, "POST", "/swarm-agent/services/{id}/run", revisions.parse_run),
-    _route(Where.LEADER, "GET", "/swarm-agent/services/{id}/why", explain.parse_why),
-    _route(Where.MANAGER, "GET", "/swarm-agent/progress", progress.of_services),
-    _route(Where.NODE, "POST", "/swarm-agent/compose", stacks.read),
-    _route(Where.MANAGER, "GET", "/swarm-agent/stacks", stacks.list_),
-    _route(Where.MANAGER, "GET", "/swarm-agent/stacks/{id}", stacks.inspect),
-    _route(Where.MANAGER, "GET", "/swarm-agent/stacks/{id}/compose", stacks.export),
-    _route(Where.LEADER, "POST", "/swarm-agent/stacks/{id}/plan", stacks.parse_plan),
-    _route(Where.LEADER, "POST", "/swarm-agent/stacks/{id}/deploy", stacks.parse_deploy),
-    _route(Where.LEADER, "POST", "/swarm-agent/stacks/{id}/rollback", stacks.parse_rollback),
-    _route(Where.LEADER, "DELETE", "/swarm-agent/stacks/{id}", stacks.parse_remove),
-    _route(Where.MANAGER, "GET", "/swarm-agent/identities", identities.list_),
-    _route(Where.LEADER, "POST", "/swarm-agent/identities/{id}", identities.parse_set),
-    _dry_run("POST", "/swarm-agent/identities/{id}", identities.parse_set),
-    _route(Where.LEADER, "DELETE", "/swarm-agent/identities/{id}", identities.parse_remove),
-    _dry_run("DELETE", "/swarm-agent/identities/{id}", identities.parse_remove),
-    _route(Where.LEADER, "POST", "/swarm-agent/identities/{id}/revoke", identities.parse_revoke),
-    _route(Where.MANAGER, "POST", "/swarm-agent/identities/{id}/certificates", identities.issue),
-    _route(Where.MANAGER, "GET", "/swarm-agent/images", images.list_),
-    _route(Where.MANAGER, "POST", "/swarm-agent/images", images.commit),
-    _route(Where.MANAGER, "POST", "/swarm-agent/images/missing", images.find_missing),
-    _route(Where.MANAGER, "GET", "/swarm-agent/images/blobs/{id}", images.get_blob),
-    _route(Where.MANAGER, "PUT", "/swarm-agent/images/blobs/{id}", images.put_blob),
-    _route(Where.LEADER, "DELETE", "/swarm-agent/images/{id}", images.parse_remove),
-    _route(Where.MANAGER, "GET", "/swarm-agent/logins", logins.list_),
-    _route(Where.LEADER, "POST", "/swarm-agent/logins", logins.parse_set),
-    _route(Where.LEADER, "DELETE", "/swarm-agent/logins/{id}", logins.parse_remove),
-    _route(Where.MANAGER, "GET", "/swarm-agent/policies", policies.list_),
-    _route(Where.LEADER, "POST", "/swarm-agent/policies", policies.parse_set),
-    _dry_run("POST", "/swarm-agent/policies", policies.parse_set),
-    _route(Where.MANAGER, "GET", "/swarm-agent/volumes", volumes.list_),
-    _route(Where.MANAGER, "GET", "/swarm-agent/volumes/{id}", volumes.inspect),
-    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/use", volumes.parse_use),
-    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/accept", volumes.parse_accept),
-    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/move", volume_operations.parse_move),
-    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/failover", volume_operations.parse_failover),
-    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/backup", volume_operations.parse_backup),
-    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/verify", volume_operations.parse_verify),
-    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/rekey", volume_operations.parse_rekey),
-    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/restore", volume_operations.parse_restore),
-    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/prune", volume_operations.parse_prune),
-    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/remove", volume_operations.parse_remove),
-    _route(Where.LEADER, "POST", "/swarm-agent/volumes/{id}/cancel", volume_operations.parse_cancel),
-    _route(Where.LEADER, "GET", "/swarm-agent/volumes/{id}/backups", volume_operations.parse_list_backups),
-    _route(Where.MANAGER, "GET", "/swarm-agent/volumes/{id}/backups/files", backup_files.list_files),
-    _route(Where.MANAGER, "GET", "/swarm-agent/volumes/{id}/backups/content", backup_files.get_file),
-    _route(Where.MANAGER, "GET", "/swarm-agent/audit", audit.list_),
-    _route(Where.LEADER, "GET", "/swarm-agent/doctor", explain.parse_doctor),
-    _route(Where.MANAGER, "GET", "/swarm-agent/findings", explain.list_findings),
-    _route(Where.LEADER, "GET", "/swarm-agent/ports/{id}/trace", explain.parse_trace),
-    _route(Where.MANAGER, "GET", "/swarm-agent/mutes", mutes.list_),
-    _route(Where.LEADER, "POST", "/swarm-agent/mutes", mutes.parse_mute),
-    _route(Where.LEADER, "DELETE", "/swarm-agent/mutes/{id}", mutes.parse_unmute),
-    _route(Where.MANAGER, "GET", "/swarm-agent/routes", certificates.list_routes),
-    _route(Where.MANAGER, "GET", "/swarm-agent/certificates", certificates.inspect),
-    _route(Where.LEADER, "POST", "/swarm-agent/certificates/{id}/renew", certificates.parse_renew),
-    _route(Where.LEADER, "POST", "/swarm-agent/acme", certificates.parse_configure),
-    _dry_run("POST", "/swarm-agent/acme", certificates.parse_configure),
-    _route(Where.MANAGER, "GET", "/swarm-agent/notifications", notifications.inspect),
-    _route(Where.LEADER, "POST", "/swarm-agent/notifications", notifications.parse_configure),
-    _dry_run("POST", "/swarm-agent/notifications", notifications.parse_configure),
-    _route(Where.LEADER, "POST", "/swarm-agent/notifications/test", notifications.parse_test),
-    _route(Where.LEADER, "POST", "/swarm-agent/notifications/silences", notifications.parse_silence),
-    _route(Where.MANAGER, "GET", "/swarm-agent/what-if", what_if.ask),
-    _route(Where.MANAGER, "GET", "/swarm-agent/stats", stats.get_stats),
-    _route(Where.MANAGER, "GET", "/swarm-agent/stats/history", stats.get_history),
-    _route(Where.MANAGER, "GET", "/swarm-agent/overview", _defer("serving", "overview_facts")),
-    _route(Where.MANAGER, "GET", "/swarm-agent/plot", _defer("dashboard_pages", "plot_of_swarm")),
-    _route(
-        Where.MANAGER, "GET", "/swarm-agent/services/{id}/plot", _defer("dashboard_pages", "plot_of_update")
-    ),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/", _defer("dashboard_pages", "overview")),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/nodes", _defer("dashboard_pages", "nodes")),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/services", _defer("dashboard_pages", "services")),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/services/{id}", _defer("dashboard_pages", "service")),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/tasks/{id}", _defer("dashboard_pages", "task")),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/logs/{id}", _defer("log_pages", "logs")),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/logs/{id}/lines", _defer("log_pages", "log_lines")),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/stacks", _defer("dashboard_pages", "all_stacks")),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/routes", _defer("route_page", "routes")),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/volumes", _defer("volume_page", "volumes")),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/network", _defer("dashboard_pages", "network")),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/managers", _defer("dashboard_pages", "managers")),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/what-if", _defer("dashboard_pages", "losses")),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/time", _defer("dashboard_pages", "time")),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/plan", _defer("dashboard_actions", "show_plan")),
-    _route(Where.NODE, "POST", "/swarm-agent/dashboard/do", _defer("dashboard_actions", "carry_out")),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/assets/{id}", _defer("serving", "asset")),
-    _route(Where.NODE, "GET", "/swarm-agent/dashboard/events", _defer("serving", "events")),
-    _route(Where.MANAGER, "GET", "/swarm-agent/nodes/{id}/drain", explain.why_node),
-    _route(Where.MANAGER, "GET", "/swarm-agent/tasks/{id}/history", explain.task_history),
-    _route(Where.MANAGER, "GET", "/swarm-agent/tasks/{id}/story", explain.task_story),
-    _dry_run("POST", "/swarm/update", swarm.parse_update),
-    _dry_run("POST", "/nodes/{id}/update", nodes.parse_update),
-    _dry_run("DELETE", "/nodes/{id}", nodes.parse_remove),
-    _dry_run("POST", "/services/create", services.parse_create),
-    _dry_run("POST", "/services/{id}/update", services.parse_update),
-    _dry_run("DELETE", "/services/{id}", services.parse_remove),
-    _dry_run("POST", "/networks/create", networks.parse_create),
-    _dry_run("DELETE", "/networks/{id}", networks.parse_remove),
-    _dry_run("DELETE", "/swarm-agent/stacks/{id}", stacks.parse_remove),
-    _route(Where.MANAGER, "POST", "/swarm-agent/tasks/{id}/exec", task_exec.create),
-    _route(Where.MANAGER, "POST", "/swarm-agent/tasks/{id}/exec/{exec}/start", task_exec.start),
-    _route(Where.MANAGER, "POST", "/swarm-agent/tasks/{id}/exec/{exec}/resize", task_exec.resize),
-    _route(Where.MANAGER, "GET", "/swarm-agent/tasks/{id}/exec/{exec}/json", task_exec.inspect),
-    _route(Where.MANAGER, "GET", "/swarm-agent/nodes/{id}/engine/info", node_engine.get_info),
-    _route(Where.MANAGER, "GET", "/swarm-agent/nodes/{id}/engine/containers", node_engine.list_containers),
-    _route(Where.MANAGER, "GET", "/swarm-agent/nodes/{id}/engine/networks", node_engine.list_networks),
-    _route(Where.MANAGER, "POST", "/swarm-agent/nodes/{id}/engine/leave", node_engine.leave),
-    _route(Where.MANAGER, "POST", "/swarm-agent/nodes/{id}/engine/secret-reader", node_engine.load_reader),
-    _route(
-        Where.MANAGER, "DELETE", "/swarm-agent/nodes/{id}/engine/secret-reader", node_engine.remove_reader
-    ),
-    _route(
-        Where.MANAGER,
-        "POST",
-        "/swarm-agent/nodes/{id}/engine/secret-reader/attach",
-        node_engine.attach_reader,
-    ),
-)
+    route(NODE, VIEWER, "GET /swarm-agent/openapi.json", openapi.serve,
+          "Get the OpenAPI document", Json),
+    route(NODE, ADMIN, "POST /swarm-agent/log-level", info.log_level,
+          "Change the agent's log level until it restarts", takes=info.LogLevel),
+    route(NODE, ADMIN, "POST /swarm-agent/backup", backup.backup,
+          "Create an encrypted backup of the swarm's state", "application/octet-stream",
+          takes=backup.BackupRequest),
+    route(MANAGER, ADMIN, "GET /swarm-agent/state-backup", backup.inspect_target,
+          "Show the backups of the swarm's state to its backup target", state_backup_views.StateBackupView),
+    route(LEADER, ADMIN, "POST /swarm-agent/state-backup", backup.parse_target_backup,
+          "Request a backup of the swarm's state to its backup target",
+          state_backup_views.StateBackupRequested),
+    route(NODE, ADMIN, "POST /swarm-agent/recover", backup.recover,
+          "Restore a swarm from a backup; returns the node's id", str, takes="application/octet-stream",
+          query=("AdvertiseAddr", "ListenAddr", "DataPathAddr"), headers=("X-Backup-Key",)),
+    route(LEADER, DEPLOYER, "POST /swarm-agent/plan", explain.parse_plan,
+          "Preview a service's creation or update", answers.PlanView, takes=specs.ServiceSpec),
+    route(LEADER, ADMIN, "POST /swarm-agent/rebalance", revisions.parse_rebalance,
+          "Preview a rebalance, or start it with Apply", answers.MovesView, takes=openapi.RebalanceRequest),
+    route(MANAGER, VIEWER, "GET /swarm-agent/services/{id}/revisions", revisions.list_,
+          "List a service's revisions, newest first", [answers.RevisionView]),
+    route(LEADER, DEPLOYER, "POST /swarm-agent/services/{id}/rollback", revisions.parse_roll_back,
+          "Roll back to a revision", query=("to",)),
+    route(LEADER, DEPLOYER, "POST /swarm-agent/services/{id}/registry-auth", revisions.parse_registry_auth,
+          "Replace only the service's registry credentials", answers.ChangedView, headers=LOGIN,
+          dry_run=True),
+    route(LEADER, DEPLOYER, "POST /swarm-agent/services/{id}/pause", revisions.parse_pause,
+          "Pause a rolling update; the next update resumes it"),
+    route(LEADER, DEPLOYER, "POST /swarm-agent/services/{id}/retry", revisions.parse_retry,
+          "Retry failed tasks without waiting", answers.RetriedView),
+    route(LEADER, DEPLOYER, "POST /swarm-agent/services/{id}/run", revisions.parse_run,
+          "Run a job now"),
+    route(LEADER, VIEWER, "GET /swarm-agent/services/{id}/why", explain.parse_why,
+          "Explain why a service is not in its desired state", diagnostic_views.ExplainedView),
+    route(MANAGER, VIEWER, "GET /swarm-agent/progress", progress.of_services,
+          "Get the convergence progress of services", [answers.ProgressView], query=("services",)),
+    route(NODE, DEPLOYER, "POST /swarm-agent/compose", stacks.read,
+          "Convert Compose files to a stack spec", answers.ComposeReadView, takes=stacks.ComposeRequest,
+          query=("build",)),
+    route(MANAGER, VIEWER, "GET /swarm-agent/stacks", stacks.list_,
+          "List stacks", [answers.StackListedView]),
+    route(MANAGER, VIEWER, "GET /swarm-agent/stacks/{id}", stacks.inspect,
+          "Inspect a stack's progress, deployments and drift", answers.StackView),
+    route(MANAGER, DEPLOYER, "GET /swarm-agent/stacks/{id}/compose", stacks.export,
+          "Export a stack as a Compose file", "application/yaml"),
+    route(LEADER, DEPLOYER, "POST /swarm-agent/stacks/{id}/plan", stacks.parse_plan,
+          "Preview a stack deployment", answers.StackAppliedView, takes=openapi.StackRequest),
+    route(LEADER, DEPLOYER, "POST /swarm-agent/stacks/{id}/deploy", stacks.parse_deploy,
+          "Deploy a stack atomically", answers.StackAppliedView, takes=openapi.StackRequest),
+    route(LEADER, DEPLOYER, "POST /swarm-agent/stacks/{id}/rollback", stacks.parse_rollback,
+          "Return a stack to an earlier deployment", answers.StackAppliedView,
+          takes=stacks.StackRollbackRequest),
+    route(LEADER, DEPLOYER, "DELETE /swarm-agent/stacks/{id}", stacks.parse_remove,
+          "Remove a stack, except for its volumes", answers.StackRemovedView, dry_run=True),
+    route(MANAGER, VIEWER, "GET /swarm-agent/identities", identities.list_,
+          "List identities; a viewer or deployer sees only itself", [identities.IdentityView]),
+    route(LEADER, ADMIN, "POST /swarm-agent/identities/{id}", identities.parse_set,
+          "Create or change an identity", identities.IdentityChangedView, takes=identities.IdentityRequest,
+          dry_run=True),
+    route(LEADER, ADMIN, "DELETE /swarm-agent/identities/{id}", identities.parse_remove,
+          "Remove an identity and revoke its keys", identities.IdentityChangedView, dry_run=True),
+    route(LEADER, ADMIN, "POST /swarm-agent/identities/{id}/revoke", identities.parse_revoke,
+          "Revoke keys of an identity", identities.IdentityChangedView, takes=identities.RevokeRequest),
+    route(MANAGER, ADMIN, "POST /swarm-agent/identities/{id}/certificates", identities.issue,
+          "Issue a client certificate", identities.ClientCertificateView,
+          takes=identities.ClientCertificateRequest, status=201),
+    route(MANAGER, VIEWER, "GET /swarm-agent/images", images.list_,
+          "List the stored images", [image_views.StoredImageView]),
+    route(MANAGER, DEPLOYER, "POST /swarm-agent/images", images.commit,
+          "Name an uploaded image; status 409 lists the Missing blobs", image_views.ImagePushedView,
+          takes=images.CommitImageRequest),
+    route(MANAGER, DEPLOYER, "POST /swarm-agent/images/missing", images.find_missing,
+          "List which blobs of an image need an upload", image_views.MissingBlobsView,
+          takes=images.MissingBlobsRequest),
+    route(MANAGER, DEPLOYER, "GET /swarm-agent/images/blobs/{id}", images.get_blob,
+          "Get a manifest or configuration by its digest, or up to 4 MiB of any blob",
+          "application/octet-stream", query=("offset", "length")),
+    route(MANAGER, DEPLOYER, "PUT /swarm-agent/images/blobs/{id}", images.put_blob,
+          "Upload a blob from an offset on; status 202 if it is still incomplete",
+          image_views.BlobProgressView, takes="application/octet-stream", query=("size", "offset"),
+          status=201, headers=("Content-Encoding",)),
+    route(LEADER, DEPLOYER, "DELETE /swarm-agent/images/{id}", images.parse_remove,
+          "Remove a stored image by its URL-encoded name", image_views.ImageRemovedView),
+    route(MANAGER, ADMIN, "GET /swarm-agent/logins", logins.list_,
+          "List registry logins", [answers.LoginView]),
+    route(LEADER, ADMIN, "POST /swarm-agent/logins", logins.parse_set,
+          "Store registry credentials", answers.LoggedInView, takes=logins.LoginRequest),
+    route(LEADER, ADMIN, "DELETE /swarm-agent/logins/{id}", logins.parse_remove,
+          "Remove registry credentials", status=204),
+    route(MANAGER, VIEWER, "GET /swarm-agent/volumes", volumes.list_,
+          "List the named volumes of all nodes", [volume_views.SwarmVolumeView], query=("node", "size")),
+    route(MANAGER, VIEWER, "GET /swarm-agent/volumes/{id}", volumes.inspect,
+          "Inspect a volume's copies", volume_views.SwarmVolumeView, query=("size",)),
+    route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/use", volumes.parse_use,
+          "Switch to the copy on a node", [volume_views.VolumeClaimView], takes=volumes.UseVolumeRequest),
+    route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/accept", volumes.parse_accept,
+          "Keep the copy that is in use", [volume_views.VolumeClaimView], takes=volumes.AcceptVolumeRequest),
+    route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/move", volume_operations.parse_move,
+          "Move a volume to another node", volume_views.VolumeStartedView,
+          takes=volume_operations.MoveVolumeRequest),
+    route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/failover", volume_operations.parse_failover,
+          "Promote a standby of a lost volume", volume_views.VolumeStartedView,
+          takes=volume_operations.FailoverVolumeRequest),
+    route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/backup", volume_operations.parse_backup,
+          "Back up a volume now", volume_views.VolumeStartedView,
+          takes=volume_operations.VolumeOperationRequest),
+    route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/verify", volume_operations.parse_verify,
+          "Read a whole backup of a volume", volume_views.VolumeStartedView,
+          takes=volume_operations.VerifyVolumeRequest),
+    route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/rekey", volume_operations.parse_rekey,
+          "Update the keys of a volume's repository", volume_views.VolumeStartedView,
+          takes=volume_operations.RekeyVolumeRequest),
+    route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/restore", volume_operations.parse_restore,
+          "Restore a volume from a backup", volume_views.VolumeStartedView,
+          takes=volume_operations.RestoreVolumeRequest),
+    route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/prune", volume_operations.parse_prune,
+          "Delete the kept copies of a volume", volume_views.VolumeStartedView,
+          takes=volume_operations.PruneVolumeRequest),
+    route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/remove", volume_operations.parse_remove,
+          "Delete an unused volume and all its copies", volume_views.VolumeStartedView,
+          takes=volume_operations.ForceVolumeRequest),
+    route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/cancel", volume_operations.parse_cancel,
+          "Cancel the operation on a volume", volume_views.VolumeStartedView,
+          takes=volume_operations.ForceVolumeRequest),
+    route(LEADER, ADMIN, "GET /swarm-agent/volumes/{id}/backups", volume_operations.parse_list_backups,
+          "List the backups of a volume", [volume_views.VolumeBackupView],
+          query=("repository", "secret", "env-secret")),
+    route(MANAGER, ADMIN, "GET /swarm-agent/volumes/{id}/backups/files", backup_files.list_files,
+          "List a backup's files, each a line with Path, EncodedPath, Type, Size, Mode, UID, GID and "
+          "ModifiedAt; a line with Error ends an incomplete list", "application/x-ndjson",
+          query=("backup", "path", "repository", "secret", "env-secret")),
+    route(MANAGER, ADMIN, "GET /swarm-agent/volumes/{id}/backups/content", backup_files.get_file,
+          "Get a file from a backup: Swarm-File-Size bytes in frames of type 1, or an error in one of type 3",
+          "application/vnd.docker.multiplexed-stream",
+          query=("backup", "path", "repository", "secret", "env-secret")),
+    route(MANAGER, VIEWER_OF_ALL, "GET /swarm-agent/audit", audit.list_,
+          "Get the last 1,000 audit log entries, oldest first", [audit_log.AuditEntry]),
+    route(LEADER, ADMIN, "GET /swarm-agent/doctor", explain.parse_doctor,
+          "Run diagnostics on all nodes", diagnostic_views.DiagnosisView),
+    route(MANAGER, VIEWER, "GET /swarm-agent/findings", explain.list_findings,
+          "List the current findings", diagnostic_views.FindingsView),
+    route(LEADER, ADMIN, "GET /swarm-agent/ports/{id}/trace", explain.parse_trace,
+          "Trace a request to a published port", [diagnostic_views.HopView], query=("client", "protocol")),
+    route(MANAGER, VIEWER_OF_ALL, "GET /swarm-agent/mutes", mutes.list_,
+          "List muted findings", [diagnostic_views.MuteView]),
+    route(LEADER, ADMIN, "POST /swarm-agent/mutes", mutes.parse_mute,
+          "Mute findings of a code; For is in nanoseconds", [diagnostic_views.MuteView],
+          takes=mutes.MuteRequest),
+    route(LEADER, ADMIN, "DELETE /swarm-agent/mutes/{id}", mutes.parse_unmute,
+          "Unmute findings of a code", query=("node", "service"), status=204),
+    route(MANAGER, VIEWER, "GET /swarm-agent/policies", policies.list_,
+          "List stack policies, with the use of their quotas", [policies.PolicyView]),
+    route(LEADER, ADMIN, "POST /swarm-agent/policies", policies.parse_set,
+          "Set or remove stack policies", policies.PoliciesChangedView, takes=policies.PoliciesRequest,
+          dry_run=True),
+    route(MANAGER, VIEWER, "GET /swarm-agent/routes", certificates.list_routes,
+          "List HTTPS routes with their certificates and traffic", [certificate_views.HttpRouteView]),
+    route(MANAGER, VIEWER, "GET /swarm-agent/certificates", certificates.inspect,
+          "List the certificates of routes, and their issuers", certificate_views.CertificatesView),
+    route(LEADER, ADMIN, "POST /swarm-agent/certificates/{id}/renew", certificates.parse_renew,
+          "Obtain a new certificate for a host name", status=204),
+    route(LEADER, ADMIN, "POST /swarm-agent/acme", certificates.parse_configure,
+          "Set or remove the ACME account", certificate_views.AcmeChangedView, takes=certificates.AcmeRequest,
+          dry_run=True),
+    route(MANAGER, ADMIN, "GET /swarm-agent/notifications", notifications.inspect,
+          "List receivers without their URLs, silences and reported problems",
+          notification_views.NotificationsView),
+    route(LEADER, ADMIN, "POST /swarm-agent/notifications", notifications.parse_configure,
+          "Set or remove receivers and the heartbeat URL", notification_views.NotificationsChangedView,
+          takes=notifications.NotificationsRequest, dry_run=True),
+    route(LEADER, ADMIN, "POST /swarm-agent/notifications/test", notifications.parse_test,
+          "Send a test message", [notification_views.NotificationTestView],
+          takes=notifications.NotificationTestRequest),
+    route(LEADER, ADMIN, "POST /swarm-agent/notifications/silences", notifications.parse_silence,
+          "Start or end a silence", [notification_views.SilenceView], takes=notifications.SilenceRequest),
+    route(MANAGER, VIEWER_OF_ALL, "GET /swarm-agent/what-if", what_if.ask,
+          "Simulate losing or adding nodes", [what_if_model.Outcome],
+          query=("lose", "add", "each", "pairs", "drain", "activate")),
+    route(MANAGER, VIEWER, "GET /swarm-agent/stats", stats.get_stats,
+          "Get resource usage by node, service and task", swarm_stats.SwarmStats,
+          query=("service", "node", "tasks")),
+    route(MANAGER, VIEWER, "GET /swarm-agent/stats/history", stats.get_history,
+          "Get the last hour's CPU and memory usage, by id", stats.UsageHistory, query=("ids",)),
+    route(MANAGER, VIEWER, "GET /swarm-agent/overview", serving.overview_facts,
+          "Get a summary of nodes, services and problems", overview.SwarmFacts),
+    route(MANAGER, VIEWER_OF_ALL, "GET /swarm-agent/plot", pages.plot_of_swarm,
+          "Plot the last day's task states, or commit latency", "image/svg+xml", query=("of",)),
+    route(MANAGER, VIEWER, "GET /swarm-agent/services/{id}/plot", pages.plot_of_update,
+          "Plot a service's last update by slot", "image/svg+xml"),
+    route(NODE, VIEWER, "GET /swarm-agent/dashboard/", pages.overview,
+          "Dashboard: overview", "text/html"),
+    route(NODE, VIEWER, "GET /swarm-agent/dashboard/nodes", pages.nodes,
+          "Dashboard: nodes", "text/html", query=("q", "node")),
+    route(NODE, VIEWER, "GET /swarm-agent/dashboard/routes", route_page.routes,
+          "Dashboard: HTTPS routes", "text/html"),
+    route(NODE, VIEWER, "GET /swarm-agent/dashboard/services", pages.services,
+          "Dashboard: services", "text/html", query=("q", "sort")),
+    route(NODE, VIEWER, "GET /swarm-agent/dashboard/services/{id}", pages.service,
+          "Dashboard: one service", "text/html"),
+    route(NODE, VIEWER, "GET /swarm-agent/dashboard/tasks/{id}", pages.task,
+          "Dashboard: one task", "text/html"),
+    route(NODE, VIEWER, "GET /swarm-agent/dashboard/logs/{id}", log_pages.logs,
+          "Dashboard: the logs of a service or a task", "text/html"),
+    route(NODE, VIEWER, "GET /swarm-agent/dashboard/logs/{id}/lines", log_pages.log_lines,
+          "Dashboard: follow logs as server-sent events", "text/event-stream"),
+    route(NODE, VIEWER, "GET /swarm-agent/dashboard/stacks", pages.all_stacks,
+          "Dashboard: stacks", "text/html"),
+    route(NODE, VIEWER, "GET /swarm-agent/dashboard/volumes", volume_page.volumes,
+          "Dashboard: volumes", "text/html"),
+    route(NODE, ADMIN, "GET /swarm-agent/dashboard/network", pages.network,
+          "Dashboard: networks and latency; runs diagnostics", "text/html"),
+    route(NODE, VIEWER_OF_ALL, "GET /swarm-agent/dashboard/managers", pages.managers,
+          "Dashboard: managers", "text/html"),
+    route(NODE, VIEWER_OF_ALL, "GET /swarm-agent/dashboard/what-if", pages.losses,
+          "Dashboard: simulated node failures", "text/html"),
+    route(NODE, VIEWER, "GET /swarm-agent/dashboard/time", pages.time,
+          "Dashboard: history of the last day", "text/html", query=("at", "minutes")),
+    route(NODE, DEPLOYER, "GET /swarm-agent/dashboard/plan", actions.show_plan,
+          "Dashboard: preview an action", "text/html", query=("do", "service", "node", "replicas")),
+    route(NODE, DEPLOYER, "POST /swarm-agent/dashboard/do", actions.carry_out,
+          "Dashboard: apply an action", takes="application/x-www-form-urlencoded", status=303),
+    route(NODE, VIEWER, "GET /swarm-agent/dashboard/assets/{id}", serving.asset,
+          "Dashboard: static assets", "text/plain"),
+    route(NODE, VIEWER, "GET /swarm-agent/dashboard/events", serving.events,
+          "Dashboard: state index changes as server-sent events", "text/event-stream"),
+    route(MANAGER, VIEWER_OF_ALL, "GET /swarm-agent/nodes/{id}/drain", explain.why_node,
+          "List a draining node's remaining tasks and what blocks them", answers.DrainView),
+    route(MANAGER, VIEWER, "GET /swarm-agent/tasks/{id}/history", explain.task_history,
+          "List the tasks of the same slot, oldest first", [answers.PastTaskView]),
+    route(MANAGER, VIEWER, "GET /swarm-agent/tasks/{id}/story", explain.task_story,
+          "Deprecated: use /history", [answers.PastTaskView]),
+    route(MANAGER, ADMIN, "POST /swarm-agent/tasks/{id}/exec", task_exec.create,
+          "Create an exec instance in a task", Json, takes=Json, status=201),
+    route(MANAGER, ADMIN, "POST /swarm-agent/tasks/{id}/exec/{exec}/start", task_exec.start,
+          "Start an exec instance and attach to it", STREAM, takes=Json),
+    route(MANAGER, ADMIN, "POST /swarm-agent/tasks/{id}/exec/{exec}/resize", task_exec.resize,
+          "Resize an exec instance's TTY", query=("h", "w")),
+    route(MANAGER, ADMIN, "GET /swarm-agent/tasks/{id}/exec/{exec}/json", task_exec.inspect,
+          "Inspect an exec instance", Json),
+    route(MANAGER, ADMIN, "GET /swarm-agent/nodes/{id}/engine/info", node_engine.get_info,
+          "Migration: get the system information of a node's engine", Json),
+    route(MANAGER, ADMIN, "GET /swarm-agent/nodes/{id}/engine/containers", node_engine.list_containers,
+          "Migration: list a node's running containers", [Json]),
+    route(MANAGER, ADMIN, "GET /swarm-agent/nodes/{id}/engine/networks", node_engine.list_networks,
+          "Migration: list the networks of a node's engine", [Json]),
+    route(MANAGER, ADMIN, "POST /swarm-agent/nodes/{id}/engine/leave", node_engine.leave,
+          "Migration: make a node's engine leave Docker Swarm"),
+    route(MANAGER, ADMIN, "POST /swarm-agent/nodes/{id}/engine/secret-reader", node_engine.load_reader,
+          "Migration: import the secret reader's image from a tar archive", Json),
+    route(MANAGER, ADMIN, "DELETE /swarm-agent/nodes/{id}/engine/secret-reader", node_engine.remove_reader,
+          "Migration: remove the secret reader's image", [Json]),
+    route(MANAGER, ADMIN, "POST /swarm-agent/nodes/{id}/engine/secret-reader/attach",
+          node_engine.attach_reader,
+          "Migration: stream the secret reader's output", STREAM, query=("container",)),
+)  # fmt: skip
 _BY_METHOD = {method: [r for r in ROUTES if r.method == method] for method in {r.method for r in ROUTES}}
 
 
@@ -302,8 +463,8 @@ def find_route(
     method: str, path: str, among: tuple[ApiRoute, ...] = ()
 ) -> tuple[ApiRoute, dict[str, str]] | None:
     """``among``: other routes than ``ROUTES``."""
-    for route in among or _BY_METHOD.get(method, ()):
-        match = route.pattern.fullmatch(path)
-        if match is not None and route.method == method:
-            return route, {k: unquote(v) for k, v in match.groupdict().items()}
+    for one in among or _BY_METHOD.get(method, ()):
+        match = one.pattern.fullmatch(path)
+        if match is not None and one.method == method:
+            return one, {k: unquote(v) for k, v in match.groupdict().items()}
     return None

@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 
 from swarm_agent.api.api_socket import ApiSocket, read_access
-from swarm_agent.api.routes import ROUTES, Where
+from swarm_agent.api.routes import ROUTES
+from swarm_agent.api.routing import Where
 from swarm_agent.http.server import HttpServer, Request, Response
 from swarm_agent.netd import fallback_proxy
 from swarm_agent.netd.fallback_proxy import StandIn, Whose, path_of, whose

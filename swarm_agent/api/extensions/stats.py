@@ -12,11 +12,12 @@ from swarm_agent.api.resolve import resolve
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.manager.stats import collect_stats
 from swarm_agent.objects.limits import USAGE_HISTORIES
-from swarm_agent.objects.samples import ALL_TASKS
+from swarm_agent.objects.samples import ALL_TASKS, UsagePoint
 from swarm_agent.objects.stored.records import Node, Service
 from swarm_agent.rpc.messages import UsageQuery
 
 T = TypeVar("T")
+UsageHistory = dict[str, list[UsagePoint]]
 SLICE_S = 0.005
 
 

@@ -26,7 +26,8 @@ from swarm_agent.api.identities.scoped_backend import get_unscoped, open_for_ima
 from swarm_agent.api.image_views import describe_distribution
 from swarm_agent.api.query import flag
 from swarm_agent.api.resolve import resolve, the_cluster
-from swarm_agent.api.routes import ApiRoute, Where, make_route
+from swarm_agent.api.routes import ROUTES
+from swarm_agent.api.routing import ApiRoute, RouteHandler, Where, route
 from swarm_agent.http.server import Request, Response, Streamed, json_response
 from swarm_agent.objects.commands import CreateNetwork
 from swarm_agent.objects.errors import SwarmError
@@ -156,17 +157,23 @@ async def events(backend: Backend, request: Request) -> Streamed:
     return Streamed(pieces, headers=(("Content-Type", "application/json"),))
 
 
+def _override(where: Where, method: str, path: str, serve: RouteHandler) -> ApiRoute:
+    """Return a route of ``api.routes`` with another handler. It keeps its access class."""
+    (declared,) = (one for one in ROUTES if (one.method, one.path) == (method, path))
+    return declared._replace(where=where, serve=serve)
+
+
 RESTRICTED_ROUTES: Final[tuple[ApiRoute, ...]] = (
-    make_route(Where.NODE, "GET", "/_ping", ping),
-    make_route(Where.NODE, "HEAD", "/_ping", ping),
-    make_route(Where.NODE, "GET", "/version", get_version),
-    make_route(Where.NODE, "GET", "/info", get_info),
-    make_route(Where.MANAGER, "GET", "/swarm", inspect_swarm),
-    make_route(Where.MANAGER, "GET", "/events", events),
-    make_route(Where.MANAGER, "GET", "/distribution/{id}/json", inspect_distribution),
-    make_route(Where.MANAGER, "GET", "/networks", list_networks),
-    make_route(Where.MANAGER, "GET", "/networks/{id}", inspect_network),
-    make_route(Where.LEADER, "POST", "/networks/create", parse_create_network),
-    make_route(Where.LEADER, "DELETE", "/networks/{id}", networks.parse_remove),
+    _override(Where.NODE, "GET", "/_ping", ping),
+    _override(Where.NODE, "HEAD", "/_ping", ping),
+    route(Where.NODE, RouteClass.VIEWER, "GET /version", get_version, "Get the engine's version"),
+    _override(Where.NODE, "GET", "/info", get_info),
+    _override(Where.MANAGER, "GET", "/swarm", inspect_swarm),
+    _override(Where.MANAGER, "GET", "/events", events),
+    _override(Where.MANAGER, "GET", "/distribution/{id}/json", inspect_distribution),
+    _override(Where.MANAGER, "GET", "/networks", list_networks),
+    _override(Where.MANAGER, "GET", "/networks/{id}", inspect_network),
+    _override(Where.LEADER, "POST", "/networks/create", parse_create_network),
+    _override(Where.LEADER, "DELETE", "/networks/{id}", networks.parse_remove),
 )
 """They take precedence over ``api.routes.ROUTES``."""

@@ -14,14 +14,15 @@ import msgspec
 
 from swarm_agent.access.authentication import AccessRefused, authenticate
 from swarm_agent.access.request_limits import has_more_values
-from swarm_agent.access.route_classes import RouteClass, find_class, require
+from swarm_agent.access.route_classes import RouteClass, require
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.identities.connection_watch import ConnectionWatch
 from swarm_agent.api.identities.docker_routes import RESTRICTED_ROUTES
 from swarm_agent.api.identities.refusals import RefusalLog
 from swarm_agent.api.identities.scoped_backend import restrict
 from swarm_agent.api.readiness import must_be_manager
-from swarm_agent.api.routes import ApiRoute, find_route
+from swarm_agent.api.routes import find_route
+from swarm_agent.api.routing import ApiRoute
 from swarm_agent.http.server import HttpError, Request, Response, error_response
 from swarm_agent.objects import limits
 from swarm_agent.objects.errors import SwarmError, strip_rpc_prefix
@@ -87,8 +88,7 @@ class RequestGuard:
 def _authorize(identity: Identity, request: Request, path: str) -> FoundRoute:
     """Return the route, which is never None for a viewer or deployer. Raises AccessRefused."""
     found = find_route(request.method, path, RESTRICTED_ROUTES) or find_route(request.method, path)
-    needed = find_class(request.method, found[0].path) if found is not None else None
-    require(identity, needed or RouteClass.ADMIN, "this request")
+    require(identity, RouteClass.ADMIN if found is None else found[0].access, "this request")
     if request.query.get("id"):
         require(identity, RouteClass.ADMIN, "choosing an object's id")
     return found

@@ -9,9 +9,10 @@ import re
 
 import pytest
 
-from swarm_agent.access.route_classes import ROUTE_CLASSES, RouteClass, find_class, is_allowed
+from swarm_agent.access.route_classes import RouteClass, is_allowed
 from swarm_agent.api.identities.docker_routes import RESTRICTED_ROUTES
 from swarm_agent.api.routes import ROUTES
+from swarm_agent.api.routing import Where, route
 from swarm_agent.objects.spec.specs import ContainerSpec, TaskTemplate
 from swarm_agent.objects.stored.identity_records import Identity
 from tests.unit.access.identity_bed import (
@@ -27,7 +28,8 @@ from tests.unit.access.identity_bed import (
 )
 from tests.unit.api.backend_double import NODE_ID, play
 
-ALL_ROUTES = sorted({(route.method, route.path) for route in (*ROUTES, *RESTRICTED_ROUTES)})
+CLASSES = {(one.method, one.path): one.access for one in (*ROUTES, *RESTRICTED_ROUTES)}
+ALL_ROUTES = sorted(CLASSES)
 QUERY = "stdout=1&since=1&until=1700000001&verbose=1&status=1&tasks=1&size=1&version=99999&to=1&do=restart"
 QUERY += "&noTokens=1"
 UNLISTED = [
@@ -50,8 +52,14 @@ UNLISTED = [
 
 
 def test_every_route_has_a_class():
-    assert [route for route in ALL_ROUTES if find_class(*route) is None] == []
-    assert ROUTE_CLASSES.keys() <= set(ALL_ROUTES)
+    assert all(isinstance(needed, RouteClass) for needed in CLASSES.values())
+    with pytest.raises(TypeError, match="access"):
+        route(Where.NODE, call="GET /new", serve=print, what="A new route")
+
+
+def test_dry_runs_and_restricted_routes_have_the_class_of_their_call():
+    for one in ROUTES:
+        assert one.access is CLASSES[one.method, one.path.removeprefix("/swarm-agent/dry-run")], one.path
 
 
 def test_new_spec_fields_are_reviewed():
@@ -121,8 +129,8 @@ def test_no_response_contains_a_marker(tmp_path, name):
         before = [row for table in store.tables.values() for row in table.all()]
         home.engine.calls.clear()
         calls = []
-        for method, path in sorted(ALL_ROUTES, key=lambda route: ("DELETE" in route, "POST" in route)):
-            allowed = is_allowed(identity, find_class(method, path) or RouteClass.ADMIN)
+        for method, path in sorted(ALL_ROUTES, key=lambda call: ("DELETE" in call, "POST" in call)):
+            allowed = is_allowed(identity, CLASSES[method, path])
             for stack in (FOREIGN, "shop"):
                 found = list(list_calls(store, method, path, stack))
                 if not allowed or "what-if" in path:  # each starts a process
@@ -140,7 +148,7 @@ def test_no_response_contains_a_marker(tmp_path, name):
                 served.add((method, path))
         for method, target in UNLISTED:
             assert (await clients.call(name, method, target))[0] == 403, target
-        readable = {r for r in ALL_ROUTES if find_class(*r) is RouteClass.VIEWER}
+        readable = {r for r in ALL_ROUTES if CLASSES[r] is RouteClass.VIEWER}
         assert readable - served == set(), "these routes never showed anything"
         expected = (
             {"GET /info", "GET /distribution/shop/web%3A1/json"} if name == "deployer" else {"GET /info"}

@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from swarm_agent.api.routes import ROUTES, Where
+from swarm_agent.api.routes import ROUTES
+from swarm_agent.api.routing import Where
 from swarm_agent.objects.commands import DryRun
 from swarm_agent.rpc.messages import CommandReply
 from swarm_agent.store import Store

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.api.openapi import CALLS, document
+from swarm_agent.api.openapi import document, resolve_body
 from swarm_agent.api.routes import ROUTES
 from swarm_agent.ca.ca import make_request
 from swarm_agent.control.diagnostics.findings import finding
@@ -35,6 +35,10 @@ STUCK = {
     },
 }
 DIGEST = "sha256:" + "a" * 64
+CALLS = {
+    (call.method, call.path): call._replace(takes=resolve_body(call.takes), gives=resolve_body(call.gives))
+    for call in ROUTES
+}
 
 
 def path_of(route: Any) -> str:
@@ -42,7 +46,10 @@ def path_of(route: Any) -> str:
 
 
 def test_every_route_is_described() -> None:
-    assert set(CALLS) == {(route.method, path_of(route)) for route in ROUTES}
+    described = [
+        (method.upper(), path) for path, methods in document()["paths"].items() for method in methods
+    ]
+    assert sorted(described) == sorted((route.method, path_of(route)) for route in ROUTES)
 
 
 def test_requests_fit() -> None:

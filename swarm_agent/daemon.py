@@ -210,7 +210,11 @@ class Daemon:
 
     @property
     def is_leader(self) -> bool:
-        return self.member is not None and self.member.manager is not None and self.member.manager.is_leader
+        return (
+            self.member is not None
+            and self.member.manager is not None
+            and self.member.manager.replica.is_leader
+        )
 
     def remote_managers(self) -> list[RemoteManager]:
         if self.member is None:
@@ -271,14 +275,14 @@ class Daemon:
 
     @property
     def controllers(self) -> Controllers:
-        leadership = self._manager().leadership
+        leadership = self._manager().replica.leadership
         if leadership is None:
             raise NotLeading
         return leadership.control.controllers
 
     @property
     def volume_dispatcher(self) -> VolumeDispatcher:
-        leadership = self._manager().leadership
+        leadership = self._manager().replica.leadership
         if leadership is None:
             raise NotLeading
         return leadership.dispatcher.volumes
@@ -296,7 +300,7 @@ class Daemon:
         return self._manager().notifier_context
 
     async def propose(self, groups: tuple[Group, ...], by: str = "", did: str = "") -> ApplyResult:
-        return await self._manager().propose(groups, by, did)
+        return await self._manager().replica.propose(groups, by, did)
 
     def audited(self) -> list[AuditEntry]:
         return list(self._manager().audit.entries)
@@ -311,16 +315,16 @@ class Daemon:
         return self._manager().past
 
     async def read_barrier(self) -> None:
-        await self._manager().read_barrier()
+        await self._manager().replica.read_barrier()
 
     async def staleness(self) -> float:
-        return await self._manager().staleness()
+        return await self._manager().contact.catch_up()
 
     async def started(self, within_s: float) -> None:
         await self.host.started(within_s)
 
     def leaderless_s(self) -> float:
-        return self._manager().leaderless_s()
+        return self._manager().contact.measure_loss()
 
     async def ask_leader(self, order: Order) -> CommandReply:
         return await self._manager().leader.execute(order)
@@ -341,7 +345,7 @@ class Daemon:
         return await self._manager().diagnose(port)
 
     def may_lose(self, node_id: str) -> bool:
-        return self._manager().may_lose(node_id)
+        return self._manager().replica.may_lose(node_id)
 
     def new_id(self) -> str:
         return new_id(self.rng)
@@ -364,7 +368,7 @@ class Daemon:
         return self._environment.now()
 
     def cluster_now(self) -> int:
-        return self._manager().now()
+        return self._manager().replica.now()
 
     def cluster_events(self) -> ClusterEvents | None:
         if self.member is None or self.member.manager is None:

@@ -5,19 +5,24 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from swarm_agent.ca import ca
 from swarm_agent.ca.identity_files import NodeIdentity
+from swarm_agent.ca.join_server import Issued, IssueRequest, ReissueRequest
+from swarm_agent.manager.certificate_issuer import CertificateIssuer
 from swarm_agent.manager.doctor import evaluate_state
+from swarm_agent.manager.replica import LEADER_WAIT_S, Replica
 from swarm_agent.manager.rpc_handlers import Execute
 from swarm_agent.objects import features
-from swarm_agent.objects.errors import NoLeader, NotLeading, SwarmError, Unavailable
+from swarm_agent.objects.errors import NodeRemoved, NoLeader, NotLeading, SwarmError, Unavailable
 from swarm_agent.objects.findings import FindingSet
 from swarm_agent.process import slowness
-from swarm_agent.rpc.grpc import Client, NotTaken, Redirect
+from swarm_agent.rpc.grpc import Client, NotTaken, Redirect, Rpc
 from swarm_agent.rpc.messages import (
     CommandReply,
     ForNode,
+    IssueFor,
     LogsWanted,
     ManagerHealth,
     ManagersHealth,
@@ -29,18 +34,23 @@ from swarm_agent.rpc.messages import (
     UsageResponse,
 )
 
-if TYPE_CHECKING:
-    from swarm_agent.manager.manager import Manager
-
 FINDINGS_TIMEOUT_S = 2.0
-LEADER_WAIT_S = 5.0  # how long a call waits for an election before it fails for want of a leader
 
 
 class LeaderClient:
-    """``execute`` carries out commands while this manager leads."""
+    """Implements ``join_server.Authority``. ``execute`` carries out commands while this manager leads."""
 
-    def __init__(self, manager: Manager, identity: Callable[[], NodeIdentity], execute: Execute) -> None:
-        self._manager = manager
+    def __init__(
+        self,
+        replica: Replica,
+        identity: Callable[[], NodeIdentity],
+        rpc: Rpc,
+        issuer: CertificateIssuer,
+        execute: Execute,
+    ) -> None:
+        self._replica = replica
+        self._rpc = rpc
+        self._issuer = issuer
         self._identity = identity
         self._execute = execute
         self._clients: dict[str, Client] = {}  # by address
@@ -48,7 +58,7 @@ class LeaderClient:
     async def addr(self) -> str:
         """The leader's RPC address. Waits for a short election; raises NoLeader if there is no leader after that."""
         if not (addr := self._known_addr()):
-            await self._manager.holds(lambda: bool(self._known_addr()), LEADER_WAIT_S)
+            await self._replica.holds(lambda: bool(self._known_addr()), LEADER_WAIT_S)
             addr = self._known_addr()
         if not addr:
             raise NoLeader
@@ -56,9 +66,9 @@ class LeaderClient:
 
     def _known_addr(self) -> str:
         """The known leader's address; "" if there is none, or if it is this manager and cannot make decisions yet."""
-        manager = self._manager
-        leader = manager.status.leader
-        if leader is None or (leader.raft_id == manager.settings.raft_id and not manager.is_leader):
+        replica = self._replica
+        leader = replica.status.leader
+        if leader is None or (leader.raft_id == replica.settings.raft_id and not replica.is_leader):
             return ""
         return leader.addr
 
@@ -66,7 +76,7 @@ class LeaderClient:
         addr = await self.addr()
         client = self._clients.get(addr)
         if client is None:
-            client = self._clients[addr] = self._manager.environment.rpc.client(addr, self._identity())
+            client = self._clients[addr] = self._rpc.client(addr, self._identity())
         return client
 
     async def unary(self, name: str, request: Any) -> Any:
@@ -74,7 +84,7 @@ class LeaderClient:
 
     async def ask_node(self, node_id: str, wanted: LogsWanted | TunnelWanted) -> bool:
         """Have the leader pass a request on to a node; returns whether the node has a session with it."""
-        leadership = self._manager.leadership
+        leadership = self._replica.leadership
         if leadership is not None:
             return leadership.dispatcher.tell(node_id, wanted)
         told: Told = await self.unary("AskNode", ForNode(node_id, wanted))
@@ -89,7 +99,7 @@ class LeaderClient:
         deadline = asyncio.get_running_loop().time() + LEADER_WAIT_S * slowness.get_factor()
         while True:
             try:
-                if await self.addr() == self._manager.settings.rpc_addr:
+                if await self.addr() == self._replica.settings.rpc_addr:
                     return await self._execute(order)
                 call = (await self.client()).download("Execute", order)
                 await call.connected()
@@ -102,25 +112,25 @@ class LeaderClient:
                 return reply
 
     async def health(self) -> dict[str, ManagerHealth]:
-        """``Manager.health`` as the leader sees it, or as this manager does if the leader cannot be asked."""
-        manager = self._manager
-        if manager.is_leader or manager.status.leader is None:
-            return manager.health()
+        """``Replica.health`` as the leader sees it, or as this manager does if the leader cannot be asked."""
+        replica = self._replica
+        if replica.is_leader or replica.status.leader is None:
+            return replica.health()
         try:
             answer: ManagersHealth = await self.unary("Health", Nothing())
         except SwarmError:
-            return manager.health()
+            return replica.health()
         return answer.managers
 
     async def query_usage(self, query: UsageQuery) -> UsageResponse:
         """Raises Unavailable if the leader cannot be asked."""
-        manager = self._manager
-        if manager.leadership is not None:
-            return manager.leadership.dispatcher.query_usage(query)
-        leader = manager.status.leader
+        replica = self._replica
+        if replica.leadership is not None:
+            return replica.leadership.dispatcher.query_usage(query)
+        leader = replica.status.leader
         if leader is None:
             raise Unavailable("resource usage is unavailable: the swarm has no leader")
-        node = manager.store.nodes.get(leader.node_id)
+        node = replica.store.nodes.get(leader.node_id)
         if node is None or node.feature_level < features.LEVEL_4:
             raise Unavailable(
                 "resource usage is unavailable: the leader is below feature level 4. "
@@ -134,17 +144,41 @@ class LeaderClient:
 
     async def query_findings(self) -> FindingSet:
         """The leader's findings or, if it cannot be asked in time, those that this manager's state shows."""
-        manager = self._manager
-        if manager.leadership is not None:
-            return await manager.leadership.doctor.refresh()
-        leader = manager.status.leader
-        node = manager.store.nodes.get(leader.node_id) if leader is not None else None
+        replica = self._replica
+        if replica.leadership is not None:
+            return await replica.leadership.doctor.refresh()
+        leader = replica.status.leader
+        node = replica.store.nodes.get(leader.node_id) if leader is not None else None
         if node is not None and node.feature_level >= features.LEVEL_7:
             with contextlib.suppress(SwarmError, Redirect, NotTaken, TimeoutError):
                 async with slowness.timeout(FINDINGS_TIMEOUT_S):
                     response: FindingSet = await self.unary("Findings", Nothing())
                     return response
-        return await evaluate_state(manager.store, manager.now())
+        return await evaluate_state(replica.store, replica.now())
+
+    async def issue(self, request: IssueRequest) -> Issued:
+        """Issue a certificate for the join server: here if this manager leads, else through the leader."""
+        if self._replica.is_leader:
+            return await self._issuer.issue(request)
+        issued: Issued = await self.unary("Issue", IssueFor(request))
+        return issued
+
+    async def reissue(self, request: ReissueRequest) -> Issued:
+        """Likewise for a member that proves who it is."""
+        if self._replica.is_leader:
+            return await self._issuer.reissue(request)
+        try:
+            issued: Issued = await self.unary("Reissue", request)
+        except NodeRemoved as err:
+            if ca.subject_of(request.cert).node_id in str(err):
+                raise
+            raise Unavailable("this manager was removed from the swarm: ask another one") from err
+        return issued
+
+    def root(self) -> bytes:
+        """The certificate of the root that join tokens are made for."""
+        cluster = self._replica.store.cluster
+        return cluster.root_ca.cert if cluster is not None else self._identity().root
 
     def certificate_renewed(self) -> None:
         """Connect again for the next call: a channel that reconnects years later would still present the old certificate. Calls in progress

@@ -4,25 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from swarm_agent.manager import leaderless
-from swarm_agent.manager.leader_client import LEADER_WAIT_S
+from swarm_agent.manager.replica import LEADER_WAIT_S, Replica
 from swarm_agent.objects.errors import NoLeader, Unavailable
 from swarm_agent.process import slowness
-
-if TYPE_CHECKING:
-    from swarm_agent.manager.manager import Manager
-    from swarm_agent.raft import RaftStatus
-    from swarm_agent.rpc.raft_transport import PeerTransport
+from swarm_agent.raft import RaftStatus
 
 RETRY_S = 0.05
 
 
 class LeaderContact:
-    def __init__(self, manager: Manager, transport: PeerTransport) -> None:
-        self._manager = manager
-        self._transport = transport
+    def __init__(self, replica: Replica, wall_clock: Callable[[], int]) -> None:
+        self._replica = replica
+        self._wall_clock = wall_clock
         self._lost_at: float | None = None
         self._had_leader = False  # since this process started
 
@@ -38,23 +34,23 @@ class LeaderContact:
         seconds = 0.0 if self._lost_at is None else asyncio.get_running_loop().time() - self._lost_at
         if seconds < LEADER_WAIT_S:
             return 0.0
-        store = self._manager.store
+        store = self._replica.store
         if not self._had_leader and store.index:  # the state is as old as its last entry
-            seconds = max(seconds, (self._manager.environment.now() - store.now) / 1e9)
+            seconds = max(seconds, (self._wall_clock() - store.now) / 1e9)
         return seconds
 
     def explain_loss(self) -> str:
         """Return which managers are missing and what to do; "" while ``measure_loss`` is 0."""
         if not self.measure_loss():
             return ""
-        settings = self._manager.settings
-        voters = [m for m in self._manager.status.members if not m.learner]
+        settings = self._replica.settings
+        voters = [m for m in self._replica.status.members if not m.learner]
         if all(m.raft_id != settings.raft_id for m in voters):
             return (
                 "this manager has not heard from the swarm yet: "
                 "check that another manager runs and is reachable"
             )
-        reached = self._transport.reached()
+        reached = self._replica.transport.reached()
         others = [
             leaderless.Other(self._get_name(m.node_id), m.addr.rpartition(":")[0], m.raft_id in reached)
             for m in voters
@@ -63,7 +59,7 @@ class LeaderContact:
         return leaderless.say(others, settings.raft_port)
 
     def _get_name(self, node_id: str) -> str:
-        node = self._manager.store.nodes.get(node_id)
+        node = self._replica.store.nodes.get(node_id)
         return node.description.hostname if node is not None and node.description.hostname else node_id
 
     async def catch_up(self) -> float:
@@ -74,17 +70,17 @@ class LeaderContact:
         Raises:
             Unavailable: there is a leader, but this manager is far behind it, or cannot reach it.
         """
-        manager, now = self._manager, asyncio.get_running_loop().time
+        replica, now = self._replica, asyncio.get_running_loop().time
         deadline = now() + 2 * LEADER_WAIT_S * slowness.get_factor()
         while not (seconds := self.measure_loss()):
             with contextlib.suppress(NoLeader):
-                await manager.read_barrier()
+                await replica.read_barrier()
                 return 0.0
             if now() > deadline:
-                raise Unavailable(leaderless.explain_read_timeout(leading=manager.status.role == "leader"))
-            if manager.status.leader is None and self._lost_at is not None:
+                raise Unavailable(leaderless.explain_read_timeout(leading=replica.status.role == "leader"))
+            if replica.status.leader is None and self._lost_at is not None:
                 left = self._lost_at + LEADER_WAIT_S - now()
-                await manager.holds(lambda: manager.status.leader is not None, max(left, RETRY_S))
+                await replica.holds(lambda: replica.status.leader is not None, max(left, RETRY_S))
             else:
                 await asyncio.sleep(RETRY_S)
         return seconds

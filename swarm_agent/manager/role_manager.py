@@ -15,6 +15,7 @@ from swarm_agent.objects import features
 from swarm_agent.objects.errors import FailedPrecondition, ReleaseTooOld, SwarmError
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.raft import Member, RaftNode
+from swarm_agent.rpc.messages import JoinRaft
 from swarm_agent.store import ApplyResult, Change, Group, Put, Store
 
 log = logging.getLogger(__name__)
@@ -107,23 +108,15 @@ class RoleManager:
         return next((m for m in self._raft.status().members if m.node_id == node_id), None)
 
 
-async def admit(
-    raft: RaftNode,
-    store: Store,
-    propose: Propose,
-    node_id: str,
-    raft_id: int,
-    rpc_addr: str,
-    manager_addr: str,
-    level: int,
-) -> None:
+async def admit(raft: RaftNode, store: Store, propose: Propose, node_id: str, request: JoinRaft) -> None:
     """Add a manager to Raft at its own request, or change its address if it is a member already.
 
     Raises:
         FailedPrecondition: the node is not a manager; nothing was changed.
         ReleaseTooOld: the cluster's feature level is above the node's; nothing was changed.
     """
-    too_low = features.too_low(level, store.feature_level)
+    raft_id, rpc_addr, manager_addr = request.raft_id, request.rpc_addr, request.manager_addr
+    too_low = features.too_low(request.feature_level, store.feature_level)
     if too_low:
         raise ReleaseTooOld(too_low)
     asking = store.nodes.get(node_id)

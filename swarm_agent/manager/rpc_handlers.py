@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 import msgspec
 
@@ -14,6 +14,10 @@ from swarm_agent.discovery.publisher import SnapshotPublisher
 from swarm_agent.dispatcher import claims
 from swarm_agent.images import catalog, retention
 from swarm_agent.manager.certificate_issuer import CertificateIssuer
+from swarm_agent.manager.examiner import Examiner
+from swarm_agent.manager.log_broker import LogBroker
+from swarm_agent.manager.node_tunnels import NodeTunnels
+from swarm_agent.manager.replica import Replica
 from swarm_agent.manager.role_manager import admit, let_go
 from swarm_agent.objects.commands import AttachContainer, DetachContainer
 from swarm_agent.objects.errors import NotLeading, PermissionDenied
@@ -47,9 +51,6 @@ from swarm_agent.rpc.messages import (
 )
 from swarm_agent.store import Group, Put
 
-if TYPE_CHECKING:
-    from swarm_agent.manager.manager import Manager
-
 LET_GO_S = 10.0
 
 Execute = Callable[[Order], Awaitable[CommandReply]]
@@ -65,8 +66,19 @@ async def _next(stream: AsyncIterator[T]) -> T | None:
 class RpcHandlers:
     """``execute`` carries out, on the leader, the commands of clients that are connected to other managers."""
 
-    def __init__(self, manager: Manager, authority: CertificateIssuer, execute: Execute) -> None:
-        self._manager = manager
+    def __init__(
+        self,
+        replica: Replica,
+        authority: CertificateIssuer,
+        logs: LogBroker,
+        tunnels: NodeTunnels,
+        examiner: Examiner,
+        execute: Execute,
+    ) -> None:
+        self._replica = replica
+        self._log_broker = logs
+        self._tunnels = tunnels
+        self._examiner = examiner
         self._authority = authority
         self._execute_here = execute
         self._publisher: SnapshotPublisher | None = None
@@ -97,7 +109,7 @@ class RpcHandlers:
 
     def allow(self, caller: Subject, method: Method) -> None:
         """The second check of every call, after the certificate: the node table."""
-        self._manager.access.admit_call(caller, workers=method.workers)
+        self._replica.access.admit_call(caller, workers=method.workers)
 
     def admit_again(self) -> None:
         """End the streams of callers that have lost their access. Sessions end in the dispatcher when their node is removed."""
@@ -135,34 +147,34 @@ class RpcHandlers:
 
     async def _logs(self, caller: Subject, pieces: AsyncIterator[LogPiece]) -> Nothing:
         method = Method("Logs", True, False, True, self._logs)
-        return await self._manager.logs.serve(caller, self._while_allowed(caller, method, pieces))
+        return await self._log_broker.serve(caller, self._while_allowed(caller, method, pieces))
 
     async def _tunnel(
         self, caller: Subject, pieces: AsyncIterator[TunnelPiece]
     ) -> AsyncIterator[TunnelPiece]:
         method = Method("Tunnel", True, True, True, self._tunnel)
-        async for piece in self._manager.tunnels.serve(caller, self._while_allowed(caller, method, pieces)):
+        async for piece in self._tunnels.serve(caller, self._while_allowed(caller, method, pieces)):
             yield piece
 
     async def _ask_node(self, caller: Subject, request: ForNode) -> Told:  # noqa: ARG002 - managers only
-        return Told(self._manager.must_lead().dispatcher.tell(request.node_id, request.wanted))
+        return Told(self._replica.must_lead().dispatcher.tell(request.node_id, request.wanted))
 
     async def _examined(self, caller: Subject, examined: Examined) -> Nothing:
-        node = self._manager.store.nodes.get(caller.node_id)
+        node = self._replica.store.nodes.get(caller.node_id)
         found = claims.examination(examined.found, by_manager=node is not None and node.role == "manager")
-        self._manager.examiner.take(caller.node_id, examined.request_id, found)
+        self._examiner.take(caller.node_id, examined.request_id, found)
         return Nothing()
 
     async def _session(self, caller: Subject, requests: AsyncIterator[Up]) -> AsyncIterator[Down]:
-        self._manager.must_lead()
+        self._replica.must_lead()
         # a deposed leader that does not know it yet would send outdated assignments
-        await self._manager.read_barrier()
-        leadership = self._manager.must_lead()
+        await self._replica.read_barrier()
+        leadership = self._replica.must_lead()
         async for message in leadership.dispatcher.session(caller.node_id, requests, ""):
             yield message
 
     async def _execute(self, caller: Subject, order: Order) -> CommandReply:  # noqa: ARG002 - managers only
-        self._manager.must_lead()
+        self._replica.must_lead()
         try:
             return await self._execute_here(order)
         except NotLeading as err:
@@ -170,7 +182,7 @@ class RpcHandlers:
 
     async def _attach(self, caller: Subject, command: AttachContainer | DetachContainer) -> CommandReply:
         """What a node asks for its own containers. A worker may ask for no others, and carry out no other commands."""
-        self._manager.must_lead()
+        self._replica.must_lead()
         if command.node != caller.node_id:
             raise PermissionDenied(
                 f"Permission denied: node {caller.node_id} asks for a container of another node"
@@ -178,86 +190,77 @@ class RpcHandlers:
         return await self._execute_here(Order(command, f"node {caller.node_id}"))
 
     async def _await_copy(self, caller: Subject, query: ImageQuery) -> CopyStatus:
-        upstream = self._manager.must_lead().upstream
-        if upstream is None or not catalog.may_read(self._manager.store, caller.node_id, query.reference):
+        upstream = self._replica.must_lead().upstream
+        if upstream is None or not catalog.may_read(self._replica.store, caller.node_id, query.reference):
             return CopyStatus()
         return await upstream.wait(query.reference)
 
     async def _filter_images(self, caller: Subject, given: ImageNames) -> ImageNames:  # noqa: ARG002
         """Return the images that a node must not remove."""
-        self._manager.must_lead()
-        await self._manager.read_barrier()
-        needed = retention.list_needed(self._manager.store)
+        self._replica.must_lead()
+        await self._replica.read_barrier()
+        needed = retention.list_needed(self._replica.store)
         return ImageNames(tuple(name for name in given.names if catalog.normalize(name) in needed))
 
     async def _health(self, caller: Subject, request: Nothing) -> ManagersHealth:  # noqa: ARG002 - managers only
-        self._manager.must_lead()
-        return ManagersHealth(self._manager.health())
+        self._replica.must_lead()
+        return ManagersHealth(self._replica.health())
 
     async def _query_usage(self, caller: Subject, query: UsageQuery) -> UsageResponse:  # noqa: ARG002 - managers only
-        return self._manager.must_lead().dispatcher.query_usage(query)
+        return self._replica.must_lead().dispatcher.query_usage(query)
 
     async def _query_findings(self, caller: Subject, request: Nothing) -> FindingSet:  # noqa: ARG002 - managers only
-        return await self._manager.must_lead().doctor.refresh()
+        return await self._replica.must_lead().doctor.refresh()
 
     async def _query_discovery(self, caller: Subject, query: DiscoveryQuery) -> DiscoveryResponse:
-        self._manager.must_lead()
-        await self._manager.read_barrier()  # a deposed leader would replace the node's data with older data
-        self._publisher = self._publisher or SnapshotPublisher(self._manager.store, self._manager.health)
+        self._replica.must_lead()
+        await self._replica.read_barrier()  # a deposed leader would replace the node's data with older data
+        self._publisher = self._publisher or SnapshotPublisher(self._replica.store, self._replica.health)
         return await self._publisher.serve(caller.node_id, query)
 
     async def _join_raft(self, caller: Subject, request: JoinRaft) -> Members:
-        self._manager.must_lead()
-        assert self._manager.raft is not None
-        await admit(
-            self._manager.raft,
-            self._manager.store,
-            self._manager.propose,
-            caller.node_id,
-            request.raft_id,
-            request.rpc_addr,
-            request.manager_addr,
-            request.feature_level,
-        )
-        members = tuple((m.raft_id, m.node_id, m.addr) for m in self._manager.status.members)
-        return Members(members, self._manager.settings.cluster_id)
+        self._replica.must_lead()
+        assert self._replica.raft is not None
+        await admit(self._replica.raft, self._replica.store, self._replica.propose, caller.node_id, request)
+        members = tuple((m.raft_id, m.node_id, m.addr) for m in self._replica.status.members)
+        return Members(members, self._replica.settings.cluster_id)
 
     async def _leave_raft(self, caller: Subject, request: LeaveRaft) -> Nothing:
         """Once this returns, a majority works without the caller's log, and so has everything that was acknowledged."""
-        self._manager.must_lead()
-        assert self._manager.raft is not None
-        await let_go(self._manager.raft, caller.node_id, request.raft_id)
-        await self._manager.read_barrier()
+        self._replica.must_lead()
+        assert self._replica.raft is not None
+        await let_go(self._replica.raft, caller.node_id, request.raft_id)
+        await self._replica.read_barrier()
         return Nothing()
 
     async def _renew(self, caller: Subject, request: Renew) -> Issued:
-        self._manager.must_lead()
+        self._replica.must_lead()
         return await self._authority.renew(caller, request.csr)
 
     async def _issue_for(self, caller: Subject, request: IssueFor) -> Issued:  # noqa: ARG002 - managers only
-        self._manager.must_lead()
+        self._replica.must_lead()
         return await self._authority.issue(request.request)
 
     async def _reissue_for(self, caller: Subject, request: ReissueRequest) -> Issued:  # noqa: ARG002 - managers only
-        self._manager.must_lead()
+        self._replica.must_lead()
         return await self._authority.reissue(request)
 
     async def _leave(self, caller: Subject, request: Leave) -> Nothing:  # noqa: ARG002
         """A node leaves for good. A manager is demoted first, so that it no longer counts towards the majority."""
-        self._manager.must_lead()
+        self._replica.must_lead()
         while True:
-            node = self._manager.store.nodes.get(caller.node_id)
+            node = self._replica.store.nodes.get(caller.node_id)
             if node is None:
                 return Nothing()
             changed = msgspec.structs.replace(node, spec=msgspec.structs.replace(node.spec, role="worker"))
             if changed == node:
                 break
             if (
-                await self._manager.propose((Group(f"node/{node.id}", (Put(changed, node.version),)),))
+                await self._replica.propose((Group(f"node/{node.id}", (Put(changed, node.version),)),))
             ).accepted[0]:
                 break
-        await self._manager.wait_until(
-            lambda: all(m.node_id != caller.node_id for m in self._manager.status.members),
+        await self._replica.wait_until(
+            lambda: all(m.node_id != caller.node_id for m in self._replica.status.members),
             LET_GO_S,
             "for the manager to be removed from Raft",
         )

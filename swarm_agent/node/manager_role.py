@@ -83,7 +83,7 @@ class ManagerRole:
     def conditions(self) -> Conditions:
         """The conditions of the manager side and the role."""
         node, manager = self._node, self.manager
-        status = manager.status if manager is not None else None
+        status = manager.replica.status if manager is not None else None
         return Conditions(
             role=node.role if node is not None else "",
             wanted_role=node.spec.role if node is not None else "",
@@ -120,7 +120,7 @@ class ManagerRole:
         """The status of ``manager``'s Raft member has changed."""
         if self.manager is not manager:
             return
-        status = manager.status
+        status = manager.replica.status
         if status.role == "stopped" and not status.removed and not manager.store.refused:
             self._say(f"raft member stopped: {status.failure}")
             self._damaged = self._damaged or status.damaged
@@ -129,7 +129,7 @@ class ManagerRole:
 
     def _note_recovery(self, manager: Manager) -> None:
         """Clear ``trouble`` once the manager leads or follows. A successful start does not suffice: it can succeed on a full disk."""
-        if self._works_since is None and manager.works:
+        if self._works_since is None and manager.replica.works:
             self._works_since = asyncio.get_running_loop().time()
             self.trouble = ""
 
@@ -260,8 +260,8 @@ class ManagerRole:
         if refused:
             self._outgrown = refused
             self._say(f"{refused}. Its data is untouched")
-        elif manager is not None and manager.status.role == "stopped":
-            self._say(f"raft member stopped: {manager.status.failure}")
+        elif manager is not None and manager.replica.status.role == "stopped":
+            self._say(f"raft member stopped: {manager.replica.status.failure}")
         elif self._room.trouble:
             self._say(f"cannot write: {self._room.trouble}")
         since, now = self._works_since, asyncio.get_running_loop().time()
@@ -318,7 +318,7 @@ class ManagerRole:
             self._damaged = True
             raise
         self.manager, self._works_since = manager, None
-        manager.on_change(lambda: self._changed(manager))
+        manager.replica.on_change(lambda: self._changed(manager))
         self._changed(manager)
         if bootstrap is None:
             self._spawn(self._join_raft(manager), "join raft")
@@ -339,7 +339,7 @@ class ManagerRole:
         request = JoinRaft(settings.raft_id, settings.rpc_addr, settings.manager_addr, self._level)
         while self.manager is manager:
             try:
-                if manager.is_leader:
+                if manager.replica.is_leader:
                     await manager.tell_addresses()  # the leader's own addresses may have changed too
                 else:
                     await self._ask_leader("JoinRaft", request, JOIN_TIMEOUT_S)

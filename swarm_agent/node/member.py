@@ -276,11 +276,11 @@ class LocalMember:
     async def hand_over(self) -> None:
         """Transfer leadership, if this node has it and another manager can take it."""
         manager = self.manager
-        if manager is not None and manager.is_leader:
-            assert manager.raft is not None
+        if manager is not None and manager.replica.is_leader:
+            assert manager.replica.raft is not None
             with contextlib.suppress(SwarmError, TimeoutError):
                 async with slowness.timeout(HAND_OVER_S):
-                    await manager.raft.transfer()
+                    await manager.replica.raft.transfer()
                     await self.session.until_served(lambda leader: leader != manager.settings.rpc_addr)
 
     async def stop(self) -> None:
@@ -541,7 +541,11 @@ class LocalMember:
     async def reissue_here(self, request: ReissueRequest) -> Issued | None:
         self.leader.require_identity()
         manager = self.manager
-        return await manager.reissue(request) if manager is not None and manager.is_leader else None
+        return (
+            await manager.leader.reissue(request)
+            if manager is not None and manager.replica.is_leader
+            else None
+        )
 
     async def certificate_renewed(self) -> None:
         if self.manager is not None:
@@ -565,7 +569,7 @@ class LocalMember:
         stop and managers five to answer, or longer on a slow host."""
         self.worker.leave()
         removing = asyncio.create_task(self.worker.remove_all(FORCED_S if force else None))
-        alone = self.manager is not None and len(self.manager.status.members) <= 1
+        alone = self.manager is not None and len(self.manager.replica.status.members) <= 1
         if not alone:
             with contextlib.suppress(SwarmError, TimeoutError):
                 async with slowness.timeout(FORCED_TELL_S) if force else contextlib.nullcontext():

@@ -297,9 +297,9 @@ class LocalNode:
         manager = self.member.manager if self.member is not None else None
         if manager is None:
             raise NoLeader
-        assert manager.raft is not None
+        assert manager.replica.raft is not None
         try:
-            meta, view = await manager.raft.state()
+            meta, view = await manager.replica.raft.state()
         except SwarmError as err:
             raise Unavailable(
                 f"no backup was created: no majority of managers answers, so it could be outdated: {err}"
@@ -494,7 +494,7 @@ class LocalNode:
         member = self._member_that_runs()
         manager = member.manager
         assert manager is not None, "a host in state manager has a running manager"
-        if len(manager.status.members) > 1 and await _has_majority(manager):
+        if len(manager.replica.status.members) > 1 and await _has_majority(manager):
             raise HttpError(
                 503,
                 "this swarm has a majority of its managers: --force-new-cluster is only for one that has lost it. "
@@ -515,15 +515,15 @@ def _has_joined(member: LocalMember) -> bool:
         return False
     if member.membership.role != "manager" or manager is None:
         return member.membership.role != "manager"
-    if manager.store.cluster is None or manager.status.leader is None:
+    if manager.store.cluster is None or manager.replica.status.leader is None:
         return False
     own = member.membership.node_id
-    return any(m.node_id == own and not m.learner for m in manager.status.members)
+    return any(m.node_id == own and not m.learner for m in manager.replica.status.members)
 
 
 async def _has_majority(manager: Manager) -> bool:
     try:
-        await manager.read_barrier()
+        await manager.replica.read_barrier()
     except SwarmError:
         return False
     return True
@@ -531,11 +531,11 @@ async def _has_majority(manager: Manager) -> bool:
 
 def _leave_warning(member: LocalMember) -> str:
     manager = cast("Manager", member.manager)
-    voters = [m for m in manager.status.members if not m.learner]
+    voters = [m for m in manager.replica.status.members if not m.learner]
     if len(voters) == 1:
         return LAST_MANAGER
     text = "You are attempting to leave the swarm on a node that is participating as a manager. "
-    if not manager.may_lose(member.membership.node_id):
+    if not manager.replica.may_lose(member.membership.node_id):
         return (
             f"{text}Removing this node leaves {len(voters) - 1} managers out of {len(voters)}. Without a Raft quorum your swarm "
             "will be inaccessible. The only way to restore a swarm that has lost consensus is to reinitialize it with "

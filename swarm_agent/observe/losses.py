@@ -58,13 +58,15 @@ class Losses:
 
     def count(self, manager: Manager) -> LossCount | None:
         """The last count, at once; a new one begins if the state has changed and a minute has passed. None: not known yet, or another manager counts."""
-        store, leader = manager.store, manager.status.leader
+        store, leader = manager.store, manager.replica.status.leader
         if leader is None or counting_manager(store, leader.node_id) != manager.settings.node_id:
             self._found = self._state = None
             return None
         due = self._clock() >= self._due
         if due and self._counting is None and self._state != (store, store.index):
-            self._counting = asyncio.create_task(self._count(store, manager.now()), name="hosts to lose")
+            self._counting = asyncio.create_task(
+                self._count(store, manager.replica.now()), name="hosts to lose"
+            )
         return self._found
 
     async def close(self) -> None:

@@ -23,7 +23,7 @@ class ManagerMetrics:
         self.losses = Losses()
 
     def collect(self, manager: Manager, latency: LatencyHistogram) -> list[Family]:
-        store, status = manager.store, manager.status
+        store, status = manager.store, manager.replica.status
         nodes = {state.word: n for state, n in store.nodes.tallies["state"].items()}
         tasks = {state.word: n for state, n in store.tasks.tallies["state"].items()}
         updates = {state: n for state, n in store.services.tallies["update"].items() if state}
@@ -56,18 +56,18 @@ class ManagerMetrics:
                 metrics.HOSTS_THAT_MAY_BE_LOST.sample(losses.harmless),
                 metrics.HOSTS_UP.sample(losses.up),
             ]
-        if manager.leadership is not None:
-            control = manager.leadership.control
-            samples = manager.leadership.dispatcher.query_usage(UsageQuery()).nodes
+        if manager.replica.leadership is not None:
+            control = manager.replica.leadership.control
+            samples = manager.replica.leadership.dispatcher.query_usage(UsageQuery()).nodes
             out += [
                 *usage_metrics.collect_services(store, samples),
                 metrics.CONTROL_PASSES.sample(control.passes),
                 metrics.CONTROL_REJECTED.sample(control.rejected),
                 metrics.CONTROL_FAULTS.sample(control.faults),
                 metrics.CONTROL_LAST_PASS.sample(round(control.last_pass_s, 6)),
-                metrics.MANAGER_SESSIONS.sample(len(manager.leadership.dispatcher.sessions)),
-                metrics.DOCTOR_FINDINGS.sample_by("code", manager.leadership.doctor.counts()),
-                metrics.DOCTOR_EXAMINED.sample(round(manager.leadership.doctor.examined_at, 3)),
+                metrics.MANAGER_SESSIONS.sample(len(manager.replica.leadership.dispatcher.sessions)),
+                metrics.DOCTOR_FINDINGS.sample_by("code", manager.replica.leadership.doctor.counts()),
+                metrics.DOCTOR_EXAMINED.sample(round(manager.replica.leadership.doctor.examined_at, 3)),
             ]
         return out
 

@@ -138,7 +138,7 @@ class ObserveServer:
             return member.managing.certificate.trouble
         if not member.session.connected.is_set():
             return "no session with a leader"
-        if member.manager is not None and member.manager.status.leader is None:
+        if member.manager is not None and member.manager.replica.status.leader is None:
             return "raft has no leader"
         return member.network_trouble
 
@@ -168,11 +168,11 @@ class ObserveServer:
             *usage_metrics.collect_traffic(member.proxy),
         ]
         manager = member.manager
-        if manager is not None and manager.raft is not None:
+        if manager is not None and manager.replica.raft is not None:
             from swarm_agent.observe import manager_metrics  # noqa: PLC0415
 
             self.of_manager = self.of_manager or manager_metrics.ManagerMetrics()
-            out += self.of_manager.collect(manager, manager.raft.latency)
+            out += self.of_manager.collect(manager, manager.replica.raft.latency)
         return out
 
 

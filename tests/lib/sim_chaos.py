@@ -287,7 +287,7 @@ class _Story:
         leader = self.cluster.leading()
         if leader is None or leader.manager is None:
             return False
-        voters = {m.node_id for m in leader.manager.status.members if not m.learner}
+        voters = {m.node_id for m in leader.manager.replica.status.members if not m.learner}
         stay = {
             h.node_id
             for h in self.cluster.hosts.values()

@@ -77,11 +77,11 @@ class ClusterChecks:
                 self._watch.member(host.name, _standing(process, member))
             if host.name in self._failed:
                 self._still_failed(host, process, member)
-            if manager is None or manager.raft is None:
+            if manager is None or manager.replica.raft is None:
                 continue
-            duties = manager.leadership
+            duties = manager.replica.leadership
             if (
-                manager.raft._status.failure  # ``status()`` makes a copy, and this runs after every step
+                manager.replica.raft._status.failure  # ``status()`` makes a copy, and this runs after every step
                 or self._leadership.get(host.name) is not duties
                 or (duties is not None and (duties.control.faults or duties.dispatcher.networks.faults))
             ):
@@ -129,7 +129,7 @@ class ClusterChecks:
             del self._failed[host.name]
             return
         manager = member.manager
-        if manager is not None and (manager.works or manager.status.removed):
+        if manager is not None and (manager.replica.works or manager.replica.status.removed):
             del self._failed[host.name]
         elif not process.daemon.error and asyncio.get_running_loop().time() > since:
             self._fail(
@@ -137,13 +137,13 @@ class ClusterChecks:
             )
 
     def _one_leader(self, host: SimHost, manager: Manager) -> None:
-        duties = manager.leadership
+        duties = manager.replica.leadership
         if duties is not None and duties.control.faults:
             left = duties.control.controllers.quarantined
             self._fail(f"controllers of {host.name} failed, and left aside {left}")
         if duties is not None and duties.dispatcher.networks.faults:
             self._fail(f"the dispatcher of {host.name} could not follow a change of the network")
-        status = manager.status
+        status = manager.replica.status
         if status.failure and not status.removed and host.name not in self._failed:
             assert host.process is not None
             self._cluster.note("failed", host.name)
@@ -319,7 +319,7 @@ def _standing(process: Process | None, member: LocalMember | None) -> str:
         return "error"
     if member is None or member.membership.role != "manager":
         return "worker"
-    return "leader" if member.manager is not None and member.manager.is_leader else "manager"
+    return "leader" if member.manager is not None and member.manager.replica.is_leader else "manager"
 
 
 def unsettled(cluster: SimCluster, *, scheduled: bool = True) -> str:
@@ -356,7 +356,7 @@ def _managers_differ(cluster: SimCluster) -> str:
             return f"{host.name} has applied {manager.store.index} of {leader.index}"
     status = cluster.leader().manager
     assert status is not None
-    members = {m.node_id for m in status.status.members if not m.learner}
+    members = {m.node_id for m in status.replica.status.members if not m.learner}
     theirs = {h.node_id for h in cluster.hosts.values()}
     # A node that left before its promotion came through stays a manager in the table, and never was one of Raft's.
     wanted = {
@@ -408,14 +408,14 @@ def _left_behind(cluster: SimCluster, service: Service) -> str:
     """Who is to be evened out has been, for each node that came."""
     manager = cluster.leader().manager
     assert manager is not None
-    assert manager.leadership is not None
+    assert manager.replica.leadership is not None
     policy = options(service.spec.labels).rebalance
     joined = max(n.active_since for n in manager.store.nodes.all())
     if policy == "on-join" and service.evened < joined and service.created_at <= joined:
         return "was not evened out for a node that joined"
     if policy != "continuous":
         return ""
-    controllers = manager.leadership.control.controllers
+    controllers = manager.replica.leadership.control.controllers
     now = cluster.leader().now()
     due = controllers.queue._at.get(Key(KeyKind.EVEN, service.id))
     # a node's volumes, for one, may have changed since its tasks were placed
@@ -524,8 +524,8 @@ def _books(cluster: SimCluster) -> str:
     """The leader's books are what the rows say."""
     manager = cluster.leader().manager
     assert manager is not None
-    assert manager.leadership is not None
-    kept, fresh = manager.leadership.control.controllers.usage, ClusterUsage(manager.store)
+    assert manager.replica.leadership is not None
+    kept, fresh = manager.replica.leadership.control.controllers.usage, ClusterUsage(manager.store)
     for what in ("published", "subnets", "vnis", "numbers"):
         if getattr(kept, what) != getattr(fresh, what):
             raise Violation(f"seed {cluster.seed}: the usage's {what} are not what the rows say")

@@ -148,16 +148,16 @@ class SimCluster:
     # --- who leads -----------------------------------------------------------------------------------------------------------
     def managers(self) -> list[tuple[SimHost, Manager]]:
         found = ((h, h.manager) for h in self.hosts.values())
-        return [(h, m) for h, m in found if m is not None and m.raft is not None]
+        return [(h, m) for h, m in found if m is not None and m.replica.raft is not None]
 
     def leading(self) -> SimHost | None:
         """The host with duties in the highest term, and with a majority that hears it."""
         found, newest = None, -1
         for host in self.hosts.values():
             manager = host.manager
-            if manager is None or manager.raft is None or manager.leadership is None:
+            if manager is None or manager.replica.raft is None or manager.replica.leadership is None:
                 continue
-            status = manager.status
+            status = manager.replica.status
             if status.role == "leader" and status.term > newest:
                 found, newest = host, status.term
         return found

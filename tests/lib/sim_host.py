@@ -428,8 +428,8 @@ class Process:
         self.host.crash_disks()
         member = self.daemon.member
         manager = member.manager if member is not None else None
-        if manager is not None and manager.raft is not None:
-            manager.raft.abandon()
+        if manager is not None and manager.replica.raft is not None:
+            manager.replica.raft.abandon()
         for _ in range(20):
             for task in list(self._tasks):
                 task.cancel()

@@ -237,9 +237,9 @@ def test_what_a_later_release_wrote_stops_a_manager_once_and_says_so(
         await c.start(3, 0)
         leader = c.leader().manager
         assert leader is not None
-        assert leader.raft is not None
+        assert leader.replica.raft is not None
         with pytest.raises(SwarmError):
-            await leader.raft.propose(unknown)
+            await leader.replica.raft.propose(unknown)
         for name in ("m1", "m2", "m3"):
             await refused(c, name, "that this release does not know")
         await asyncio.sleep(60)

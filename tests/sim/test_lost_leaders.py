@@ -161,8 +161,8 @@ async def the_leader_is_deaf(c: SimCluster) -> None:
     before = sorted(t.id for t in c.tasks("web"))
     manager = c.leader().manager
     assert manager is not None
-    assert manager.leadership is not None
-    leader: Any = manager.leadership.dispatcher
+    assert manager.replica.leadership is not None
+    leader: Any = manager.replica.leadership.dispatcher
     heard, leader._beat = leader._beat, lambda node_id, period_s: None
     await asyncio.sleep(c.rng.uniform(5.5, 7.0))
     leader._beat = heard

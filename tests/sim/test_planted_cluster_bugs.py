@@ -37,6 +37,7 @@ from swarm_agent.dispatcher.heartbeat_monitor import HeartbeatMonitor
 from swarm_agent.dispatcher.status_writer import StatusWriter
 from swarm_agent.manager.leadership import Leadership
 from swarm_agent.manager.manager import Manager
+from swarm_agent.manager.replica import Replica
 from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.node.member import LocalMember
 from swarm_agent.objects.enums import TaskState
@@ -160,9 +161,9 @@ def failures_are_reported_at_once(m: pytest.MonkeyPatch) -> None:
 
 
 def writes_are_answered_before_they_are_agreed_on(m: pytest.MonkeyPatch) -> None:
-    real = Manager.propose
+    real = Replica.propose
 
-    async def propose(self: Manager, groups: tuple[Group, ...], by: str = "", did: str = "") -> ApplyResult:
+    async def propose(self: Replica, groups: tuple[Group, ...], by: str = "", did: str = "") -> ApplyResult:
         if self.leadership is None or not groups or groups[0].key == "bootstrap":
             return await real(self, groups, by, did)
         asyncio.ensure_future(real(self, groups, by)).add_done_callback(
@@ -170,11 +171,11 @@ def writes_are_answered_before_they_are_agreed_on(m: pytest.MonkeyPatch) -> None
         )
         return ApplyResult(self.store.index + 1, (True,) * len(groups))
 
-    async def barrier(self: Manager) -> None:
+    async def barrier(self: Replica) -> None:
         pass
 
-    m.setattr(Manager, "propose", propose)
-    m.setattr(Manager, "read_barrier", barrier)
+    m.setattr(Replica, "propose", propose)
+    m.setattr(Replica, "read_barrier", barrier)
 
 
 def replacements_do_not_wait(m: pytest.MonkeyPatch) -> None:

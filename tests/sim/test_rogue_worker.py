@@ -315,13 +315,13 @@ def test_a_worker_in_wrong_hands_is_a_nuisance_to_itself_alone() -> None:
         await c.until_running("web", 10)
         await c.until("all is as declared", lambda: unsettled(c), 60)
         rogue = Rogue(c)
-        leader, term = c.leader(), unwrap(c.leader().manager).status.term
+        leader, term = c.leader(), unwrap(c.leader().manager).replica.status.term
         elsewhere = {task.id for task in c.running("web") if task.node_id != rogue.node_id}
         assert elsewhere
 
         def unharmed(what: str) -> None:
             assert c.leader() is leader, what
-            assert unwrap(leader.manager).status.term == term, what
+            assert unwrap(leader.manager).replica.status.term == term, what
             assert elsewhere <= {task.id for task in c.running("web")}, what
 
         for what, move in REFUSED.items():

@@ -291,7 +291,7 @@ def test_promote_and_demote() -> None:
         await c.set_node("m2", Role="worker")
         await c.until("m2 is a worker", lambda: unsettled(c))
         assert c["m2"].manager is None
-        assert len(unwrap(c.leader().manager).status.members) == 3
+        assert len(unwrap(c.leader().manager).replica.status.members) == 3
         await c["m3"].kill()
         await c.any_leader()
         await c.create("web", 3)
@@ -320,10 +320,14 @@ def test_a_manager_that_was_away_accepts_a_leader_it_knows_as_a_worker() -> None
         await c.set_node("w1", Role="manager")
         await c.until(
             "w1 is a voter",
-            lambda: "" if len(unwrap(c.leader().manager).status.members) == 4 and c["w1"].manager else "no",
+            lambda: (
+                ""
+                if len(unwrap(c.leader().manager).replica.status.members) == 4 and c["w1"].manager
+                else "no"
+            ),
         )
         await asyncio.sleep(2.0)
-        raft = unwrap(unwrap(c.leader().manager).raft)
+        raft = unwrap(unwrap(c.leader().manager).replica.raft)
         await raft.transfer(unwrap(c["w1"].manager).settings.raft_id)
         assert (await c.any_leader(besides=away.name)).name == "w1"
         c.heal()

@@ -43,9 +43,9 @@ def damage(disk: FakeDisk, rng: random.Random) -> str:
 def back(c: SimCluster, host: SimHost) -> str:
     """Why this host is no manager with everything yet."""
     manager = host.manager
-    if manager is None or not manager.works:
+    if manager is None or not manager.replica.works:
         return f"{host.name} is no manager: {unwrap(host.daemon.member).managing.trouble if host.daemon.member else ''}"
-    if any(one.learner for one in manager.status.members) or len(manager.status.members) < 3:
+    if any(one.learner for one in manager.replica.status.members) or len(manager.replica.status.members) < 3:
         return f"{host.name} has no vote yet"
     if c.leading() is None:
         return "nobody leads"

@@ -203,7 +203,7 @@ def test_a_node_and_the_leader_compare_what_the_node_has() -> None:
     async def story(cluster: SimCluster) -> None:
         await cluster.start(1, 1)
         await asyncio.sleep(5)  # what is on its way replaces the digest
-        feeds = unwrap(unwrap(cluster["m1"].manager).leadership).dispatcher.networks
+        feeds = unwrap(unwrap(cluster["m1"].manager).replica.leadership).dispatcher.networks
         feeds.state.part("swarm").digest += 1
         found = await asked(cluster)
         assert {(f["Code"], f["Node"], f["Entry"]) for f in found} == {

@@ -18,7 +18,7 @@ def play(story):
 
 
 def get_doctor(cluster):
-    return cluster.leader().manager.leadership.doctor
+    return cluster.leader().manager.replica.leadership.doctor
 
 
 async def await_codes(cluster, *codes, seconds=60):

@@ -184,7 +184,7 @@ def test_condition_is_visible_everywhere():
         assert c["w1"].daemon.observe._answer("/readyz")[::2] == (503, shown["Message"] + "\n")
         assert 'swarm_node_condition{type="EngineUnavailable"} 1' in c["w1"].daemon.observe._render()
         assert 'node_conditions{type="EngineUnavailable"} 1' in c["m1"].daemon.observe._render()
-        usage = c["m1"].manager.leadership.control.controllers.usage
+        usage = c["m1"].manager.replica.leadership.control.controllers.usage
         assert get_node_state(overview._node(c.store.nodes.get(c["w1"].node_id), usage, [])) == "impaired"
 
     run(story)

@@ -184,7 +184,7 @@ def test_address_behind_nat_is_left_alone():
 def test_copy_is_refused_and_reported_until_it_is_gone(seed, labels, caplog):
     async def story(c):
         task = await pin(c, "w1", Labels=labels)
-        sessions = c["m1"].manager.leadership.dispatcher.sessions
+        sessions = c["m1"].manager.replica.leadership.dispatcher.sessions
         session, versions = sessions[node(c, "w1").id], record(c, "w1")
         copy = await clone(c, "w1")
         await asyncio.sleep(90)
@@ -339,13 +339,13 @@ def test_copy_does_not_renew_the_certificate():
 @pytest.mark.parametrize("settings", [{}, {"advertise_addr": ""}])
 def test_copy_of_a_manager_does_not_disturb_raft(name, settings):
     async def story(c):
-        before = c["m1"].manager.status
+        before = c["m1"].manager.replica.status
         copy = await clone(c, name, **settings)
         await asyncio.sleep(40)
         assert copy.addr in condition(c, name, DUPLICATE_IDENTITY)
         await copy.api("POST", "/swarm/leave", query="force=1")
         await asyncio.sleep(30)
-        after = c["m1"].manager.status
+        after = c["m1"].manager.replica.status
         assert (after.term, after.members) == (before.term, before.members)
         assert await findings(c) == {}
 
@@ -386,7 +386,7 @@ def test_manager_without_raft_is_unavailable(seed):
         assert "2 of 3" in str(found["NO_SPARE_MANAGER"])
         with pytest.raises(ApiError, match="loss of quorum"):
             await c.set_node("m2", Role="worker")
-        await c["m1"].process.run(c["m1"].manager.raft.transfer())
+        await c["m1"].process.run(c["m1"].manager.replica.raft.transfer())
         await c.any_leader(besides="m1")
         for _ in range(300):
             assert condition(c, "m3", MANAGER_UNREACHABLE)

@@ -301,7 +301,7 @@ def test_a_locked_manager_may_leave_by_force_and_takes_its_containers_along() ->
             "it counts no more",
             lambda: (
                 ""
-                if all(m.node_id != left.id for _, x in c.managers() for m in x.status.members)
+                if all(m.node_id != left.id for _, x in c.managers() for m in x.replica.status.members)
                 else "it counts"
             ),
         )

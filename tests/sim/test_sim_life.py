@@ -157,7 +157,7 @@ def node_trouble(c: SimCluster, host: SimHost, role: str) -> str:
     node = c.store.nodes.get(host.node_id)
     if node is None or node.role != role or node.status.state.word != "ready":
         return f"{host.name}: {node}"
-    members = [m for m in unwrap(leader.manager).status.members if m.node_id == host.node_id]
+    members = [m for m in unwrap(leader.manager).replica.status.members if m.node_id == host.node_id]
     if (role == "manager") != (len(members) == 1 and not members[0].learner):
         return f"{host.name} is a {role} and Raft says {members}"
     return ""
@@ -357,7 +357,7 @@ def test_a_node_that_leaves_while_its_promotion_is_pending_is_to_be_a_worker() -
         assert life(host) in (State.WORKER, State.PROMOTING)
         await c.leave("w1", force=True)
         await c.until("the record is a worker's", lambda: roles_trouble(c, node_id))
-        assert all(m.node_id != node_id for m in unwrap(c.leader().manager).status.members)
+        assert all(m.node_id != node_id for m in unwrap(c.leader().manager).replica.status.members)
 
     play(story)
 
@@ -392,7 +392,7 @@ def test_a_demoted_manager_has_no_link_although_its_certificate_lives_on() -> No
             after = await dial(host, other, old)
             await c.until("it is refused", lambda f=after: "" if f.done() else "open", 5)  # type: ignore[misc]
             with pytest.raises(PermissionDenied, match="is not a manager"):
-                manager.access.admit_link(ca.presented(old.cert))
+                manager.replica.access.admit_link(ca.presented(old.cert))
         await set_role(c, node_id, "manager")
         await c.until("it is a manager again", lambda: node_trouble(c, host, "manager"), 60)
         renewed = await dial(host, leader, unwrap(host.daemon.member).identity)
@@ -413,13 +413,13 @@ def test_a_manager_that_missed_a_promotion_hears_the_leader_that_came_of_it() ->
         promoted = c["w1"]
         await set_role(c, promoted.node_id, "manager")
         await c.until("it is a manager", lambda: node_trouble(c, promoted, "manager"), 60)
-        raft = unwrap(unwrap(c.leader().manager).raft)
+        raft = unwrap(unwrap(c.leader().manager).replica.raft)
         await unwrap(c.leader().process).run(
             raft.transfer(unwrap(unwrap(promoted.daemon.member).manager).settings.raft_id)
         )
         await c.until("it leads", lambda: "" if c.leading() is promoted else "not yet")
         away.start()
         await c.until("it is back", lambda: unsettled(c), 60)
-        assert unwrap(away.manager).status.leader is not None
+        assert unwrap(away.manager).replica.status.leader is not None
 
     play(story)

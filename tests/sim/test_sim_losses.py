@@ -172,8 +172,10 @@ def test_a_manager_whose_disk_is_full_says_so_until_it_serves_again() -> None:
             host.free_disks()
             await c.until("it serves again", partial(error_of, host), 30)
             assert host.manager is not None
-            assert host.manager.works
-            await host.manager.read_barrier()  # it follows from its first word of a leader on, and catches up
+            assert host.manager.replica.works
+            await (
+                host.manager.replica.read_barrier()
+            )  # it follows from its first word of a leader on, and catches up
             assert {f"before-{number}", name} <= {s.spec.name for s in host.manager.store.services.all()}
             await host.api("GET", "/services")
 

@@ -48,9 +48,9 @@ def test_managers_that_all_stop_at_an_entry_go_on_without_it() -> None:
         running = {task.id for task in c.running("web")}
         manager = unwrap(c.leader().manager)
         with pytest.raises(SwarmError, match="nothing was changed"):
-            await manager.propose(poison(), "somebody")
+            await manager.replica.propose(poison(), "somebody")
         with pytest.raises(Exception, match="before the outcome was known"):  # nobody rehearses this one
-            await manager._propose(encode_entry(StoreEntry(manager.now(), poison())))
+            await manager.replica.propose_entry(encode_entry(StoreEntry(manager.replica.now(), poison())))
         await c.until("all managers stop", lambda: stopped(c))
         (entry,) = {unwrap(re.search(r'skip_entries = \["(\d+:\w{16})"\]', said))[1] for said in troubles(c)}
 

@@ -37,7 +37,7 @@ def test_one_of_three_goes_on_alone_and_the_others_come_back_as_managers(seed: i
         assert all(name in said for name in others)
         node_id = await c[survivor].api("POST", "/swarm/init", FORCE)
         assert c.leader().name == survivor
-        assert len(unwrap(c.leader().manager).status.members) == 1
+        assert len(unwrap(c.leader().manager).replica.status.members) == 1
         assert node_id == unwrap(c[survivor].manager).settings.node_id
         assert c[survivor].daemon.error == ""
         assert [s.spec.name for s in c.store.services.all()] == ["web"]
@@ -46,7 +46,7 @@ def test_one_of_three_goes_on_alone_and_the_others_come_back_as_managers(seed: i
             c[name].start()
         await c.until(
             "all three are voters again",
-            lambda: "" if len(unwrap(c.leader().manager).status.members) == 3 else "not yet",
+            lambda: "" if len(unwrap(c.leader().manager).replica.status.members) == 3 else "not yet",
             120,
         )
         await c.until("everything is as declared", lambda: unsettled(c), 120)
@@ -94,7 +94,7 @@ def test_a_backup_from_any_manager_begins_the_swarm_anew_elsewhere(seed: int) ->
         assert managers == [node_id]
         await c.until_running("web", 3, 120)  # the lost nodes' tasks run here
         await c.join(c.add_host("second"), "Manager")
-        assert len(unwrap(c.leader().manager).status.members) == 2
+        assert len(unwrap(c.leader().manager).replica.status.members) == 2
         await fresh.power_cut()
         fresh.start()
         await c.any_leader()

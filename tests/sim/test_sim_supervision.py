@@ -52,7 +52,7 @@ def test_each_loop_is_restarted_and_reported(monkeypatch):
         await cluster.start(1, 0)
         await cluster.create("web", 1)
         await cluster.until_running("web", 1)
-        term, (task,) = cluster.leader().manager.leadership, cluster.running("web")
+        term, (task,) = cluster.leader().manager.replica.leadership, cluster.running("web")
         assert {"autoscaling", "stored images", "reverse proxy", "lease"} < triggers.keys()
         for feature, trigger in list(triggers.items()):
             trigger.set()
@@ -65,7 +65,7 @@ def test_each_loop_is_restarted_and_reported(monkeypatch):
         await cluster.scale("web", 2)
         await cluster.until_running("web", 2)
         assert task.id in {one.id for one in cluster.running("web")}
-        assert cluster.leader().manager.leadership is term
+        assert cluster.leader().manager.replica.leadership is term
 
     play(story)
 
@@ -110,7 +110,7 @@ def test_swarm_works_while_all_optional_features_fail(monkeypatch, method):
 
     async def story(cluster):
         await cluster.start(1, 0)
-        term = cluster.leader().manager.leadership
+        term = cluster.leader().manager.replica.leadership
         await cluster.create("web", 1)
         await cluster.until_running("web", 1)
         await asyncio.sleep(5)
@@ -119,7 +119,7 @@ def test_swarm_works_while_all_optional_features_fail(monkeypatch, method):
         )
         repaired.append(True)
         await await_codes(cluster, seconds=90)
-        assert cluster.leader().manager.leadership is term
+        assert cluster.leader().manager.replica.leadership is term
 
     play(story)
 
@@ -128,7 +128,7 @@ def test_state_backups_resume_after_an_error_in_their_watcher(monkeypatch):
     async def scenario(world):
         cluster = world.cluster
         target = await Target(world).start()
-        term = cluster.leader().manager.leadership
+        term = cluster.leader().manager.replica.leadership
         with monkeypatch.context() as patch:
             patch.setattr(state_changes, "needs_backup", fail)
             await target.create_secret("later", b"z")
@@ -136,7 +136,7 @@ def test_state_backups_resume_after_an_error_in_their_watcher(monkeypatch):
             assert list(await list_failed(cluster, "/swarm-agent/doctor")) == ["state backups"]
         await target.wait_for(2)
         assert "later" in target.stored[-1]
-        assert cluster.leader().manager.leadership is term
+        assert cluster.leader().manager.replica.leadership is term
 
     simulate(scenario)
 
@@ -163,7 +163,7 @@ def test_failures_on_a_worker_are_reported_unasked_and_keep_its_session(monkeypa
 
     async def story(cluster):
         await cluster.start(1, 1)
-        sessions = cluster.leader().manager.leadership.dispatcher.sessions
+        sessions = cluster.leader().manager.replica.leadership.dispatcher.sessions
         session = sessions[cluster["w1"].node_id]
         await cluster.create("web", 2)
         await cluster.until_running("web", 2)
@@ -190,7 +190,7 @@ def test_failing_observers_stop_neither_raft_nor_sessions(monkeypatch):
         await cluster.start(1, 0)
         cluster["m1"].daemon.cluster_events()
         cluster["m1"].read_usage = read_throttled
-        sessions = cluster.leader().manager.leadership.dispatcher.sessions
+        sessions = cluster.leader().manager.replica.leadership.dispatcher.sessions
         before = dict(sessions)
         await cluster.create("web", 1)
         await cluster.until_running("web", 1)

@@ -108,7 +108,7 @@ def simulate(scenario, *arguments, seed=1):
         world = World(cluster)
         await scenario(world, *arguments)
         world.check()
-        assert not cluster.leader().manager.leadership.control.faults
+        assert not cluster.leader().manager.replica.leadership.control.faults
 
     with simulation(seed) as sim:
         sim.loop.after_step = ClusterChecks(sim.cluster)

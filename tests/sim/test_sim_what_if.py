@@ -56,7 +56,7 @@ def test_it_happens_as_foretold(seed: int) -> None:
             tuple(store.snapshot()),
             store.index,
             store.feature_level,
-            unwrap(c.leader().manager).now(),
+            unwrap(c.leader().manager).replica.now(),
             SILENCE * 5,
             (Supposition((victim.node_id,)),),
         )

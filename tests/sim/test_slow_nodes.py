@@ -81,7 +81,7 @@ def test_sessions_open_with_a_manager_slower_than_the_welcome_timeout(monkeypatc
 
     async def story(cluster):
         await cluster.start(1, 1)
-        assert len(cluster["m1"].manager.leadership.dispatcher.sessions) == 2
+        assert len(cluster["m1"].manager.replica.leadership.dispatcher.sessions) == 2
 
     monkeypatch.setattr(Dispatcher, "_register", register_slowly)
     with simulation(1) as sim:

@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from swarm_agent.manager.clock import ClusterClock
+from swarm_agent.manager.replica import ClusterClock
 
 SECOND = 10**9
 

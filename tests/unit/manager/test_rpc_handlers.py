@@ -29,11 +29,12 @@ class Leader:
         self.nodes = {"n1": node("n1", "manager"), "n2": node("n2", "worker")}
         store: Any = SimpleNamespace(cluster=SimpleNamespace(removed_nodes={}), nodes=self.nodes)
         self.access = AccessControl("c", store, lambda: None, lambda: 0)
-        self.logs = SimpleNamespace(serve=self.take)
         self.taken: list[LogPiece] = []
-        manager: Any = self
+        replica: Any = self
         nothing: Any = None
-        self.handlers = RpcHandlers(manager, nothing, nothing)
+        self.handlers = RpcHandlers(
+            replica, nothing, SimpleNamespace(serve=self.take), nothing, nothing, nothing
+        )
 
     async def take(self, caller: Subject, pieces: AsyncIterator[LogPiece]) -> Nothing:
         async for piece in pieces:

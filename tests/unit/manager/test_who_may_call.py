@@ -77,9 +77,9 @@ def handlers() -> RpcHandlers:
         removed_nodes={"gone": 1},
     )
     store: Any = SimpleNamespace(cluster=cluster, nodes=nodes)
-    manager: Any = SimpleNamespace(store=store, access=AccessControl("c", store, lambda: None, lambda: 0))
+    replica: Any = SimpleNamespace(store=store, access=AccessControl("c", store, lambda: None, lambda: 0))
     nothing: Any = None
-    return RpcHandlers(manager, nothing, nothing)
+    return RpcHandlers(replica, nothing, nothing, nothing, nothing, nothing)
 
 
 class Reached(SwarmError):

@@ -14,7 +14,7 @@ from swarm_agent.ca.ca import Subject
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.ca.join_server import Issued, ReissueRequest
 from swarm_agent.ca.root import make_root, successor
-from swarm_agent.manager.manager import Manager
+from swarm_agent.manager.leader_client import LeaderClient
 from swarm_agent.node.certificate import Certificate
 from swarm_agent.objects.errors import NodeRemoved, Unavailable
 from swarm_agent.objects.stored.records import RootCA
@@ -124,12 +124,13 @@ def test_the_end_of_a_manager_is_not_taken_for_that_of_the_node_it_speaks_for() 
         async def refuse(name: str, asked: object) -> None:
             raise NodeRemoved(f"Permission denied: node {gone} was removed from swarm")
 
-        manager: Any = SimpleNamespace(is_leader=False, leader=SimpleNamespace(unary=refuse))
+        client = LeaderClient(SimpleNamespace(is_leader=False), None, None, None, None)
+        client.unary = refuse
         gone = "m9"
         with pytest.raises(Unavailable, match="ask another one"):
-            await Manager.reissue(manager, request)
+            await client.reissue(request)
         gone = "n1"
         with pytest.raises(NodeRemoved):
-            await Manager.reissue(manager, request)
+            await client.reissue(request)
 
     asyncio.run(story())

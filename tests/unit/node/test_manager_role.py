@@ -30,6 +30,7 @@ class Manager:
 
     def __init__(self, settings: Any, *rest: object) -> None:
         self.settings = settings
+        self.replica = self
         self.status = SimpleNamespace(removed=False, failure="", role="leader", damaged=False)
         self.store = SimpleNamespace(refused="")
         self.is_leader = True

@@ -30,8 +30,10 @@ def manager(model: ModelCluster, node_id: str, leader: str = "m1") -> Any:
     return SimpleNamespace(
         store=model.store,
         settings=SimpleNamespace(node_id=node_id),
-        status=SimpleNamespace(leader=SimpleNamespace(node_id=leader) if leader else None),
-        now=lambda: model.now,
+        replica=SimpleNamespace(
+            status=SimpleNamespace(leader=SimpleNamespace(node_id=leader) if leader else None),
+            now=lambda: model.now,
+        ),
     )
 
 

@@ -75,10 +75,10 @@ def _manager(*, leads: bool) -> Any:
     for seconds in (0.004, 0.005, 0.006, 11.0):
         latency.add(seconds)
     return SimpleNamespace(
-        raft=SimpleNamespace(latency=latency),
+        replica=SimpleNamespace(
+            raft=SimpleNamespace(latency=latency), status=status, leadership=duties if leads else None
+        ),
         store=cluster.store,
-        status=status,
-        leadership=duties if leads else None,
         backed_up_at=7 * 10**9,
     )
 
@@ -116,7 +116,7 @@ def page(member: Any) -> str:
     observed: Any = SimpleNamespace(
         member=member,
         is_manager=manager is not None,
-        is_leader=manager is not None and manager.leadership is not None,
+        is_leader=manager is not None and manager.replica.leadership is not None,
     )
     server = ObserveServer(observed)
     counted: Any = SimpleNamespace(count=lambda _: LossCount(1, 2))

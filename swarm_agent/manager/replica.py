@@ -1,0 +1,228 @@
+"""A manager's replica of the state: its store, its member of Raft, and whether it leads."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+
+from swarm_agent.ca.identity_files import NodeIdentity
+from swarm_agent.host.environment import Environment
+from swarm_agent.manager.access import AccessControl
+from swarm_agent.manager.leader_role import LeaderRole
+from swarm_agent.manager.leadership import Leadership
+from swarm_agent.manager.settings import ManagerSettings
+from swarm_agent.objects.errors import (
+    NoLeader,
+    NotLeading,
+    SwarmError,
+    Unavailable,
+)
+from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.process import slowness
+from swarm_agent.raft import (
+    NotLeader,
+    RaftNode,
+    RaftStatus,
+)
+from swarm_agent.rpc.grpc import NotTaken, Redirect
+from swarm_agent.rpc.messages import (
+    ManagerHealth,
+)
+from swarm_agent.rpc.raft_links import Tls
+from swarm_agent.rpc.raft_transport import PeerTransport
+from swarm_agent.store import ApplyResult, Group, Store, StoreEntry, encode_entry
+
+log = logging.getLogger(__name__)
+
+LEADER_WAIT_S = 5.0  # how long a call waits for an election before it fails for want of a leader
+CATCH_UP_RATE = 0.5  # of ``ClusterClock``, while it is ahead of the wall clock
+
+
+class ClusterClock:
+    """Follows the wall clock, but never goes back and never stands still.
+
+    The store's time is ahead after the wall clock was set back, or after a leader whose clock was fast.
+    Waiting for the wall clock would hold up every restart delay for that long, so time runs slower instead.
+    """
+
+    def __init__(self, wall: Callable[[], int], monotonic_s: Callable[[], float]) -> None:
+        self._wall = wall
+        self._monotonic_s = monotonic_s
+        self._base = 0
+        self._base_at_s = monotonic_s()
+
+    def read(self, floor: int) -> int:
+        """Return the time in nanoseconds, which is at least ``floor``."""
+        now_s = self._monotonic_s()
+        slowed = self._base + int((now_s - self._base_at_s) * CATCH_UP_RATE * SECOND)
+        observed = max(self._wall(), floor)
+        if observed <= slowed:
+            return slowed
+        self._base, self._base_at_s = observed, now_s
+        return observed
+
+
+class Replica:
+    """Reads and proposes. ``Manager`` starts and stops its parts, in order with the manager's other parts."""
+
+    def __init__(
+        self,
+        settings: ManagerSettings,
+        identity: Callable[[], NodeIdentity],
+        environment: Environment,
+        begin_leadership: Callable[[RaftNode], Leadership],
+    ) -> None:
+        self.settings = settings
+        self._clock = ClusterClock(environment.now, environment.boottime)
+        self.store = Store(settings.feature_level, settings.skipped)
+        self.raft: RaftNode | None = None
+        self.access = AccessControl(
+            settings.cluster_id, self.store, lambda: self.status if self.raft is not None else None, self.now
+        )
+        checks = self.access.admit_link, self.access.admit_date
+        self.transport = PeerTransport(identity, environment.links or Tls(), settings.raft_port, *checks)
+        self.transport.hints = settings.hints
+        self.role = LeaderRole(settings.node_id, begin_leadership, self.notify)
+        self._listeners: list[Callable[[], None]] = []
+        self._waiting: set[asyncio.Event] = set()
+
+    @property
+    def status(self) -> RaftStatus:
+        assert self.raft is not None, "the manager is not started"
+        return self.raft.status()
+
+    @property
+    def leadership(self) -> Leadership | None:
+        return self.role.leadership
+
+    @property
+    def is_leader(self) -> bool:
+        """Whether this manager leads and has applied its whole log, so that it can make decisions."""
+        return self.leadership is not None
+
+    @property
+    def works(self) -> bool:
+        """Whether this manager leads or follows a known leader. One that has just won an election does not
+        count until ``is_leader``."""
+        status = self.status
+        if status.failure or status.leader is None:
+            return False
+        return self.is_leader or status.leader.raft_id != self.settings.raft_id
+
+    def on_change(self, listener: Callable[[], None]) -> None:
+        """Call ``listener`` when Raft's status changes (role, leader, members, removal, end), when this
+        manager starts or stops leading, and when the cluster record changes."""
+        self._listeners.append(listener)
+
+    def notify(self) -> None:
+        for waiting in self._waiting:
+            waiting.set()
+        for listener in self._listeners:
+            listener()
+
+    async def wait_until(self, condition: Callable[[], bool], seconds: float, what: str) -> None:
+        """Wait until ``condition`` holds; it is checked at each event of ``on_change``.
+        ``what`` completes "timed out waiting ...".
+
+        Raises:
+            Unavailable: it did not hold within ``seconds``.
+        """
+        if not await self.holds(condition, seconds):
+            raise Unavailable(f"timed out after {seconds:g} s waiting {what}; see this node's log")
+
+    async def holds(self, condition: Callable[[], bool], seconds: float) -> bool:
+        """Return whether ``condition`` held in time. It has to depend on what ``on_change`` reports."""
+        changed = asyncio.Event()
+        self._waiting.add(changed)
+        try:
+            async with slowness.timeout(seconds):
+                while not condition():
+                    changed.clear()
+                    await changed.wait()
+        except TimeoutError:
+            return condition()
+        finally:
+            self._waiting.discard(changed)
+        return True
+
+    def now(self) -> int:
+        """The clock for decisions. Never behind the store's time, which may be another leader's."""
+        return self._clock.read(self.store.now)
+
+    async def propose(self, groups: tuple[Group, ...], by: str = "", did: str = "") -> ApplyResult:
+        """Commit an entry and return its result once it is applied here. ``by``, ``did``: as in
+        ``StoreEntry``. Raises NotLeading if this manager does not lead."""
+        entry = encode_entry(StoreEntry(self.now(), groups, by, did=did))
+        if by:  # it may hold anything that the checks let through
+            self._rehearse(entry)
+        return await self.propose_entry(entry)
+
+    def _rehearse(self, entry: bytes) -> None:
+        """Refuse what would stop every manager once it is in the log."""
+        try:
+            self.store.rehearse(entry)
+        except Exception as err:
+            log.exception("refused a change that no manager could apply")
+            raise SwarmError(f"internal error, nothing was changed: {type(err).__name__}: {err}") from err
+
+    async def propose_entry(self, entry: bytes) -> ApplyResult:
+        """Like ``propose``, for an encoded entry, which is not checked first."""
+        assert self.raft is not None
+        try:
+            result = await self.raft.propose(entry)
+        except NotLeader as err:
+            raise NotLeading from err
+        assert isinstance(result, ApplyResult)
+        return result
+
+    async def read_barrier(self) -> None:
+        """Return once reads of the local store see everything that was acknowledged before the call."""
+        assert self.raft is not None
+        try:
+            async with slowness.timeout(LEADER_WAIT_S):
+                await self.raft.read_barrier()
+        except NotLeader as err:
+            raise NotLeading from err
+        except TimeoutError as err:
+            raise NoLeader from err
+
+    def must_lead(self) -> Leadership:
+        """This manager's leadership.
+
+        Raises at once, because the caller can ask other managers:
+            Redirect: another manager leads.
+            NotTaken: no leader is known.
+        """
+        if self.leadership is None:
+            leader = self.status.leader if self.raft is not None else None
+            if leader is None or leader.raft_id == self.settings.raft_id:
+                raise NotTaken("this manager does not know a leader at the moment")
+            raise Redirect(leader.addr)
+        return self.leadership
+
+    def health(self) -> dict[str, ManagerHealth]:
+        """The managers' health by node id: from Raft if this manager leads, else from its connections."""
+        status = self.status
+        heard = {p.raft_id for p in status.peers if p.active} if self.is_leader else self.transport.reached()
+        leader = status.leader.raft_id if status.leader is not None else 0
+        behind = {p.raft_id: max(0, status.last_index - p.match) for p in status.peers}
+        return {
+            m.node_id: ManagerHealth(
+                m.raft_id == leader,
+                m.raft_id in heard or m.raft_id in (status.raft_id, leader),
+                behind.get(m.raft_id, 0),
+                tuple(self.raft.latency.counts)
+                if self.raft and self.is_leader and m.raft_id == leader
+                else (),
+            )
+            for m in status.members
+        }
+
+    def may_lose(self, node_id: str) -> bool:
+        """Whether a majority of the voters remains reachable without this manager."""
+        status = self.status
+        voters = [m for m in status.members if not m.learner]
+        active = {p.raft_id for p in status.peers if p.active} | {status.raft_id}
+        left = [m for m in voters if m.node_id != node_id]
+        return sum(1 for m in left if m.raft_id in active) >= len(left) // 2 + 1

@@ -50,7 +50,7 @@ def _project(path: str, arguments: argparse.Namespace) -> Json:
     ):  # a credential store cannot list its registries, so the images come first
         services = _read_files(path, target, {**body, "Digests": False})["Spec"].get("Services", ())
         images = [service["TaskTemplate"]["ContainerSpec"]["Image"] for service in services]
-        body["Registries"] = find_logins(images, warnings)
+        body["Registries"] = find_logins(images, warnings, Failed)
     answer = _read_files(path, target, body)
     warnings += answer["Warnings"]
     for warning in warnings:

@@ -1,15 +1,18 @@
 """swarmctl and the module swarm_stack find the logins that docker/cli's ``GetAuthConfig`` finds."""
 
 import base64
+import itertools
 import json
+from pathlib import Path
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _logins, _units
+from ansible_collections.swarm.cluster.plugins.module_utils import _logins
 
 from swarm_agent.cli import docker_logins
 from swarm_agent.cli.client import Failed
+from swarm_agent.objects import registries
 from tests.ansible.in_process import Modules
-from tests.ansible.test_credentials import IMAGE, STACK, get_password
+from tests.ansible.test_credentials import IMAGE, STACK, get_password, get_service
 from tests.unit.api.backend_double import play
 
 HUB = "https://index.docker.io/v1/"
@@ -42,7 +45,7 @@ def find(request, tmp_path):
     def run(config, image="a.example/web"):
         (tmp_path / "config.json").write_text(json.dumps(config) if config else "")
         warnings = []
-        logins = request.param.find_logins([image], warnings)
+        logins = request.param.find_logins([image], warnings, Failed)
         assert all(login.pop("serveraddress") == address for address, login in logins.items())
         return logins, warnings
 
@@ -54,6 +57,7 @@ def find(request, tmp_path):
     [
         ("a.example/web", "a.example"),
         ("localhost:5000/team/web:1", "localhost:5000"),
+        ("Builder/app", "Builder"),
         ("team/web", HUB),
         ("redis:7.2", HUB),
         ("docker.io/library/redis", HUB),
@@ -105,7 +109,7 @@ def test_failing_store_is_an_error_only_for_a_listed_registry(find, helper):
     assert not logins
     assert f"docker-credential-{helper}" in warning
     assert "hunter2" not in warning
-    with pytest.raises((Failed, _units.Invalid), match=f"docker-credential-{helper}"):
+    with pytest.raises(Failed, match=f"docker-credential-{helper}"):
         find({"credsStore": helper, "auths": {"a.example": {}}})
 
 
@@ -118,3 +122,46 @@ def test_stack_is_deployed_with_the_stores_login(tmp_path, capsys):
         assert get_password(home) == "registry.example.org"
 
     play(tmp_path, scenario)
+
+
+@pytest.mark.parametrize(("auths", "password"), [((HUB, "Builder"), "Builder"), ((HUB,), "")])
+def test_capitalised_host_gets_only_its_own_login(tmp_path, capsys, auths, password):
+    entries = {key: build_auths(key, f"me:{key}")["auths"][key] for key in auths}
+    (tmp_path / "config.json").write_text(json.dumps({"auths": entries}))
+    compose = [{"services": {"web": {"image": "Builder/app"}}}]
+    options = {**STACK, "compose": compose, "with_registry_auth": True}
+
+    async def scenario(home):
+        await Modules(home, capsys).run("swarm_stack", **options)
+        assert (get_service(home).registry_auth and get_password(home)) == password
+
+    play(tmp_path, scenario)
+
+
+def test_error_of_the_module_names_its_option(tmp_path, capsys):
+    (tmp_path / "config.json").write_text("{")
+    options = {**STACK, "compose": [{"services": {"web": {"image": IMAGE}}}], "with_registry_auth": True}
+
+    async def scenario(home):
+        result = await Modules(home, capsys).run("swarm_stack", **options)
+        assert "with_registry_auth: cannot read" in result["msg"]
+
+    play(tmp_path, scenario)
+
+
+def test_swarmctl_and_the_module_share_one_file():
+    assert Path(docker_logins.__file__).samefile(_logins.__file__)
+
+
+def test_registries_and_keys_match_those_of_the_agent():
+    """The agent picks an image's login from those that the client has sent."""
+    hosts = ("team", "localhost", "a.example", "a:5000", "library", *registries._HUB_NAMES)
+    hosts = (*hosts, *map(str.title, hosts))
+    keys = (HUB, *hosts, *(f"https://{host}/v2/" for host in hosts))
+    for prefix, name in itertools.product(("", *(f"{host}/" for host in hosts)), ("web", "a.b:1", "x/web")):
+        image = prefix + name
+        registry = registries.registry_of(registries.repository(image))
+        address = _logins._parse_registry(image)
+        assert address == (HUB if registry == registries.HUB else registry), image
+        for listed in (keys, keys[::-1], *([key] for key in keys)):
+            assert _logins._find_key(address, listed) == registries.find_config_key(image, listed), image

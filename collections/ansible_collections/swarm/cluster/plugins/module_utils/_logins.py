@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""PRIVATE to this collection: find the registry logins that the docker command would use.
+"""PRIVATE to this collection and swarmctl: find the registry logins that the docker command would use.
 
 For each registry, the first of these sources that has a login wins:
 
@@ -7,7 +7,8 @@ For each registry, the first of these sources that has a login wins:
 2. the registry's entry in ``credHelpers`` of ``config.json``, or else ``credsStore``;
 3. ``auths`` of ``config.json``.
 
-The agent's ``cli/docker_logins.py`` has the same rules.
+swarmctl uses this file too: ``swarm_agent/cli/docker_logins.py`` is a link to it. So it must run on Python
+3.9 and import only the standard library.
 """
 
 from __future__ import annotations
@@ -17,33 +18,40 @@ import json
 import os
 import re
 import subprocess
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from pathlib import Path
 from typing import Any
 
-from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
-
-OPTION = "with_registry_auth"
 HUB_ADDRESS = "https://index.docker.io/v1/"
 HUB_NAMES = ("docker.io", "index.docker.io", "registry-1.docker.io", "registry.hub.docker.com")
 HELPER_TIMEOUT_S = 30
 
 
-def find_logins(images: Iterable[str], warnings: list[str]) -> dict[str, Any]:
-    """Return the logins for the images' registries, in the form of ``X-Registry-Config``."""
-    config, from_variable = _read_config(), _read_variable(warnings)
+def find_logins(
+    images: Iterable[str], warnings: list[str], make_error: Callable[[str], Exception]
+) -> dict[str, Any]:
+    """Return the logins for the images' registries, in the form of ``X-Registry-Config``.
+
+    ``make_error`` turns a message into the exception to raise.
+    """
+    config, from_variable = _read_config(make_error), _read_variable(warnings)
     logins = {}
-    for address in sorted(set(map(_parse_registry, images))):
+    for address in dict.fromkeys(map(_parse_registry, images)):
         key = _find_key(address, from_variable)
-        if login := from_variable[key] if key else _find_stored(config, address, warnings):
+        if login := from_variable[key] if key else _find_stored(config, address, warnings, make_error):
             logins[address] = {**login, "serveraddress": address}
     return logins
 
 
 def _parse_registry(image: str) -> str:
-    domain, slash, _path = image.lower().partition("/")
-    named = slash and ("." in domain or ":" in domain or domain == "localhost")
-    return domain if named and domain not in HUB_NAMES else HUB_ADDRESS
+    """Return the address of an image's registry. A test compares it with the agent's ``registries.py``."""
+    domain, slash, _path = image.partition("/")
+    if not slash or domain in HUB_NAMES or domain.lower() == "docker.io":
+        return HUB_ADDRESS
+    if "." in domain or ":" in domain or domain == "localhost":
+        return domain.lower()
+    # No repository has capitals, so engines take such a first part for a host.
+    return HUB_ADDRESS if domain == domain.lower() else domain
 
 
 def _find_key(address: str, keys: Collection[str]) -> str | None:
@@ -53,7 +61,7 @@ def _find_key(address: str, keys: Collection[str]) -> str | None:
     return address if address in keys else next(urls, None)
 
 
-def _read_config() -> dict[str, Any]:
+def _read_config(make_error: Callable[[str], Exception]) -> dict[str, Any]:
     path = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker", "config.json")
     try:
         config = json.loads(path.read_bytes().strip() or b"{}")
@@ -61,7 +69,7 @@ def _read_config() -> dict[str, Any]:
     except FileNotFoundError:
         return {"auths": {}}
     except (OSError, ValueError, TypeError, AttributeError) as error:
-        raise Invalid(OPTION, f"cannot read {path}: {error}") from error
+        raise make_error(f"cannot read {path}: {error}") from error
 
 
 def _read_variable(warnings: list[str]) -> dict[str, Any]:
@@ -83,22 +91,25 @@ def _decode_auths(config: dict[str, Any]) -> dict[str, Any]:
     return logins
 
 
-def _find_stored(config: dict[str, Any], address: str, warnings: list[str]) -> dict[str, str]:
+def _find_stored(
+    config: dict[str, Any], address: str, warnings: list[str], make_error: Callable[[str], Exception]
+) -> dict[str, str]:
     helpers = config.get("credHelpers") or {}
     helper_key, auths_key = _find_key(address, helpers), _find_key(address, config["auths"])
     helper = helpers[helper_key] if helper_key else config.get("credsStore")
     try:
         if helper and (login := _query_helper(helper, helper_key or auths_key or address)):
             return login
-    except Invalid as error:
+    except ValueError as cause:
+        error = make_error(str(cause))
         if helper_key or auths_key:
-            raise
+            raise error from cause
         warnings.append(str(error))  # nothing indicates that this registry needs a login
     return dict(config["auths"].get(auths_key, {}))
 
 
 def _query_helper(helper: str, registry: str) -> dict[str, str]:
-    """Return the login that one of Docker's credential helpers keeps, or {}."""
+    """Return the login that one of Docker's credential helpers keeps, or {}. Raises ValueError."""
     command = f"docker-credential-{helper}"
     try:
         done = subprocess.run(
@@ -109,14 +120,14 @@ def _query_helper(helper: str, registry: str) -> dict[str, str]:
             timeout=HELPER_TIMEOUT_S,
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise Invalid(OPTION, f"cannot query {command} for the credentials of {registry}: {error}") from error
+        raise ValueError(f"cannot query {command} for the credentials of {registry}: {error}") from error
     if done.returncode:
         return {}
     try:
         found = json.loads(done.stdout)
         user, secret = found["Username"], found["Secret"]
     except (ValueError, KeyError, TypeError):
-        raise Invalid(OPTION, f"{command} returned no valid credentials for {registry}") from None
+        raise ValueError(f"{command} returned no valid credentials for {registry}") from None
     if user == "<token>":  # how helpers mark a secret that is not a password
         return {"identitytoken": secret}
     return {"username": user, "password": secret} if user or secret else {}

@@ -40,7 +40,7 @@ def read(client, compose, environment, with_logins=False, folder="", build="", *
     if with_logins:  # a credential store cannot list its registries, so the images come first
         services = _send(client, target, dict(body, Digests=False))["Spec"].get("Services", ())
         images = [service["TaskTemplate"]["ContainerSpec"]["Image"] for service in services]
-        body["Registries"] = find_logins(images, warnings)
+        body["Registries"] = find_logins(images, warnings, lambda message: Invalid("with_registry_auth", message))
     answer = _send(client, target, body)
     return dict(answer, Warnings=warnings + answer["Warnings"])
 

@@ -44,7 +44,8 @@ async def run_program(
     defaults = {"stdin": stdin, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     options = defaults | {name: value for name, value in options.items() if value is not None}
     # Popen uses vfork. The event loop's own spawn would copy the agent's page tables.
-    with subprocess.Popen[bytes](argv, bufsize=0, start_new_session=True, **options) as process:
+    process: subprocess.Popen[Any] = subprocess.Popen(argv, bufsize=0, start_new_session=True, **options)  # noqa: ASYNC220
+    with process:
         output = asyncio.create_task(_read(process.stdout, on_line))
         errors = asyncio.create_task(_read(process.stderr, on_error))
         pipes = output, errors, asyncio.create_task(_write_and_close(process.stdin, request or b""))

@@ -117,7 +117,7 @@ def _list_names() -> Entries:
     if (PACKAGE / "migrations").exists():
         renamed = importlib.import_module("swarm_agent.migrations.files").RENAMED_KEYS
         yield from (("agent.toml", key) for key in renamed)
-    yield from (("labels", options.PREFIX + key) for key in options._KEYS)
+    yield from (("labels", label) for label in options.SERVICE_LABELS)
     yield from (("labels", label) for label in getattr(options, "SWARM_LABELS", ()))
     patterns = {
         "labels": ("**/*.py", r'"(com\.docker\.(?:swarm|stack)\.[\w.]*\w|swarm-agent-socket)"'),

@@ -6,19 +6,20 @@ not written, and a manager whose own level is below the cluster's does not start
 managers at a lower level while a downgrade must stay possible.
 
 A released level never changes. Each new level declares here what it adds and which specs and revisions need
-it; code that writes anything else new checks ``Store.feature_level`` first.
+it, and a label declares its own level. Other code that writes anything new checks
+``Store.feature_level`` first.
 
 Levels 2 and 3 are retired: state format 1 used the numbers 1 to 3 for parts of what is now level 1.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from swarm_agent.objects.images import is_uploaded
-from swarm_agent.objects.labels import autoscale_options, handover, http_routes, volume_options
-from swarm_agent.objects.labels.options import wants_discovery
+from swarm_agent.objects.labels.declarations import OPTIONS, VERSIONS
+from swarm_agent.objects.labels.options import SOCKET, find_label
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.driver_options import get_sysctls
 from swarm_agent.objects.spec.specs import ServiceSpec
@@ -39,7 +40,7 @@ class Level(NamedTuple):
 
     brings: tuple[str, ...]
     in_spec: Callable[[ServiceSpec], str] = lambda _: ""
-    """The part of a service's spec that needs the cluster at this level, for a message; "" if none does."""
+    """What needs this level in a service's spec, besides our labels, for a message; "" if nothing does."""
     in_task: Callable[[Revision], bool] = lambda _: False
     """Whether a node needs this level to run tasks of the revision."""
 
@@ -76,14 +77,6 @@ LEVELS: dict[int, Level] = {
             "longer timeouts for slow hosts",
             "slower heartbeats and staggered reconnects in large swarms",
         ),
-        in_spec=lambda spec: next(
-            (
-                f"the label {key}"
-                for key in spec.labels
-                if key.startswith((volume_options.PREFIX, handover.LABEL))
-            ),
-            "",
-        ),
     ),
     LEVEL_6: Level(
         (
@@ -96,7 +89,6 @@ LEVELS: dict[int, Level] = {
             "keeping a standby's snapshot when other data replaces its volume",
             "named backup targets, and backups of the swarm's state to them",
         ),
-        in_spec=lambda spec: "a backup target" if volume_options.TARGET_LABEL in spec.labels else "",
     ),
     LEVEL_7: Level(
         (
@@ -117,11 +109,6 @@ LEVELS: dict[int, Level] = {
             "autoscaling",
             "the discovery socket",
         ),
-        in_spec=lambda spec: (
-            ("the discovery socket" if wants_discovery(spec.labels) else "")
-            or ("a route" if http_routes.HOSTS_LABEL in spec.labels else "")
-            or ("autoscaling" if autoscale_options.MAX_LABEL in spec.labels else "")
-        ),
         in_task=lambda revision: revision.discovery or _uses_uploaded_image(revision),
     ),
     LEVEL_9: Level(("sessions that resume a node's network view, and faster reconnects in large swarms",)),
@@ -140,9 +127,9 @@ LEVELS: dict[int, Level] = {
             "backups on request that displace no scheduled ones, and a record of deleted backups",
             "listing and fetching the files of a backup",
         ),
-        in_spec=lambda spec: "scheduling verifications" if volume_options.VERIFY_LABEL in spec.labels else "",
     ),
 }
+_LABEL_LEVELS = dict.fromkeys(label.level for label in (SOCKET, *OPTIONS.values(), *VERSIONS.values()))
 
 
 def latest() -> int:
@@ -158,10 +145,21 @@ def at_most(number: int) -> int:
 def above(level: int, spec: ServiceSpec) -> tuple[int, str]:
     """The lowest level above ``level`` that the spec needs, and for what; (0, "") if ``level`` is enough."""
     for number in sorted(n for n in LEVELS if n > level):
-        what = LEVELS[number].in_spec(spec)
+        what = LEVELS[number].in_spec(spec) or _find_in_labels(number, spec.labels)
         if what:
             return number, what
     return 0, ""
+
+
+def _find_in_labels(number: int, labels: Mapping[str, str]) -> str:
+    """Return what needs exactly this level among a service's labels; "" if nothing does."""
+    for level in (level for level in _LABEL_LEVELS if level.number == number):
+        for name in labels:
+            label = find_label(name)
+            is_covered = (label and label.level == level) or name.startswith(level.prefixes)
+            if is_covered and level.applies(labels):
+                return level.what.format(name)
+    return ""
 
 
 def needed_by(revision: Revision) -> int:

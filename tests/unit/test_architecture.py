@@ -31,5 +31,7 @@ def test_top_of_the_daemon_has_no_loose_modules():
 
 
 def test_label_reference_describes_exactly_the_known_labels():
-    assert {options.PREFIX + key for key in label_reference.SERVICES} == set(options.SERVICE_LABELS)
+    services = label_reference.render_labels().split("## The swarm")[0]
+    rows = re.findall(r"^\| `(swarm-agent\.[a-z.-]+)` \|", services, re.MULTILINE)
+    assert rows == sorted(options.SERVICE_LABELS)
     assert "| `swarm-agent.volume.backup.timeout` | a duration | `1h` |" in label_reference.render_labels()

@@ -18,7 +18,8 @@ from swarm_agent.control.tasks import at_work, live
 from swarm_agent.control.transaction import Transaction
 from swarm_agent.objects import features
 from swarm_agent.objects.enums import TaskState
-from swarm_agent.objects.labels.options import Dependency, options
+from swarm_agent.objects.labels.declarations import Dependency
+from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Revision, Service, Task

@@ -1,4 +1,4 @@
-"""The service labels that begin with ``swarm-agent.autoscale.`` (feature level 8)."""
+"""The service labels that begin with ``swarm-agent.autoscale.``."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ from swarm_agent.objects.errors import InvalidSpec
 PREFIX = "swarm-agent.autoscale."
 MAX_LABEL = f"{PREFIX}max"
 MAX_REPLICAS = 10_000
-MODES = ("scale", "advise")
 
 
 class Autoscaling(NamedTuple):

@@ -1,4 +1,4 @@
-"""The service labels that begin with ``swarm-agent.volume.`` (feature level 5)."""
+"""The service labels that begin with ``swarm-agent.volume.``."""
 
 from __future__ import annotations
 
@@ -13,8 +13,7 @@ from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.leases import LEASE_S
 
 PREFIX = "swarm-agent.volume."
-TARGET_LABEL = f"{PREFIX}backup.target"  # feature level 6, like the targets
-VERIFY_LABEL = f"{PREFIX}backup.verify"  # feature level 10
+TARGET_LABEL = f"{PREFIX}backup.target"
 TARGET_PREFIX = "swarm-agent.backup-target."  # labels of the swarm: followed by NAME.SETTING
 STATE_SECRET = "state-secret"  # noqa: S105 - a target with this setting also takes the swarm's state
 STATE_REPOSITORY = "_swarm"  # no volume can have this name

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from swarm_agent.objects.errors import InvalidSpec
-from swarm_agent.objects.labels.options import Affinity, Dependency, Options, PreStart, Schedule, options
+from swarm_agent.objects.labels.declarations import Affinity, Dependency
+from swarm_agent.objects.labels.options import Options, PreStart, Schedule, options
 from swarm_agent.objects.spec.defaults import SECOND
 from tests.lib.optional import unwrap
 

@@ -7,11 +7,12 @@ import msgspec
 import pytest
 
 from swarm_agent.objects.base import Spec
-from swarm_agent.objects.labels.options import SERVICE_LABELS, SOCKET_LABEL
+from swarm_agent.objects.labels.label_types import LabelRefusal, LabelRule
+from swarm_agent.objects.labels.options import SERVICE_LABELS, SOCKET_LABEL, find_label
 from swarm_agent.objects.spec import specs
 from swarm_agent.objects.spec.normalise import normalise
 from swarm_agent.objects.stored.records import Network, Node, NodeDescription, Secret, VolumeDetails
-from swarm_agent.policy import field_rules, label_rules
+from swarm_agent.policy import field_rules
 from swarm_agent.policy.admission import list_violations
 from swarm_agent.policy.walk import Scope, walk
 from tests.unit.policy.swarm import OWN, POLICY, build_service, build_store, check, put
@@ -59,7 +60,8 @@ def test_every_field_has_a_rule():
 
 
 def test_every_label_has_a_rule():
-    assert set(label_rules.OPTION_RULES) == {*SERVICE_LABELS, SOCKET_LABEL}
+    for name in (*SERVICE_LABELS, SOCKET_LABEL):
+        assert isinstance(find_label(name).rule, LabelRule | LabelRefusal)
 
 
 def test_field_without_a_rule_is_refused():

@@ -1,0 +1,298 @@
+"""The service labels that begin with ``swarm-agent.``, and the parsers of their values.
+
+A new label needs a row in ``OPTIONS`` and the field that the row names. Older managers do not know it, so its
+level must be one that is not yet released.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+import shlex
+from typing import NamedTuple
+
+import msgspec
+
+from swarm_agent.objects.durations import parse_duration
+from swarm_agent.objects.errors import UNDECODABLE
+from swarm_agent.objects.labels import autoscale_options, handover, http_routes, volume_options
+from swarm_agent.objects.labels.label_types import (
+    LabelLevel,
+    LabelRefusal,
+    LabelRule,
+    LabelValue,
+    ServiceLabel,
+    one_of,
+)
+
+
+class Affinity(NamedTuple):
+    """A rule to run where another service runs (``together``) or does not; ``hard`` or only preferred."""
+
+    service: str  # name
+    together: bool
+    hard: bool
+
+
+class Dependency(NamedTuple):
+    service: str  # name
+    condition: str  # started, healthy, completed
+
+
+class MinHealthy(NamedTuple):
+    """Minimum healthy tasks during a drain or rebalance: a count, or a percentage of the replicas."""
+
+    number: int
+    percent: bool
+
+    def of(self, replicas: int) -> int:
+        return min(replicas, -(-replicas * self.number // 100) if self.percent else self.number)
+
+
+def _text(value: str) -> str:
+    if not value.strip():
+        raise ValueError("the value is empty")
+    return value.strip()
+
+
+def _version(value: str) -> str:
+    if value in ("track", "pin") or (value.isdecimal() and int(value) > 0):
+        return value
+    raise ValueError(f"{value!r} is neither track, pin nor a version number")
+
+
+def _above_zero(value: str) -> int:
+    duration = parse_duration(value)
+    if not duration:
+        raise ValueError("must be greater than 0")
+    return duration
+
+
+def _strict(value: str) -> bool:
+    one_of("strict").parse(value)
+    return True
+
+
+_AFFINITY = re.compile(r"service\s*(==|!=)\s*(~?)\s*([A-Za-z0-9][\w-]*)")
+
+
+def _affinities(value: str) -> tuple[Affinity, ...]:
+    """Classic Docker Swarm's syntax: ``service==db``, ``service!=db``; ``service==~db`` is a preference."""
+    out = []
+    for part in _list(value):
+        match = _AFFINITY.fullmatch(part)
+        if match is None:
+            raise ValueError(
+                f"{part!r} is not an affinity: "
+                "write service==NAME, service!=NAME, service==~NAME or service!=~NAME"
+            )
+        out.append(Affinity(match[3], match[1] == "==", not match[2]))
+    return tuple(out)
+
+
+def _dependencies(value: str) -> tuple[Dependency, ...]:
+    out = []
+    for part in _list(value):
+        name, _, condition = part.partition(":")
+        if not name.strip():
+            raise ValueError(f"{part!r} names no service")
+        one_of("started", "healthy", "completed").parse(condition or "started")
+        out.append(Dependency(name.strip(), condition or "started"))
+    return tuple(out)
+
+
+def _list(value: str) -> list[str]:
+    return [part.strip() for part in _text(value).split(",") if part.strip()]
+
+
+def _command(value: str) -> tuple[str, ...]:
+    """A JSON array of words, or a line that is split like a shell does (but no shell runs it)."""
+    text = _text(value)
+    if text.startswith("["):
+        try:
+            words = msgspec.json.decode(text, type=tuple[str, ...])
+        except UNDECODABLE as err:
+            raise ValueError(f"not a JSON array of words: {err}") from err
+    else:
+        words = tuple(shlex.split(text))
+    if not words or not words[0]:
+        raise ValueError("the command is empty")
+    return words
+
+
+def _min_healthy(value: str) -> MinHealthy:
+    match = re.fullmatch(r"(\d+)(%?)", value.strip())
+    if match is None or (match[2] and int(match[1]) > 100):
+        raise ValueError(f"{value!r} is neither a number of tasks nor a percentage like 75%")
+    return MinHealthy(int(match[1]), bool(match[2]))
+
+
+def _subnets(value: str) -> tuple[str, ...]:
+    """IPv4 addresses and subnets, in order and without overlaps."""
+    try:
+        subnets = [ipaddress.IPv4Network(part) for part in _list(value)]
+    except ValueError as err:
+        raise ValueError(f"{err}. Write IPv4 addresses or subnets, such as 127.0.0.1, 10.0.0.0/24") from err
+    return tuple(map(str, ipaddress.collapse_addresses(subnets)))
+
+
+_DURATION = LabelValue(parse_duration, "a duration")
+_DURATION_OR_0 = LabelValue(parse_duration, "a duration; `0` disables")
+_POSITIVE_DURATION = LabelValue(_above_zero, "a duration")
+_COMMAND = LabelValue(_command, "a command, or a JSON list")
+_SECRET = LabelValue(_text, "a secret's name")
+_TIMEZONE = LabelValue(_text, "`Europe/Berlin`")
+
+_FIRST = LabelLevel(1)
+_LEVEL_5 = LabelLevel(5, prefixes=(volume_options.PREFIX, handover.LABEL))
+_TARGETS = LabelLevel(6, "a backup target")
+_ROUTES = LabelLevel(8, "a route", applies=lambda labels: http_routes.HOSTS_LABEL in labels)
+_AUTOSCALING = LabelLevel(8, "autoscaling", applies=lambda labels: autoscale_options.MAX_LABEL in labels)
+_VERIFICATIONS = LabelLevel(10, "scheduling verifications")
+
+_FREE, _LISTED = LabelRule.FREE, LabelRule.LISTED
+_MIGRATION_ONLY = LabelRefusal("only a migration sets it")
+_RUNS_AS_ROOT = LabelRefusal(
+    "restic runs as root with these settings: use a target from the policy's backup_targets"
+)
+
+OPTIONS = {
+    "schedule": ServiceLabel("schedule.cron", LabelValue(_text, "`0 3 * * *`, `@daily`, `@manual`"),
+        _FIRST, _FREE,
+        "Runs a job on a cron schedule, or only on request."),
+    "schedule.timezone": ServiceLabel("schedule.timezone", _TIMEZONE, _FIRST, _FREE,
+        "A skipped time still runs. A repeated one runs once, unless the minute or hour starts with `*`."),
+    "schedule.overlap": ServiceLabel("schedule.overlap", one_of("forbid", "replace"), _FIRST, _FREE,
+        "Skips a run while the previous one is active, or replaces that one."),
+    "drain": ServiceLabel("drain", _DURATION_OR_0, _FIRST, _FREE,
+        "A task gets this long to finish TCP connections before its stop signal, if another can take over."),
+    "update.progress-deadline": ServiceLabel("progress_deadline", _DURATION_OR_0, _FIRST, _FREE,
+        "An updated task that is not running by then has failed. The old task's stop does not count."),
+    "restart.max-delay": ServiceLabel("restart_max_delay", _DURATION, _FIRST, _FREE,
+        "Limits the restart delay, which doubles until a task runs for a minute. Without the label, setting "
+        "both `--restart-max-attempts` and `--restart-window` keeps the delay constant."),
+    "placement.strategy": ServiceLabel("strategy", one_of("spread", "binpack"), _FIRST, _FREE,
+        "Prefers the emptiest node, or the fullest that fits."),
+    "placement.affinity": ServiceLabel("affinities",
+        LabelValue(_affinities, "`service==db, service!=~batch`"), _FIRST, LabelRule.SERVICES,
+        "Places tasks with or apart from a service; `~` makes it a preference. Running tasks are not moved."),
+    "volume-affinity": ServiceLabel("volume_affinity", one_of("prefer", "require", "ignore"), _FIRST, _FREE,
+        "Decides whether a task [waits for its data](../volumes.md#when-the-node-is-unavailable). "
+        "Any `volume.*` label implies `require`."),
+    "volume.on-drain": ServiceLabel("volume.on_drain", one_of("move", "wait"), _LEVEL_5, _LISTED,
+        "A drain [moves the volume](../moving-volumes.md#drains-and-host-removal), or the task waits. "
+        "With `standbys`, the default is `move`."),
+    "volume.standbys": ServiceLabel("volume.standbys",
+        LabelValue(volume_options.parse_standbys, f"1 to {volume_options.MAX_STANDBYS}"), _LEVEL_5, _LISTED,
+        "[Replicates](../replication.md) the task's volumes to so many other nodes."),
+    "volume.replication-interval": ServiceLabel("volume.interval",
+        LabelValue(volume_options.parse_interval, "at least `1s`"), _LEVEL_5, _LISTED,
+        "Sets the time between snapshots."),
+    "volume.failover": ServiceLabel("volume.failover", one_of("manual", "auto"), _LEVEL_5, _LISTED,
+        "`auto` promotes a standby, and needs `singleton=strict`."),
+    "volume.failover.max-loss": ServiceLabel("volume.max_loss", _POSITIVE_DURATION, _LEVEL_5, _LISTED,
+        "Limits the writes that `auto` gives up, and is required."),
+    "volume.failover.grace-period": ServiceLabel("volume.grace_period", _DURATION, _LEVEL_5, _LISTED,
+        "The owner may be down this long before a failover."),
+    "volume.backup.target": ServiceLabel("backup.target",
+        LabelValue(volume_options.parse_target_name, "a name"), _TARGETS, LabelRule.BACKUP_TARGET,
+        "Takes the settings of a [backup target](../backups.md)."),
+    "volume.backup.repository": ServiceLabel("backup.repository",
+        LabelValue(volume_options.parse_repository, "a restic location"), _LEVEL_5, _RUNS_AS_ROOT,
+        "Each volume gets the repository `LOCATION/VOLUME`."),
+    "volume.backup.secret": ServiceLabel("backup.secret", _SECRET, _LEVEL_5, _RUNS_AS_ROOT,
+        "The secret holds the repository's password."),
+    "volume.backup.env-secret": ServiceLabel("backup.env_secret", _SECRET, _LEVEL_5, _RUNS_AS_ROOT,
+        "The secret holds the storage's variables."),
+    "volume.backup.schedule": ServiceLabel("backup.schedule", LabelValue(_text, "a cron expression"),
+        _LEVEL_5, _FREE,
+        "Without one, backups run only on request."),
+    "volume.backup.timezone": ServiceLabel("backup.timezone", _TIMEZONE, _LEVEL_5, _FREE,
+        "Sets the time zone of the schedule."),
+    "volume.backup.consistency": ServiceLabel("backup.consistency", one_of(*volume_options.CONSISTENCIES),
+        _LEVEL_5, _FREE,
+        "Chooses what is stored, and is required."),
+    # Both commands are free, because they run in containers.
+    "volume.backup.command": ServiceLabel("backup.command", _COMMAND, _LEVEL_5, _FREE,
+        "Writes the dump to its standard output."),
+    "volume.backup.restore-command": ServiceLabel("backup.restore_command", _COMMAND, _LEVEL_5, _FREE,
+        "Turns a dump into the volume's files."),
+    "volume.backup.timeout": ServiceLabel("backup.timeout", _POSITIVE_DURATION, _LEVEL_5, _FREE,
+        "The backup fails then, and a stopped task starts again."),
+    "volume.backup.verify": ServiceLabel("backup.verify",
+        LabelValue(volume_options.parse_verify, "a duration, or `off`"), _VERIFICATIONS, _FREE,
+        "How often the newest backup is read completely."),
+    "volume.backup.volumes": ServiceLabel("backup.volumes",
+        LabelValue(lambda value: tuple(_list(value)), "`data, wal`"), _LEVEL_5, _FREE,
+        "Backs up only these of the task's writable volumes."),
+    # Listed, because it deletes backups.
+    "volume.backup.keep": ServiceLabel("backup.keep",
+        LabelValue(volume_options.parse_retention, "`last=3,daily=7,monthly=12`"), _LEVEL_5, _LISTED,
+        "Without it, no backup is deleted."),
+    "singleton": ServiceLabel("singleton", LabelValue(_strict, "`strict`"), _FIRST, _FREE,
+        "Never runs two tasks, even in a partition. "
+        "The task is killed after 12 s without a leader ([assumptions](../design/fencing.md#assumptions))."),
+    "balance": ServiceLabel("balance", one_of("round-robin", "source"), _FIRST, _FREE,
+        "`source` sends each client address to the same task."),
+    "publish.tasks": ServiceLabel("publish_tasks", one_of("all", "prefer-local", "local"), _FIRST, _FREE,
+        "Chooses the tasks to which a host forwards."),
+    "publish.addresses": ServiceLabel("publish_addresses", LabelValue(_subnets, "`127.0.0.1, 10.0.0.0/24`"),
+        _FIRST, _FREE,
+        "Serves published ports only on matching IPv4 host addresses. They stay reserved on the others."),
+    "publish.handover": ServiceLabel("publish_handover",
+        LabelValue(handover.parse_nodes, "`none`, `all`, node ids"), _LEVEL_5, _MIGRATION_ONLY,
+        "These nodes serve the ports in place of a Docker Swarm. A [migration](../migrating.md) sets it."),
+    "http.hosts": ServiceLabel("http.hosts",
+        LabelValue(http_routes.parse_hosts, "`shop.example.com, www.example.com`"), _ROUTES, LabelRule.HOSTS,
+        f"[Serves the service over HTTPS](../https.md) under up to {http_routes.MAX_HOSTS} names."),
+    "http.port": ServiceLabel("http.port", LabelValue(http_routes.parse_port, "`8000`"), _ROUTES, _FREE,
+        "The tasks serve plain HTTP there. It is required, and a change replaces them."),
+    "http.path": ServiceLabel("http.path", LabelValue(http_routes.parse_path, "`/api`"), _ROUTES, _FREE,
+        "Routes only this path and those below it. The longest prefix wins."),
+    "http.hold": ServiceLabel("http.hold", LabelValue(http_routes.parse_hold, "a duration up to `10m`"),
+        _ROUTES, _FREE,
+        "Requests wait this long while no task is ready."),
+    "http.certificate": ServiceLabel("http.certificate",
+        LabelValue(http_routes.parse_certificate, "`acme`, `private`, `secret:NAME`"), _ROUTES,
+        LabelRule.CERTIFICATE,
+        "Chooses the source of the certificates."),
+    "autoscale.min": ServiceLabel("autoscale.minimum", LabelValue(autoscale_options.parse_count, "`2`"),
+        _AUTOSCALING, _FREE,
+        "Autoscaling keeps at least this many replicas."),
+    "autoscale.max": ServiceLabel("autoscale.maximum", LabelValue(autoscale_options.parse_count, "`10`"),
+        _AUTOSCALING, _FREE,
+        "[Scales the service with its load](../autoscaling.md), up to this many replicas."),
+    "autoscale.cpu": ServiceLabel("autoscale.cpu", LabelValue(autoscale_options.parse_percentage, "`70%`"),
+        _AUTOSCALING, _FREE,
+        "The desired CPU usage of a task, relative to its reservation."),
+    "autoscale.requests": ServiceLabel("autoscale.requests", LabelValue(autoscale_options.parse_rate, "`50`"),
+        _AUTOSCALING, _FREE,
+        "The desired HTTPS requests per second of a task."),
+    "autoscale.mode": ServiceLabel("autoscale.mode", one_of("scale", "advise"), _AUTOSCALING, _FREE,
+        "With `advise`, decisions are only reported."),
+    "rebalance": ServiceLabel("rebalance", one_of("advise", "never", "on-join", "continuous"), _FIRST, _FREE,
+        "`on-join` moves tasks 30 s after a node becomes available, `continuous` whenever they are uneven."),
+    "min-healthy": ServiceLabel("min_healthy", LabelValue(_min_healthy, "`2`, `75%`"), _FIRST, _LISTED,
+        "Drains and rebalancing wait rather than go below this."),
+    "depends-on": ServiceLabel("depends_on",
+        LabelValue(_dependencies, "`db:healthy, init:completed, mq:started`"), _FIRST, LabelRule.SERVICES,
+        "Starts tasks only when these conditions hold. `completed` applies to jobs, and otherwise [only to "
+        "new revisions](../services.md#wait-for-a-migration-job)."),
+    "pre-start": ServiceLabel("pre_start.command", _COMMAND, _FIRST, _FREE,
+        "Runs an init container with the task's environment, mounts and networks. It must exit with 0."),
+    "pre-start.image": ServiceLabel("pre_start.image", LabelValue(_text, "an image"), _FIRST, LabelRule.IMAGE,
+        "The init container uses it instead of the task's."),
+    "pre-start.timeout": ServiceLabel("pre_start.timeout", _POSITIVE_DURATION, _FIRST, _FREE,
+        "The init container fails then."),
+    "secrets": ServiceLabel("secrets", one_of("pin", "track"), _FIRST, _FREE,
+        "With `track`, a new version of a secret updates the service."),
+    "configs": ServiceLabel("configs", one_of("pin", "track"), _FIRST, _FREE,
+        "With `track`, a new version of a config updates the service."),
+}  # fmt: skip
+"""By name, without the prefix."""
+VERSIONS = {
+    kind: ServiceLabel("versions", LabelValue(_version, "`pin`, `track`, a version"), _FIRST, _FREE,
+        f"Overrides `{kind}s` for one {kind}.")
+    for kind in ("secret", "config")
+}  # fmt: skip
+"""The labels KIND.NAME, by kind."""

@@ -1,0 +1,65 @@
+"""What the declaration of a service label consists of."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+
+class LabelValue(NamedTuple):
+    parse: Callable[[str], Any]  # raises ValueError
+    text: str  # the allowed values or an example, in Markdown
+
+
+class LabelLevel(NamedTuple):
+    """The feature level that a label needs (``objects.features``)."""
+
+    number: int
+    what: str = "the label {}"  # the subject of the error in a swarm below that level
+    prefixes: tuple[str, ...] = ()  # labels that begin so need it too, besides their own level
+    applies: Callable[[Mapping[str, str]], bool] = lambda _: True  # receives all labels of the service
+
+
+class LabelRule(enum.Enum):
+    """When a restricted stack may use a label. ``policy.label_rules`` applies it."""
+
+    FREE = enum.auto()
+    LISTED = enum.auto()  # it affects hosts or other stacks, so the policy must list it
+    # The stack must own what the value names, or its policy must allow that.
+    SERVICES = enum.auto()
+    IMAGE = enum.auto()
+    BACKUP_TARGET = enum.auto()
+    HOSTS = enum.auto()
+    CERTIFICATE = enum.auto()
+
+
+class LabelRefusal(NamedTuple):
+    """The rule of a label that no restricted stack may use."""
+
+    reason: str
+
+
+@dataclass(frozen=True)
+class ServiceLabel:
+    """No field has a default, so that a declaration cannot omit one."""
+
+    field: str  # of ``Options``, or PART.FIELD for a record that several labels fill
+    value: LabelValue
+    level: LabelLevel
+    rule: LabelRule | LabelRefusal
+    effect: str  # for docs/reference/labels.md
+
+    def __post_init__(self) -> None:
+        if not (self.level and self.rule and self.effect and self.value.text):
+            raise ValueError(f"the label for {self.field} needs a level, a rule and a description")
+
+
+def one_of(*allowed: str) -> LabelValue:
+    def parse(value: str) -> str:
+        if value not in allowed:
+            raise ValueError(f"{value!r} is not one of {', '.join(allowed)}")
+        return value
+
+    return LabelValue(parse, ", ".join(f"`{word}`" for word in allowed))

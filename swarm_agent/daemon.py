@@ -14,7 +14,7 @@ import secrets
 import signal
 import socket
 import sys
-from collections.abc import AsyncGenerator, Callable, Iterator, Mapping
+from collections.abc import AsyncGenerator, Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -52,7 +52,6 @@ from swarm_agent.objects.errors import (
 from swarm_agent.objects.findings import FindingSet
 from swarm_agent.objects.ids import new_id
 from swarm_agent.objects.ports import PortKey
-from swarm_agent.objects.spec.specs import InitRequest, JoinRequest, RecoverOptions
 from swarm_agent.objects.underlay import Underlay
 from swarm_agent.observe.server import ObserveServer
 from swarm_agent.process import heap, service_manager, slowness, ticks
@@ -79,11 +78,9 @@ if TYPE_CHECKING:
     from swarm_agent.dispatcher.volume_steps import VolumeDispatcher
     from swarm_agent.images.service import ImageService
     from swarm_agent.manager.audit import AuditEntry
-    from swarm_agent.manager.doctor import Diagnosis
     from swarm_agent.manager.log_reading import LogLine, LogQuery
     from swarm_agent.manager.manager import Manager
     from swarm_agent.manager.past import Past
-    from swarm_agent.notifications.notifier import NotifierContext
 
 log = logging.getLogger(__name__)
 
@@ -226,7 +223,7 @@ class Daemon:
         return known
 
     async def manager_health(self) -> dict[str, ManagerHealth]:
-        return await self._manager().leader.health()
+        return await self.manager.leader.health()
 
     def describe_tls_port(self, host: str) -> tuple[int, str]:
         return self._tcp.describe(host)
@@ -241,48 +238,27 @@ class Daemon:
     def network_view(self) -> NetworkView | None:
         return self.member.views.told if self.member is not None else None
 
-    # --- Backend: membership -------------------------------------------------------------------------------------------
-    async def init(self, request: InitRequest) -> str:
-        return await self.host.init(request)
-
-    async def force_new_cluster(self, request: InitRequest) -> str:
-        return await self.host.force_new_cluster(request)
-
-    async def backup(self, key: bytes) -> Iterator[bytes]:
-        return await self.host.backup(key)
-
-    async def recover(self, options: RecoverOptions, data: bytes, key: bytes) -> str:
-        return await self.host.recover(options, data, key)
-
-    async def join(self, request: JoinRequest) -> tuple[str, ...]:
-        return await self.host.join(request)
-
-    async def leave(self, *, force: bool) -> None:
-        await self.host.leave(force=force)
-
-    async def unlock(self, unlock_key: bytes) -> None:
-        await self.host.unlock(unlock_key)
-
     # --- Backend: the cluster's state ----------------------------------------------------------------------------------
     @property
     def store(self) -> Store:
-        return self._manager().store
+        return self.manager.store
 
-    def _manager(self) -> Manager:
+    @property
+    def manager(self) -> Manager:
         if self.member is None or self.member.manager is None:
             raise NoLeader
         return self.member.manager
 
     @property
     def controllers(self) -> Controllers:
-        leadership = self._manager().replica.leadership
+        leadership = self.manager.replica.leadership
         if leadership is None:
             raise NotLeading
         return leadership.control.controllers
 
     @property
     def volume_dispatcher(self) -> VolumeDispatcher:
-        leadership = self._manager().replica.leadership
+        leadership = self.manager.replica.leadership
         if leadership is None:
             raise NotLeading
         return leadership.dispatcher.volumes
@@ -293,41 +269,37 @@ class Daemon:
 
     @property
     def images(self) -> ImageService:
-        return self._manager().images
-
-    @property
-    def notifier_context(self) -> NotifierContext:
-        return self._manager().notifier_context
+        return self.manager.images
 
     async def propose(self, groups: tuple[Group, ...], by: str = "", did: str = "") -> ApplyResult:
-        return await self._manager().replica.propose(groups, by, did)
+        return await self.manager.replica.propose(groups, by, did)
 
     def audited(self) -> list[AuditEntry]:
-        return list(self._manager().audit.entries)
+        return list(self.manager.audit.entries)
 
     async def query_usage(self, query: UsageQuery) -> UsageResponse:
-        return await self._manager().leader.query_usage(query)
+        return await self.manager.leader.query_usage(query)
 
     async def query_findings(self) -> FindingSet:
-        return await self._manager().leader.query_findings()
+        return await self.manager.leader.query_findings()
 
     def past(self) -> Past:
-        return self._manager().past
+        return self.manager.past
 
     async def read_barrier(self) -> None:
-        await self._manager().replica.read_barrier()
+        await self.manager.replica.read_barrier()
 
     async def staleness(self) -> float:
-        return await self._manager().contact.catch_up()
+        return await self.manager.contact.catch_up()
 
     async def started(self, within_s: float) -> None:
         await self.host.started(within_s)
 
     def leaderless_s(self) -> float:
-        return self._manager().contact.measure_loss()
+        return self.manager.contact.measure_loss()
 
     async def ask_leader(self, order: Order) -> CommandReply:
-        return await self._manager().leader.execute(order)
+        return await self.manager.leader.execute(order)
 
     async def _execute(self, order: Order) -> CommandReply:
         """Serve a command that another manager sent to this one as the leader."""
@@ -336,16 +308,10 @@ class Daemon:
         return await serve(self, order)
 
     def logs(self, query: LogQuery) -> AsyncGenerator[list[LogLine], None]:
-        return self._manager().read_logs(query)
+        return self.manager.read_logs(query)
 
     async def engine_of(self, node_id: str) -> socket.socket:
-        return await self._manager().tunnels.open(node_id)
-
-    async def diagnose(self, port: PortKey | None = None) -> Diagnosis:
-        return await self._manager().diagnose(port)
-
-    def may_lose(self, node_id: str) -> bool:
-        return self._manager().replica.may_lose(node_id)
+        return await self.manager.tunnels.open(node_id)
 
     def new_id(self) -> str:
         return new_id(self.rng)
@@ -366,9 +332,6 @@ class Daemon:
 
     def now(self) -> int:
         return self._environment.now()
-
-    def cluster_now(self) -> int:
-        return self._manager().replica.now()
 
     def cluster_events(self) -> ClusterEvents | None:
         if self.member is None or self.member.manager is None:

@@ -1,10 +1,14 @@
-"""What the API needs from the daemon behind it."""
+"""What the API needs from the daemon behind it, by responsibility.
+
+A function asks for the least that it needs. Handlers that a viewer or deployer can reach take a ``Reader``,
+commands take a ``Leader``, and only handlers for admins take the whole ``Backend``.
+"""
 
 from __future__ import annotations
 
 import socket
-from collections.abc import AsyncGenerator, Iterator, Mapping
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from swarm_agent.agent.attached.attachment_watcher import AttachmentWatcher
 from swarm_agent.agent.engine.engine_client import EngineClient
@@ -21,12 +25,14 @@ if TYPE_CHECKING:
     from swarm_agent.ca.external import ExternalSigner
     from swarm_agent.control.controllers import Controllers
     from swarm_agent.dispatcher.volume_steps import VolumeDispatcher
+    from swarm_agent.images.blobs import BlobInventory
     from swarm_agent.images.service import ImageService
     from swarm_agent.manager.audit import AuditEntry
     from swarm_agent.manager.doctor import Diagnosis
     from swarm_agent.manager.log_reading import LogLine, LogQuery
-    from swarm_agent.manager.past import Past
+    from swarm_agent.manager.past import PastView
     from swarm_agent.notifications.notifier import NotifierContext
+    from swarm_agent.objects.stored.image_records import StoredImage
 
 
 class RemoteManager(NamedTuple):
@@ -34,12 +40,71 @@ class RemoteManager(NamedTuple):
     addr: str  # join server, ip:port
 
 
-class Backend(Protocol):
-    """Implemented by the daemon; by a small fake in tests."""
+class EngineAccess(Protocol):
+    """The part of ``EngineClient`` that every role has. Calls of a viewer or deployer fail with 403."""
 
-    engine: EngineClient
+    async def call(self, method: str, path: str, *, query: Any = ..., headers: Any = ...) -> Any: ...
 
-    # --- this node -------------------------------------------------------------------------------------------------
+
+class ImageAccess(Protocol):
+    """The part of ``ImageService`` that the API uses."""
+
+    async def survey(self, blobs: Mapping[str, int]) -> BlobInventory: ...
+    async def receive(self, digest: str, size: int, offset: int, pieces: AsyncIterator[bytes]) -> int: ...
+    async def read_document(self, digest: str) -> bytes: ...
+    async def read_range(self, digest: str, offset: int, length: int) -> bytes: ...
+    async def prepare(self, repository: str, digest: str) -> StoredImage: ...
+
+
+class PastSource(Protocol):
+    def view(self) -> PastView: ...
+
+
+class HostMembership(Protocol):
+    """Changes which swarm this host belongs to. Implemented by ``LocalNode``."""
+
+    async def init(self, request: InitRequest) -> str: ...
+    async def force_new_cluster(self, request: InitRequest) -> str:
+        """Continue this node's swarm with this node as its only manager. Returns its node id."""
+
+    async def backup(self, key: bytes) -> Iterator[bytes]:
+        """An archive of the current state, in pieces."""
+
+    async def recover(self, options: RecoverOptions, data: bytes, key: bytes) -> str:
+        """Restore a cluster from an archive, with this host as its only manager. Returns its node id."""
+
+    async def join(self, request: JoinRequest) -> tuple[str, ...]:
+        """Returns warnings."""
+
+    async def leave(self, *, force: bool) -> None: ...
+    async def unlock(self, unlock_key: bytes) -> None:
+        """Unlock this manager and start it. If that fails, it stays locked. Only in state ``locked``."""
+
+
+class ReplicaInfo(Protocol):
+    def may_lose(self, node_id: str) -> bool:
+        """Whether Raft keeps its quorum without this manager."""
+
+    def now(self) -> int:
+        """The controllers' time, which is ahead of ``Reader.now`` after a leader's clock was fast."""
+
+
+class LocalManager(Protocol):
+    """The part of ``Manager`` that commands use directly. It has no writes: those must pass admission."""
+
+    @property
+    def replica(self) -> ReplicaInfo: ...
+    @property
+    def notifier_context(self) -> NotifierContext:
+        """How this manager sends notifications."""
+
+    async def diagnose(self, port: PortKey | None = None) -> Diagnosis:
+        """Have all nodes examine themselves, and conclude what is wrong. ``port``: a published one to report about. Raises NotLeading."""
+
+
+class NodeInfo(Protocol):
+    """This node's place in the swarm."""
+
     @property
     def state(self) -> str:
         """inactive, pending, active, error or locked."""
@@ -51,8 +116,6 @@ class Backend(Protocol):
     @property
     def node_addr(self) -> str: ...
     @property
-    def state_dir(self) -> str: ...
-    @property
     def role(self) -> str:
         """manager or worker, according to the node's certificate; a manager may still be unable to serve."""
 
@@ -61,16 +124,103 @@ class Backend(Protocol):
     @property
     def is_leader(self) -> bool: ...
     def remote_managers(self) -> list[RemoteManager]: ...
+    async def started(self, within_s: float) -> None:
+        """Wait until the member whose state is "pending" runs, or cannot start, or the time is over."""
+
+    def leaderless_s(self) -> float:
+        """For how many seconds this manager has had no leader; 0.0 while it may be just an election."""
+
+    def cluster_events(self) -> ClusterEvents | None:
+        """The events of the swarm that this node manages. They are recorded from the first call on."""
+
+
+class Reader(NodeInfo, Protocol):
+    """The swarm's state, as far as the caller may see it. Viewers and deployers get a ``ScopedBackend``."""
+
+    @property
+    def engine(self) -> EngineAccess: ...
+    @property
+    def store(self) -> Store: ...
+    @property
+    def controllers(self) -> Controllers:
+        """The leader's controllers. Raises NotLeading on any other node."""
+
+    @property
+    def volume_dispatcher(self) -> VolumeDispatcher:
+        """Raises NotLeading on any other node than the leader."""
+
+    @property
+    def images(self) -> ImageAccess:
+        """This manager's image store."""
+
     async def manager_health(self) -> dict[str, ManagerHealth]:
         """The managers' health by node id, as the leader sees it, or as this manager does while there is no leader."""
 
+    def audited(self) -> list[AuditEntry]:
+        """Who changed what, oldest first."""
+
+    async def query_usage(self, query: UsageQuery) -> UsageResponse:
+        """Resource usage, from the leader. Raises SwarmError."""
+
+    async def query_findings(self) -> FindingSet:
+        """The leader's findings. If it cannot be asked, an incomplete set from this manager's state."""
+
+    def past(self) -> PastSource:
+        """How the swarm was in the last day."""
+
+    async def read_barrier(self) -> None:
+        """Return once the store has everything that was acknowledged before the call. Raises NotLeading or NoLeader if that is not certain."""
+
+    async def staleness(self) -> float:
+        """Like ``read_barrier``, and return 0.0. Without a leader, return for how many seconds there has been none."""
+
+    async def ask_leader(self, order: Order) -> CommandReply:
+        """Have the leader carry out a command. Raises NoLeader if nothing was done."""
+
+    def logs(self, query: LogQuery) -> AsyncGenerator[list[LogLine], None]:
+        """The lines of a service's or a task's log as they arrive."""
+
+    def new_id(self) -> str: ...
+    def now(self) -> int: ...
+
+
+class Leader(Reader, Protocol):
+    """What commands need to change the swarm."""
+
     @property
-    def certificate_trouble(self) -> str:
-        """Why this node's certificate is or will soon be refused; "" if nothing is wrong."""
+    def engine(self) -> EngineClient: ...
+    @property
+    def manager(self) -> LocalManager:
+        """Raises NoLeader on a node that is not a manager."""
 
     @property
     def own_ports(self) -> Mapping[PortKey, str]:
         """The ports that the swarm itself uses on its hosts, and what for."""
+
+    @property
+    def certificates(self) -> Source:
+        """The source of keys, tokens and certificates."""
+
+    @property
+    def external_signer(self) -> ExternalSigner:
+        """Asks external CAs, in this node's name."""
+
+    async def propose(self, groups: tuple[Group, ...], by: str = "", did: str = "") -> ApplyResult:
+        """Commit writes. ``by``: the client who asked for them; ``did``: as in ``StoreEntry``."""
+
+
+class Backend(Leader, Protocol):
+    """Adds this host's own resources. Implemented by the daemon; by a small fake in tests."""
+
+    @property
+    def images(self) -> ImageService: ...
+    @property
+    def host(self) -> HostMembership: ...
+    @property
+    def state_dir(self) -> str: ...
+    @property
+    def certificate_trouble(self) -> str:
+        """Why this node's certificate is or will soon be refused; "" if nothing is wrong."""
 
     def describe_tls_port(self, host: str) -> tuple[int, str]:
         """Return the port of ``api_addr``, and the operator's CA that verifies it, if any, as PEM.
@@ -89,103 +239,5 @@ class Backend(Protocol):
     def network_view(self) -> NetworkView | None:
         """What managers last told this node of the swarm's networks; None if it is no member."""
 
-    # --- membership --------------------------------------------------------------------------------------------------
-    async def init(self, request: InitRequest) -> str: ...
-    async def force_new_cluster(self, request: InitRequest) -> str:
-        """Continue this node's swarm with this node as its only manager. Returns its node id."""
-
-    async def backup(self, key: bytes) -> Iterator[bytes]:
-        """An archive of the current state, in pieces."""
-
-    async def recover(self, options: RecoverOptions, data: bytes, key: bytes) -> str:
-        """Restore a cluster from an archive, with this host as its only manager. Returns its node id."""
-
-    async def join(self, request: JoinRequest) -> tuple[str, ...]:
-        """Returns warnings."""
-        ...
-
-    async def leave(self, *, force: bool) -> None: ...
-    async def unlock(self, unlock_key: bytes) -> None:
-        """Unlock this manager and start it. If that fails, it stays locked. Only in state ``locked``."""
-
-    @property
-    def certificates(self) -> Source:
-        """The source of keys, tokens and certificates."""
-
-    @property
-    def external_signer(self) -> ExternalSigner:
-        """Asks external CAs, in this node's name."""
-
-    # --- the cluster's state -----------------------------------------------------------------------------------------
-    @property
-    def store(self) -> Store: ...
-    @property
-    def controllers(self) -> Controllers:
-        """The leader's controllers. Raises NotLeading on any other node."""
-
-    @property
-    def volume_dispatcher(self) -> VolumeDispatcher:
-        """Raises NotLeading on any other node than the leader."""
-
-    @property
-    def images(self) -> ImageService:
-        """This manager's image store."""
-
-    @property
-    def notifier_context(self) -> NotifierContext:
-        """How this manager sends notifications."""
-
-    async def propose(self, groups: tuple[Group, ...], by: str = "", did: str = "") -> ApplyResult:
-        """Commit writes. ``by``: the client who asked for them; ``did``: as in ``StoreEntry``."""
-        ...
-
-    def audited(self) -> list[AuditEntry]:
-        """Who changed what, oldest first."""
-
-    async def query_usage(self, query: UsageQuery) -> UsageResponse:
-        """Resource usage, from the leader. Raises SwarmError."""
-
-    async def query_findings(self) -> FindingSet:
-        """The leader's findings. If it cannot be asked, an incomplete set from this manager's state."""
-
-    def past(self) -> Past:
-        """How the swarm was in the last day."""
-
-    async def read_barrier(self) -> None:
-        """Return once the store has everything that was acknowledged before the call. Raises NotLeading or NoLeader if that is not certain."""
-
-    async def staleness(self) -> float:
-        """Like ``read_barrier``, and return 0.0. Without a leader, return for how many seconds there has been none."""
-
-    async def started(self, within_s: float) -> None:
-        """Wait until the member whose state is "pending" runs, or cannot start, or the time is over."""
-
-    def leaderless_s(self) -> float:
-        """For how many seconds this manager has had no leader; 0.0 while it may be just an election."""
-
-    async def ask_leader(self, order: Order) -> CommandReply:
-        """Have the leader carry out a command. Raises NoLeader if nothing was done."""
-        ...
-
-    def cluster_events(self) -> ClusterEvents | None:
-        """The events of the swarm that this node manages. They are recorded from the first call on."""
-
-    def logs(self, query: LogQuery) -> AsyncGenerator[list[LogLine], None]:
-        """The lines of a service's or a task's log as they arrive."""
-        ...
-
     async def engine_of(self, node_id: str) -> socket.socket:
         """A connection with the engine of another node. Raises SwarmError."""
-        ...
-
-    async def diagnose(self, port: PortKey | None = None) -> Diagnosis:
-        """Have all nodes examine themselves, and conclude what is wrong. ``port``: a published one to report about. Raises NotLeading."""
-        ...
-
-    def may_lose(self, node_id: str) -> bool:
-        """Whether Raft keeps its quorum without this manager."""
-
-    def new_id(self) -> str: ...
-    def now(self) -> int: ...
-    def cluster_now(self) -> int:
-        """The controllers' time, which is ahead of ``now`` after a leader's clock was fast."""

@@ -6,7 +6,7 @@ import asyncio
 from contextlib import aclosing
 from typing import NamedTuple
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.manager.log_reading import LogLine, LogQuery
 from swarm_agent.objects.errors import SwarmError
@@ -26,7 +26,7 @@ def build_engine_query(count: int) -> dict[str, str]:
     return {"stdout": "1", "stderr": "1", "timestamps": "1", "tail": str(count)}
 
 
-async def read_tail(backend: Backend, task: Task, count: int, timeout_s: float) -> LogTail:
+async def read_tail(backend: Reader, task: Task, count: int, timeout_s: float) -> LogTail:
     """Return the last ``count`` lines, or those that arrived before a failure."""
     if lost_node(backend.store.nodes.get(task.node_id)):
         return LogTail([], "its node is unavailable")

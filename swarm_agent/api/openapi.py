@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 
 from swarm_agent import __version__
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.routes import ROUTES
 from swarm_agent.api.routing import ApiRoute, SchemaName
 from swarm_agent.http.server import Request, Response, json_response
@@ -48,7 +48,7 @@ _ABOUT = (
 )
 
 
-async def serve(backend: Backend, request: Request) -> Response:  # noqa: ARG001 - the same everywhere
+async def serve(backend: Reader, request: Request) -> Response:  # noqa: ARG001 - the same everywhere
     return json_response(document())
 
 

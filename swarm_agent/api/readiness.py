@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import NodeInfo, Reader
 from swarm_agent.http.server import HttpError
 from swarm_agent.objects.errors import NoLeader, SwarmError
 
@@ -25,17 +25,17 @@ STALE_HEADER = "Swarm-Stale"
 START_S = 10.0
 
 
-def is_managing(backend: Backend) -> bool:
+def is_managing(backend: NodeInfo) -> bool:
     return backend.state == "active" and backend.is_manager
 
 
-async def wait_for_start(backend: Backend) -> None:
+async def wait_for_start(backend: NodeInfo) -> None:
     """Wait for an agent that is starting, because until then it would respond as a host without a swarm."""
     if backend.state == "pending":
         await backend.started(START_S)
 
 
-async def must_be_manager(backend: Backend, status: int = 503) -> None:
+async def must_be_manager(backend: NodeInfo, status: int = 503) -> None:
     """Wait for a manager that is just starting, as clients that connected while the agent restarted expect.
 
     Raises:
@@ -56,7 +56,7 @@ async def must_be_manager(backend: Backend, status: int = 503) -> None:
     backend.cluster_events()  # the first call starts recording them, for clients that ask for past events
 
 
-async def current(backend: Backend) -> tuple[tuple[str, str], ...]:
+async def current(backend: Reader) -> tuple[tuple[str, str], ...]:
     """Wait until the local store has everything that was acknowledged before the call. If there is no leader, return headers that say how stale
     the store is: its index, and for how many seconds there has been no leader.
 

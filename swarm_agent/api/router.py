@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from swarm_agent.api import versions
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Backend, Reader
 from swarm_agent.api.readiness import current, must_be_manager, wait_for_start, without_leader
 from swarm_agent.api.routes import find_route
 from swarm_agent.api.routing import ApiRoute, Where
@@ -36,7 +36,7 @@ def _refuse_other_sites(request: Request) -> None:
         raise HttpError(403, "requests that another web site makes are refused")
 
 
-async def _execute(backend: Backend, request: Request, command: Any) -> Any:
+async def _execute(backend: Reader, request: Request, command: Any) -> Any:
     from swarm_agent.api.leader.execute import at_leader  # noqa: PLC0415
 
     return await at_leader(backend, request, command)
@@ -54,19 +54,20 @@ class Api:
         match = _VERSION.fullmatch(request.path)
         path = match[2] if match else request.path
         if request.credential is None:
-            return await self._dispatch(self._backend, request, find_route(request.method, path))
+            return await self._serve_admin(request, path)
         if self._guard is None:
             from swarm_agent.api.identities.guard import RequestGuard  # noqa: PLC0415
 
-            self._guard = RequestGuard(self._backend, self._dispatch)
+            self._guard = RequestGuard(self._backend, self._serve_admin, self._dispatch)
         return await self._guard.handle(request, path)
 
-    async def _dispatch(
-        self, backend: Backend, request: Request, found: tuple[ApiRoute, dict[str, str]] | None
-    ) -> Any:
+    async def _serve_admin(self, request: Request, path: str) -> Any:
+        found = find_route(request.method, path)
         if found is None:
-            return await pass_through(request, backend.engine.socket_path)
-        route, ids = found
+            return await pass_through(request, self._backend.engine.socket_path)
+        return await self._dispatch(self._backend, request, *found)
+
+    async def _dispatch(self, backend: Reader, request: Request, route: ApiRoute, ids: dict[str, str]) -> Any:
         if route.where is Where.ENGINE:
             return await route.serve(backend, request, **ids)
         if match := _VERSION.fullmatch(request.path):

@@ -62,7 +62,7 @@ def test_backup_restores(release):
         await asyncio.sleep(fixture["time"])
         host = c.add_host("new")
         options = RecoverOptions(advertise_addr=host.addr)
-        await host.process.run(host.daemon.recover(options, fixture["backup"], fixture["backup_key"]))
+        await host.process.run(host.daemon.host.recover(options, fixture["backup"], fixture["backup_key"]))
         await asyncio.sleep(20)
         await assert_unchanged(c, fixture, fixture["api"].keys() - {"/nodes", "/tasks"})
         assert [task.node_id for task in c.running("web")] == [host.node_id] * 2

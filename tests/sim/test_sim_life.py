@@ -112,13 +112,13 @@ def test_a_recover_cut_short_is_undone_and_never_leads_without_a_record_of_its_o
         await c.start(1, 0)
         await c.create("web", 1)
         source = c["m1"]
-        archive = b"".join(await unwrap(source.process).run(source.daemon.backup(KEY)))
+        archive = b"".join(await unwrap(source.process).run(source.daemon.host.backup(KEY)))
         await source.kill()
         fresh = c.add_host("fresh")
         options = RecoverOptions(advertise_addr=fresh.addr)
 
         async def recover() -> str:
-            return await unwrap(fresh.process).run(fresh.daemon.recover(options, archive, KEY))
+            return await unwrap(fresh.process).run(fresh.daemon.host.recover(options, archive, KEY))
 
         cut = await cut_after(fresh, writes, recover)
         if await settled(c, fresh, State.OUTSIDE, State.MANAGER) is State.OUTSIDE:
@@ -278,12 +278,12 @@ def test_a_host_that_dies_at_any_moment_of_a_recover_has_recovered_or_is_outside
         await c.start(1, 0)
         await c.create("web", 1)
         source = c["m1"]
-        archive = b"".join(await unwrap(source.process).run(source.daemon.backup(KEY)))
+        archive = b"".join(await unwrap(source.process).run(source.daemon.host.backup(KEY)))
         await source.kill()
         fresh = c.add_host("fresh")
         options = RecoverOptions(advertise_addr=fresh.addr)
         recovering = asyncio.ensure_future(
-            unwrap(fresh.process).run(fresh.daemon.recover(options, archive, KEY))
+            unwrap(fresh.process).run(fresh.daemon.host.recover(options, archive, KEY))
         )
         done, _ = await asyncio.wait({recovering}, timeout=seconds)
         await fresh.kill()
@@ -293,7 +293,7 @@ def test_a_host_that_dies_at_any_moment_of_a_recover_has_recovered_or_is_outside
         state = await settled(c, fresh, State.OUTSIDE, State.MANAGER)
         outcomes.add(state)
         if state is State.OUTSIDE:
-            await unwrap(fresh.process).run(fresh.daemon.recover(options, archive, KEY))
+            await unwrap(fresh.process).run(fresh.daemon.host.recover(options, archive, KEY))
         await c.until("it leads", lambda: "" if c.leading() is fresh else "not yet")
         own = c.store.nodes.get(fresh.node_id)
         assert own is not None

@@ -68,7 +68,7 @@ def test_a_backup_from_any_manager_begins_the_swarm_anew_elsewhere(seed: int) ->
         await asyncio.sleep(0.3)
         source = c[["m1", "m2", "m3"][seed % 3]]
         written = counter_of(c)
-        archive = b"".join(await unwrap(source.process).run(source.daemon.backup(key)))
+        archive = b"".join(await unwrap(source.process).run(source.daemon.host.backup(key)))
         writing.cancel()
         await asyncio.wait([writing])
         tokens = unwrap(c.store.cluster).join_tokens
@@ -77,7 +77,7 @@ def test_a_backup_from_any_manager_begins_the_swarm_anew_elsewhere(seed: int) ->
             await c[name].kill()
 
         fresh = c.add_host("fresh")
-        recover = fresh.daemon.recover
+        recover = fresh.daemon.host.recover
         with pytest.raises(ArchiveUnreadable):
             await unwrap(fresh.process).run(
                 recover(RecoverOptions(advertise_addr=fresh.addr), archive, b"x" * 32)
@@ -121,11 +121,11 @@ def test_restore_marks_volume_claims() -> None:
         await c.start(1, 0)
         await c.create("db", 1, Container={"Mounts": [{"Type": "volume", "Source": "data", "Target": "/d"}]})
         await c.until("the claim is stored", lambda: "" if len(c.store.volume_claims) else "none")
-        archive = b"".join(await unwrap(c["m1"].process).run(c["m1"].daemon.backup(key)))
+        archive = b"".join(await unwrap(c["m1"].process).run(c["m1"].daemon.host.backup(key)))
         await c["m1"].kill()
         fresh = c.add_host("fresh")
         options = RecoverOptions(advertise_addr=fresh.addr)
-        await unwrap(fresh.process).run(fresh.daemon.recover(options, archive, key))
+        await unwrap(fresh.process).run(fresh.daemon.host.recover(options, archive, key))
         assert [claim.restored for claim in c.store.volume_claims.all()] == [True]
 
         def check_waiting() -> str:

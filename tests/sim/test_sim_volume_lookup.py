@@ -244,7 +244,7 @@ def test_restored_swarm_finds_backups_that_are_newer_than_its_state(known):
         await start(world)
         if known:
             await world.deploy(STOP)
-        archive = b"".join(await cluster["m1"].process.run(cluster["m1"].daemon.backup(KEY)))
+        archive = b"".join(await cluster["m1"].process.run(cluster["m1"].daemon.host.backup(KEY)))
         if not known:
             await world.deploy(STOP)
         assert await world.run("backup") == ""
@@ -253,7 +253,7 @@ def test_restored_swarm_finds_backups_that_are_newer_than_its_state(known):
         world.max_loss_s = math.inf  # an empty volume is still a violation
         asyncio.get_running_loop().after_step = ClusterChecks(cluster)  # the restore goes back in time
         new = cluster.add_host("m2")
-        await new.process.run(new.daemon.recover(RecoverOptions(advertise_addr=new.addr), archive, KEY))
+        await new.process.run(new.daemon.host.recover(RecoverOptions(advertise_addr=new.addr), archive, KEY))
         await cluster.any_leader()
         await cluster.join(cluster.add_host("w3"), "Worker")
         await asyncio.sleep(40)

@@ -21,14 +21,14 @@ async def recover(world, labels, step, remove_nodes):
         await world.request("backup")
         await world.reach(step)
     old = cluster["m1"]
-    archive = b"".join(await old.process.run(old.daemon.backup(KEY)))
+    archive = b"".join(await old.process.run(old.daemon.host.backup(KEY)))
     former = [host.node_id for host in cluster.hosts.values()]
     for host in cluster.hosts.values():
         await host.power_cut()
     world.max_loss_s = math.inf  # an empty volume is still a violation
 
     new = cluster.add_host("m2")
-    await new.process.run(new.daemon.recover(RecoverOptions(advertise_addr=new.addr), archive, KEY))
+    await new.process.run(new.daemon.host.recover(RecoverOptions(advertise_addr=new.addr), archive, KEY))
     await cluster.any_leader()
     for name in ("w3", "w4"):
         await cluster.join(cluster.add_host(name), "Worker")
@@ -56,7 +56,7 @@ async def recover_on_blank_hosts_of_the_same_names(world):
     world.storages[target].errors["check"] = "connection refused"
     assert await world.run("backup")
     old = cluster["m1"]
-    archive = b"".join(await old.process.run(old.daemon.backup(KEY)))
+    archive = b"".join(await old.process.run(old.daemon.host.backup(KEY)))
     world.storages[target].errors.clear()
     assert await world.run("backup") == ""
     latest = world.record.last_backup.id
@@ -65,7 +65,7 @@ async def recover_on_blank_hosts_of_the_same_names(world):
     world.max_loss_s = math.inf
 
     new = cluster.add_host("m2")
-    await new.process.run(new.daemon.recover(RecoverOptions(advertise_addr=new.addr), archive, KEY))
+    await new.process.run(new.daemon.host.recover(RecoverOptions(advertise_addr=new.addr), archive, KEY))
     await cluster.any_leader()
     await world.until(
         "the old copy is noted", lambda: any(c.previous for c in cluster.store.volume_claims.all())

@@ -80,7 +80,7 @@ def give_up_standbys(world):
 
 async def back_up_swarm(world):
     host = world.cluster.leader()
-    return b"".join(await host.process.run(host.daemon.backup(KEY)))
+    return b"".join(await host.process.run(host.daemon.host.backup(KEY)))
 
 
 async def restore_swarm(world, archive, workers):
@@ -90,7 +90,7 @@ async def restore_swarm(world, archive, workers):
         await host.power_cut()
     asyncio.get_running_loop().after_step = ClusterChecks(cluster)  # terms and tasks go back in time
     new = cluster.add_host(f"m{len(cluster.hosts)}")
-    await new.process.run(new.daemon.recover(RecoverOptions(advertise_addr=new.addr), archive, KEY))
+    await new.process.run(new.daemon.host.recover(RecoverOptions(advertise_addr=new.addr), archive, KEY))
     await cluster.any_leader()
     for name in workers:
         await cluster[name].lose_state()

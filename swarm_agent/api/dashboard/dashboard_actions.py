@@ -15,7 +15,7 @@ from urllib.parse import parse_qsl, quote
 import msgspec
 
 from swarm_agent.access.route_classes import RouteClass, require
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.dashboard.serving import answered_with_a_page, headed, is_read_only, respond_with_error
 from swarm_agent.api.extensions import what_if
 from swarm_agent.api.leader.execute import at_leader
@@ -79,7 +79,7 @@ class ActionPlan(msgspec.Struct, frozen=True):
 
 
 @answered_with_a_page
-async def show_plan(backend: Backend, request: Request, facts: SwarmFacts) -> Response:
+async def show_plan(backend: Reader, request: Request, facts: SwarmFacts) -> Response:
     form = request.query
     do = form.get("do", "")
     _check_role(request, do)
@@ -95,7 +95,7 @@ async def show_plan(backend: Backend, request: Request, facts: SwarmFacts) -> Re
 
 
 @answered_with_a_page
-async def carry_out(backend: Backend, request: Request, facts: SwarmFacts) -> Response:  # noqa: ARG001
+async def carry_out(backend: Reader, request: Request, facts: SwarmFacts) -> Response:  # noqa: ARG001
     form = dict(parse_qsl((await request.body(_FORM)).decode(errors="replace")))
     _check_role(request, form.get("do", ""))
     command, back = _command(backend, form)
@@ -115,7 +115,7 @@ def _check_role(request: Request, do: str) -> None:
         require(request.identity, RouteClass.ADMIN, "this action")
 
 
-def _command(backend: Backend, form: Form) -> tuple[AnyCommand, str]:
+def _command(backend: Reader, form: Form) -> tuple[AnyCommand, str]:
     """What an action's form asks for, and the page to go to afterwards."""
     do = form.get("do", "")
     if do == "rebalance":
@@ -154,7 +154,7 @@ def _changed(service: Service, form: Form) -> ServiceSpec:
 
 
 # --- plans ---------------------------------------------------------------------------------------------------------------
-async def _of_service(backend: Backend, request: Request, form: Form) -> ActionPlan:
+async def _of_service(backend: Reader, request: Request, form: Form) -> ActionPlan:
     service, do = resolve(backend.store, Service, form.get("service", "")), form["do"]
     name = service.spec.name or ""
     button, fields = (
@@ -197,7 +197,7 @@ async def _of_service(backend: Backend, request: Request, form: Form) -> ActionP
     return ActionPlan(said, button, fields, back, steps, docker, ansible)
 
 
-async def _of_node(backend: Backend, request: Request, form: Form) -> ActionPlan:
+async def _of_node(backend: Reader, request: Request, form: Form) -> ActionPlan:
     node, do = resolve(backend.store, Node, form.get("node", "")), form["do"]
     name, availability = node_name(node), _ON_NODES[do]
     question = what_if.Supposition(drain=node.id) if do == "drain" else what_if.Supposition(activate=node.id)
@@ -218,7 +218,7 @@ async def _of_node(backend: Backend, request: Request, form: Form) -> ActionPlan
     )  # fmt: skip
 
 
-async def _of_rebalancing(backend: Backend, request: Request) -> ActionPlan:
+async def _of_rebalancing(backend: Reader, request: Request) -> ActionPlan:
     told = await _asked(backend, request, Rebalance())
     steps = tuple(
         PlannedStep(f"{move['Service']}.{move['Slot']}", "move", move["From"], move["To"], move["Why"])
@@ -229,7 +229,7 @@ async def _of_rebalancing(backend: Backend, request: Request) -> ActionPlan:
     return ActionPlan(said, "Rebalance", fields, "nodes", steps, "swarmctl rebalance --apply")
 
 
-async def _must_be_as_planned(backend: Backend, request: Request, form: Form) -> None:
+async def _must_be_as_planned(backend: Reader, request: Request, form: Form) -> None:
     told = await _asked(backend, request, Rebalance())
     if form.get("moves") != _digest(told["Moves"]):
         raise HttpError(409, "the plan is out of date: review it again")
@@ -240,7 +240,7 @@ def _digest(moves: list[Json]) -> str:
     return hashlib.sha256(repr([(move["TaskID"], move["To"]) for move in moves]).encode()).hexdigest()[:16]
 
 
-async def _asked(backend: Backend, request: Request, question: AnyCommand) -> Json:
+async def _asked(backend: Reader, request: Request, question: AnyCommand) -> Json:
     answer = await at_leader(backend, request, question)
     told: Json = msgspec.json.decode(answer.body or b"{}")
     if answer.status >= 400:

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.dashboard.log_pages import fetch_recent_logs
 from swarm_agent.api.dashboard.serving import (
     answered_with_a_page,
@@ -33,7 +33,7 @@ RECENT_CHANGES = 1000  # summarized as the overview's events
 
 
 @answered_with_a_page
-async def overview(backend: Backend, request: Request, facts: SwarmFacts) -> Response:  # noqa: ARG001
+async def overview(backend: Reader, request: Request, facts: SwarmFacts) -> Response:  # noqa: ARG001
     changes = backend.past().view().until(backend.now(), RECENT_CHANGES)
     hosts = {node.id: node.name for node in facts.nodes}
     events = summarize_events(changes, backend.audited(), hosts, pages.OVERVIEW_ROWS)
@@ -42,7 +42,7 @@ async def overview(backend: Backend, request: Request, facts: SwarmFacts) -> Res
 
 
 @answered_with_a_page
-async def nodes(backend: Backend, request: Request, facts: SwarmFacts) -> Response:
+async def nodes(backend: Reader, request: Request, facts: SwarmFacts) -> Response:
     if name := request.query.get("node"):
         node = resolve(backend.store, Node, name)
         fact = next((one for one in facts.nodes if one.id == node.id), None)
@@ -68,7 +68,7 @@ async def nodes(backend: Backend, request: Request, facts: SwarmFacts) -> Respon
 
 
 @answered_with_a_page
-async def services(backend: Backend, request: Request, facts: SwarmFacts) -> Response:
+async def services(backend: Reader, request: Request, facts: SwarmFacts) -> Response:
     query, sort = request.query.get("q", ""), request.query.get("sort", "name")
     if sort not in ("name", "cpu", "memory"):
         raise HttpError(400, f"cannot sort by {sort[:40]!r}: use name, cpu or memory")
@@ -77,7 +77,7 @@ async def services(backend: Backend, request: Request, facts: SwarmFacts) -> Res
 
 
 @answered_with_a_page
-async def service(backend: Backend, request: Request, facts: SwarmFacts, wanted: str) -> Response:
+async def service(backend: Reader, request: Request, facts: SwarmFacts, wanted: str) -> Response:
     found = resolve(backend.store, Service, wanted)
     story = details.service(backend.store, await usage_of(backend), found, backend.now(), facts.troubles)
     lines = await fetch_recent_logs(backend, found.id, backend.store.tasks.by("service", found.id))
@@ -90,7 +90,7 @@ async def service(backend: Backend, request: Request, facts: SwarmFacts, wanted:
 
 
 @answered_with_a_page
-async def task(backend: Backend, request: Request, facts: SwarmFacts, wanted: str) -> Response:  # noqa: ARG001
+async def task(backend: Reader, request: Request, facts: SwarmFacts, wanted: str) -> Response:  # noqa: ARG001
     found = resolve(backend.store, Task, wanted)
     story = details.task(backend.store, found, backend.now())
     lines = await fetch_recent_logs(backend, found.id, (found,))
@@ -99,14 +99,14 @@ async def task(backend: Backend, request: Request, facts: SwarmFacts, wanted: st
 
 
 @answered_with_a_page
-async def losses(backend: Backend, request: Request, facts: SwarmFacts) -> Response:
+async def losses(backend: Reader, request: Request, facts: SwarmFacts) -> Response:
     answer = await what_if.outcomes(backend, request)
     outcomes = msgspec.json.decode(answer, type=list[what_if.Outcome])
     return headed(await asyncio.to_thread(render, "what_if", facts, outcomes=outcomes))
 
 
 @answered_with_a_page
-async def all_stacks(backend: Backend, request: Request, facts: SwarmFacts) -> Response:  # noqa: ARG001
+async def all_stacks(backend: Reader, request: Request, facts: SwarmFacts) -> Response:  # noqa: ARG001
     found = []
     for name in stacks.known(backend.store):
         found.append(stacks.described(backend.store, name))
@@ -115,21 +115,21 @@ async def all_stacks(backend: Backend, request: Request, facts: SwarmFacts) -> R
 
 
 @answered_with_a_page
-async def network(backend: Backend, request: Request, facts: SwarmFacts) -> Response:
+async def network(backend: Reader, request: Request, facts: SwarmFacts) -> Response:
     diagnosis = await _examined(backend, request)
     networks = details.networks(backend.store, await usage_of(backend))
     return headed(await asyncio.to_thread(operations.network, networks, diagnosis, facts))
 
 
 @answered_with_a_page
-async def managers(backend: Backend, request: Request, facts: SwarmFacts) -> Response:  # noqa: ARG001
+async def managers(backend: Reader, request: Request, facts: SwarmFacts) -> Response:  # noqa: ARG001
     found = details.managers(backend.store, await backend.manager_health())
     made = ((one.at, one.by) for one in reversed(backend.audited()) if one.did.startswith("made a backup"))
     return headed(await asyncio.to_thread(operations.managers, found, next(made, None), facts))
 
 
 @answered_with_a_page
-async def time(backend: Backend, request: Request, facts: SwarmFacts) -> Response:
+async def time(backend: Reader, request: Request, facts: SwarmFacts) -> Response:
     """``at``: nanoseconds since the epoch; or ``minutes`` ago."""
     past, now = backend.past().view(), backend.now()
     try:
@@ -140,7 +140,7 @@ async def time(backend: Backend, request: Request, facts: SwarmFacts) -> Respons
     return headed(await asyncio.to_thread(operations.time, past, at, facts))
 
 
-async def _examined(backend: Backend, request: Request) -> dict[str, Any]:
+async def _examined(backend: Reader, request: Request) -> dict[str, Any]:
     """What the doctor says now."""
     answer = await at_leader(backend, request, Examine())
     diagnosis: dict[str, Any] = await asyncio.to_thread(
@@ -151,7 +151,7 @@ async def _examined(backend: Backend, request: Request) -> dict[str, Any]:
     return diagnosis
 
 
-async def plot_of_swarm(backend: Backend, request: Request) -> Response:
+async def plot_of_swarm(backend: Reader, request: Request) -> Response:
     """``GET /swarm-agent/plot``. ``of``: tasks, commits or paths."""
     of = request.query.get("of", "tasks")
     if of == "commits":
@@ -163,7 +163,7 @@ async def plot_of_swarm(backend: Backend, request: Request) -> Response:
     return _picture(await asyncio.to_thread(operations.tasks_over_time, backend.past().view(), backend.now()))
 
 
-async def plot_of_update(backend: Backend, request: Request, wanted: str) -> Response:  # noqa: ARG001
+async def plot_of_update(backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG001
     """``GET /swarm-agent/services/{id}/plot``."""
     found = resolve(backend.store, Service, wanted)
     story = details.service(backend.store, await usage_of(backend), found, backend.now())

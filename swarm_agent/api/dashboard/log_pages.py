@@ -11,7 +11,7 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.dashboard.serving import answered_with_a_page, headed, kept_alive, stream
 from swarm_agent.api.log_tail import build_engine_query, describe_gap, read_tail, shorten_line
 from swarm_agent.api.readiness import must_be_manager
@@ -48,7 +48,7 @@ class _Result:
 
 
 @answered_with_a_page
-async def logs(backend: Backend, request: Request, facts: SwarmFacts, wanted: str) -> Response:
+async def logs(backend: Reader, request: Request, facts: SwarmFacts, wanted: str) -> Response:
     """Of a service or a task. ``q``: a text to search for."""
     text = request.query.get("q", "").strip()
     if len(text) > MAX_QUERY_LENGTH:
@@ -64,7 +64,7 @@ async def logs(backend: Backend, request: Request, facts: SwarmFacts, wanted: st
     return headed(await asyncio.to_thread(render, "logs", facts, **values, **subject))
 
 
-async def _search(backend: Backend, query: LogQuery, search: LogSearch) -> _Result:
+async def _search(backend: Reader, query: LogQuery, search: LogSearch) -> _Result:
     result, batches = _Result(), backend.logs(query)
     try:
         async with asyncio.timeout(TIMEOUT_S), aclosing(batches):
@@ -83,7 +83,7 @@ async def _search(backend: Backend, query: LogQuery, search: LogSearch) -> _Resu
     return result
 
 
-async def fetch_recent_logs(backend: Backend, key: str, tasks: Iterable[Task]) -> list[LogRow]:
+async def fetch_recent_logs(backend: Reader, key: str, tasks: Iterable[Task]) -> list[LogRow]:
     """The last lines of the newest tasks. Cached, because a live page is fetched up to twice a second."""
     store, now = backend.store, asyncio.get_running_loop().time()
     cache = _recent[store] = {id_: entry for id_, entry in _recent.get(store, {}).items() if entry[0] > now}
@@ -110,7 +110,7 @@ def _keep_last(lines: list[LogRow], count: int) -> list[LogRow]:
     return sorted(lines, key=lambda line: line[0])[-count:]
 
 
-async def log_lines(backend: Backend, request: Request, wanted: str) -> Streamed:  # noqa: ARG001
+async def log_lines(backend: Reader, request: Request, wanted: str) -> Streamed:  # noqa: ARG001
     """Server-sent events, each a list of lines: time, task, node and text."""
     await must_be_manager(backend)
     _, query = _resolve_log(backend, wanted)
@@ -123,7 +123,7 @@ async def log_lines(backend: Backend, request: Request, wanted: str) -> Streamed
     return stream(kept_alive(lines()))
 
 
-def _resolve_log(backend: Backend, wanted: str) -> tuple[str, LogQuery]:
+def _resolve_log(backend: Reader, wanted: str) -> tuple[str, LogQuery]:
     try:
         service = resolve(backend.store, Service, wanted)
     except HttpError:
@@ -132,7 +132,7 @@ def _resolve_log(backend: Backend, wanted: str) -> tuple[str, LogQuery]:
     return service.spec.name or "", LogQuery(service.id)
 
 
-def _build_row(backend: Backend, line: LogLine) -> LogRow:
+def _build_row(backend: Reader, line: LogLine) -> LogRow:
     return (
         line.stamp.decode()[:23].replace("T", " "),
         slot(line.task.service_name, line.task.slot),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.certificate_views import HttpRouteView
 from swarm_agent.api.dashboard.serving import answered_with_a_page, headed
 from swarm_agent.api.extensions.certificates import load_routes
@@ -14,7 +14,7 @@ from swarm_agent.manager.overview import SwarmFacts
 
 
 @answered_with_a_page
-async def routes(backend: Backend, request: Request, facts: SwarmFacts) -> Response:
+async def routes(backend: Reader, request: Request, facts: SwarmFacts) -> Response:
     found, query = await load_routes(backend), request.query.get("q", "")
     problems: dict[str, list[str]] = {}
     for finding in facts.troubles:

@@ -16,7 +16,7 @@ from importlib import resources
 from typing import Final
 from weakref import WeakKeyDictionary
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.extensions.stats import run_in_slices
 from swarm_agent.api.identities.scoped_backend import get_unscoped
 from swarm_agent.api.readiness import current, must_be_manager, without_leader
@@ -57,7 +57,7 @@ _viewers: set[object] = set()
 _shared: WeakKeyDictionary[Store, _Shared] = WeakKeyDictionary()
 
 
-async def overview_facts(backend: Backend, request: Request) -> Response:  # noqa: ARG001
+async def overview_facts(backend: Reader, request: Request) -> Response:  # noqa: ARG001
     """``GET /swarm-agent/overview``."""
     return json_response(await of_swarm(backend))
 
@@ -75,7 +75,7 @@ class _Shared:
         self._next_findings = -math.inf
         self._coming: asyncio.Task[SwarmFacts] | None = None
 
-    async def get(self, backend: Backend) -> SwarmFacts:
+    async def get(self, backend: Reader) -> SwarmFacts:
         loop = asyncio.get_running_loop()
         if self._found is not None and self._found.index == backend.store.index and loop.time() < self._next:
             return self._found
@@ -83,7 +83,7 @@ class _Shared:
             self._coming = loop.create_task(self._take(backend), name="dashboard's facts")
         return await asyncio.shield(self._coming)
 
-    async def _take(self, backend: Backend) -> SwarmFacts:
+    async def _take(self, backend: Reader) -> SwarmFacts:
         clock = asyncio.get_running_loop().time
         await asyncio.sleep(max(0.0, self._next - clock()))
         if clock() >= self._next_stats:
@@ -115,7 +115,7 @@ class _Shared:
             await asyncio.sleep(0)
 
 
-async def _query_usage(backend: Backend, query: UsageQuery) -> tuple[UsageResponse, str]:
+async def _query_usage(backend: Reader, query: UsageQuery) -> tuple[UsageResponse, str]:
     """With the error, if any: pages matter most when the leader is unavailable."""
     try:
         async with asyncio.timeout(USAGE_TIMEOUT_S):
@@ -126,7 +126,7 @@ async def _query_usage(backend: Backend, query: UsageQuery) -> tuple[UsageRespon
         return UsageResponse(), str(err)
 
 
-async def fetch_resources(backend: Backend, history_of: str = "") -> PageUsage:
+async def fetch_resources(backend: Reader, history_of: str = "") -> PageUsage:
     """Resource usage as of the facts, with the history of one id."""
     resources = _shared.setdefault(backend.store, _Shared()).resources
     if not history_of or resources.error:
@@ -135,11 +135,11 @@ async def fetch_resources(backend: Backend, history_of: str = "") -> PageUsage:
     return PageUsage(resources.stats, response.history.get(history_of, ()), error)
 
 
-async def of_swarm(backend: Backend) -> SwarmFacts:
+async def of_swarm(backend: Reader) -> SwarmFacts:
     return await _shared.setdefault(backend.store, _Shared()).get(backend)
 
 
-async def usage_of(backend: Backend) -> ClusterUsage:
+async def usage_of(backend: Reader) -> ClusterUsage:
     """What is in use, as of the facts. It includes all stacks, as they all decide whether a task fits."""
     backend = get_unscoped(backend)
     await of_swarm(backend)
@@ -185,7 +185,7 @@ async def respond_with_error(message: str, status: int, back: str = "") -> Respo
 def answered_with_a_page(write: Callable[..., Awaitable[Response]]) -> Callable[..., Awaitable[Response]]:
     """A handler whose errors are pages, too. ``write`` is called with the swarm's facts after the request."""
 
-    async def serve(backend: Backend, request: Request, **wanted: str) -> Response:
+    async def serve(backend: Reader, request: Request, **wanted: str) -> Response:
         stale: tuple[tuple[str, str], ...] = ()
         try:
             await must_be_manager(backend)
@@ -198,7 +198,7 @@ def answered_with_a_page(write: Callable[..., Awaitable[Response]]) -> Callable[
     return serve
 
 
-async def asset(backend: Backend, request: Request, wanted: str) -> Response:  # noqa: ARG001
+async def asset(backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG001
     if wanted not in _TYPES:
         raise HttpError(404, "page not found")
     data = resources.files("swarm_agent.dashboard").joinpath("assets", wanted).read_bytes()
@@ -225,13 +225,13 @@ def stream(messages: AsyncGenerator[str, None]) -> Streamed:
     return Streamed(sent(), headers=(("Content-Type", "text/event-stream"), *_HEADERS))
 
 
-async def events(backend: Backend, request: Request) -> Streamed:  # noqa: ARG001
+async def events(backend: Reader, request: Request) -> Streamed:  # noqa: ARG001
     """Says whenever the state has changed, with its index."""
     await must_be_manager(backend)
     return stream(_changes(get_unscoped(backend)))
 
 
-async def _changes(backend: Backend) -> AsyncGenerator[str, None]:
+async def _changes(backend: Reader) -> AsyncGenerator[str, None]:
     store, changed = backend.store, asyncio.Event()
     unwatch = store.watch(lambda index, changes: changed.set())  # noqa: ARG005 - the watcher's signature
     try:

@@ -9,7 +9,7 @@ from datetime import datetime
 from typing import NamedTuple
 from weakref import WeakKeyDictionary
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.dashboard.serving import answered_with_a_page, headed
 from swarm_agent.api.extensions.volumes import load_volumes
 from swarm_agent.api.state_backup_views import show_state_backup
@@ -44,7 +44,7 @@ _sizes: WeakKeyDictionary[Store, _Sizes] = WeakKeyDictionary()
 
 
 @answered_with_a_page
-async def volumes(backend: Backend, request: Request, facts: SwarmFacts) -> Response:
+async def volumes(backend: Reader, request: Request, facts: SwarmFacts) -> Response:
     store, clock = backend.store, asyncio.get_running_loop().time()
     sizes = _sizes.setdefault(store, _Sizes())
     if measure := clock >= sizes.expires:

@@ -7,7 +7,7 @@ from typing import Any
 
 from swarm_agent.agent.session.describe import other_swarm
 from swarm_agent.api import versions, views
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Backend, Reader
 from swarm_agent.http.client import EngineConnection, EngineUnreachable
 from swarm_agent.http.proxy import pass_to
 from swarm_agent.http.server import HttpError, Request, Response, error_response, json_response
@@ -53,7 +53,7 @@ async def info(backend: Backend, request: Request) -> Response:
     return json_response(shown)
 
 
-async def log_level(backend: Backend, request: Request) -> Response:  # noqa: ARG001 - of this process
+async def log_level(backend: Reader, request: Request) -> Response:  # noqa: ARG001 - of this process
     """Set this daemon's log level until it restarts: ``{"Level": "debug"}``."""
     level = normalise(parse_json(await request.body()), LogLevel).level or ""
     if level not in LOG_LEVELS:
@@ -62,7 +62,7 @@ async def log_level(backend: Backend, request: Request) -> Response:  # noqa: AR
     return Response()
 
 
-def swarm_section(backend: Backend) -> dict[str, Any]:
+def swarm_section(backend: Reader) -> dict[str, Any]:
     remote = [{"NodeID": m.node_id, "Addr": m.addr} for m in backend.remote_managers()]
     out: dict[str, Any] = {
         "NodeID": backend.node_id,

@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 
 from swarm_agent.api import versions
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.docker.events import parse_time
 from swarm_agent.api.query import flag
 from swarm_agent.api.resolve import resolve
@@ -23,14 +23,14 @@ _LINES = re.compile(r"[0-9]{1,18}")
 _FLAGS = ("stdout", "stderr", "follow", "timestamps", "details")
 
 
-async def of_service(backend: Backend, request: Request, wanted: str) -> Streamed:
+async def of_service(backend: Reader, request: Request, wanted: str) -> Streamed:
     options = _options(request)
     service = resolve(backend.store, Service, wanted)
     terminal = bool(defaults.container(service.spec.task_template).tty)
     return await _stream(backend, request, options, LogQuery(service.id), terminal=terminal)
 
 
-async def of_task(backend: Backend, request: Request, wanted: str) -> Streamed:
+async def of_task(backend: Reader, request: Request, wanted: str) -> Streamed:
     options = _options(request)
     task = resolve(backend.store, Task, wanted)
     query = LogQuery(task.service_id, task.id)
@@ -50,7 +50,7 @@ def _options(request: Request) -> dict[str, str]:
 
 
 async def _stream(
-    backend: Backend, request: Request, options: dict[str, str], query: LogQuery, *, terminal: bool
+    backend: Reader, request: Request, options: dict[str, str], query: LogQuery, *, terminal: bool
 ) -> Streamed:
     """``terminal``: the stream has no frames, as that of a container with a terminal."""
     if backend.leaderless_s():

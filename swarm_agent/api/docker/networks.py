@@ -11,7 +11,7 @@ from urllib.parse import quote
 
 from swarm_agent.agent.engine.engine_client import EngineError
 from swarm_agent.api import views
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Backend, Reader
 from swarm_agent.api.docker import prune_filters
 from swarm_agent.api.docker.given_names import GATEWAY_BRIDGE, engine_name, given_names, told
 from swarm_agent.api.docker.other_swarm import engine_network, is_other_swarms, prune_beside
@@ -189,7 +189,7 @@ def _check_name_is_free(backend: Backend, raw: Any) -> None:
             raise HttpError(409, f"network with name {network.spec.name} already exists")
 
 
-async def parse_create(backend: Backend, request: Request) -> CreateNetwork:  # noqa: ARG001
+async def parse_create(backend: Reader, request: Request) -> CreateNetwork:  # noqa: ARG001
     """For a dry run, which is possible only for the swarm's networks."""
     raw = parse_json(await request.body())
     if not is_for_the_swarm(raw):
@@ -205,7 +205,7 @@ def _parse_spec(raw: dict[str, Any]) -> NetworkCreate:
     return normalise(raw, NetworkCreate)
 
 
-async def parse_remove(backend: Backend, request: Request, wanted: str) -> RemoveNetwork:  # noqa: ARG001
+async def parse_remove(backend: Reader, request: Request, wanted: str) -> RemoveNetwork:  # noqa: ARG001
     return RemoveNetwork(wanted)
 
 
@@ -260,7 +260,7 @@ async def _by_engine(backend: Backend, request: Request) -> object:
     return await pass_through(request, backend.engine.socket_path)
 
 
-async def _current(backend: Backend) -> tuple[tuple[str, str], ...]:
+async def _current(backend: Reader) -> tuple[tuple[str, str], ...]:
     """As ``current``, but never an error: the engine's networks can be used whatever state the swarm is in."""
     try:
         return await current(backend)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from swarm_agent.api import views
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.filters import keep, label_matches, one_of, parse_filters
 from swarm_agent.api.query import flag, version_of
 from swarm_agent.api.resolve import resolve, the_cluster
@@ -23,7 +23,7 @@ FILTERS = {
 }
 
 
-async def list_(backend: Backend, request: Request) -> Response:
+async def list_(backend: Reader, request: Request) -> Response:
     filters = parse_filters(request.query.get("filters", ""), FILTERS)
     for role in filters.get("role", ()):
         one_of(role.lower(), ("manager", "worker"), "role")
@@ -35,14 +35,14 @@ async def list_(backend: Backend, request: Request) -> Response:
     return await json_list(rows, lambda node: views.node(node, roots, health.get(node.id)))
 
 
-async def inspect(backend: Backend, request: Request, wanted: str) -> Response:  # noqa: ARG001
+async def inspect(backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG001
     node = resolve(backend.store, Node, wanted)
     roots = views.roots(the_cluster(backend.store))
     health = await backend.manager_health()
     return json_response(views.node(node, roots, health.get(node.id)))
 
 
-async def parse_update(backend: Backend, request: Request, wanted: str) -> UpdateNode:  # noqa: ARG001
+async def parse_update(backend: Reader, request: Request, wanted: str) -> UpdateNode:  # noqa: ARG001
     version = version_of(request, "node")
     raw = parse_json(await request.body())
     if isinstance(raw, dict):
@@ -53,5 +53,5 @@ async def parse_update(backend: Backend, request: Request, wanted: str) -> Updat
     return UpdateNode(wanted, version, normalise(raw, NodeSpec))
 
 
-async def parse_remove(backend: Backend, request: Request, wanted: str) -> RemoveNode:  # noqa: ARG001
+async def parse_remove(backend: Reader, request: Request, wanted: str) -> RemoveNode:  # noqa: ARG001
     return RemoveNode(wanted, flag(request, "force"))

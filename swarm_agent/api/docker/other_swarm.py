@@ -14,7 +14,7 @@ from urllib.parse import quote
 import msgspec
 
 from swarm_agent.agent.engine.engine_client import EngineError
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Backend, Reader
 from swarm_agent.api.docker.given_names import GATEWAY_BRIDGE
 from swarm_agent.api.docker.prune_filters import is_meant
 from swarm_agent.network.host.engine_networks import DRIVER
@@ -28,7 +28,7 @@ def is_other_swarms(shown: Mapping[str, Any]) -> bool:
     return "swarm" in (shown.get("Scope"), shown.get("scope"))
 
 
-async def engine_network(backend: Backend, wanted: str) -> dict[str, Any] | None:
+async def engine_network(backend: Reader, wanted: str) -> dict[str, Any] | None:
     """The engine's network that ``wanted`` (a name, id or the beginning of an id) refers to; ``None`` if there is none.
 
     Raises:

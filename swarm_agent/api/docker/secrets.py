@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from swarm_agent.api import views
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.filters import keep, label_matches, parse_filters
 from swarm_agent.api.query import given_id, version_of
 from swarm_agent.api.resolve import content_of, resolve
@@ -41,15 +41,15 @@ class SecretHandlers:
         self._remove: type[Any] = commands.RemoveSecret if secret else commands.RemoveConfig
         self._add_version: type[Any] = commands.AddSecretVersion if secret else commands.AddConfigVersion
 
-    async def list_(self, backend: Backend, request: Request) -> Response:
+    async def list_(self, backend: Reader, request: Request) -> Response:
         filters = parse_filters(request.query.get("filters", ""), _TESTS)
         rows = keep(backend.store.tables[self._kind].all(), filters, _TESTS)
         return json_response([self._shown(row, backend.store) for row in rows])
 
-    async def inspect(self, backend: Backend, request: Request, wanted: str) -> Response:  # noqa: ARG002
+    async def inspect(self, backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG002
         return json_response(self._shown(resolve(backend.store, self._kind, wanted), backend.store))
 
-    async def versions(self, backend: Backend, request: Request, wanted: str) -> Response:  # noqa: ARG002
+    async def versions(self, backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG002
         store = backend.store
         owner = resolve(store, self._kind, wanted)
         names = {s.revision_id: s.spec.name for s in store.services.all()}
@@ -70,25 +70,25 @@ class SecretHandlers:
             ]
         )
 
-    async def parse_create(self, backend: Backend, request: Request) -> AnyCommand:  # noqa: ARG002
+    async def parse_create(self, backend: Reader, request: Request) -> AnyCommand:  # noqa: ARG002
         spec = normalise(parse_json(await request.body()), self._spec)
         if spec.templating is not None:
             must_have(request.api_version, TEMPLATES, f"{self._word} templating")
         command: AnyCommand = self._create(spec, given_id(request))
         return command
 
-    async def parse_update(self, backend: Backend, request: Request, wanted: str) -> AnyCommand:  # noqa: ARG002
+    async def parse_update(self, backend: Reader, request: Request, wanted: str) -> AnyCommand:  # noqa: ARG002
         version = version_of(request, self._word)
         command: AnyCommand = self._update(
             wanted, version, normalise(parse_json(await request.body()), self._spec)
         )
         return command
 
-    async def parse_remove(self, backend: Backend, request: Request, wanted: str) -> AnyCommand:  # noqa: ARG002
+    async def parse_remove(self, backend: Reader, request: Request, wanted: str) -> AnyCommand:  # noqa: ARG002
         command: AnyCommand = self._remove(wanted)
         return command
 
-    async def parse_add_version(self, backend: Backend, request: Request, wanted: str) -> AnyCommand:  # noqa: ARG002
+    async def parse_add_version(self, backend: Reader, request: Request, wanted: str) -> AnyCommand:  # noqa: ARG002
         raw = parse_json(await request.body())
         given = (
             next((v for k, v in raw.items() if k.lower() == "data"), None) if isinstance(raw, dict) else None

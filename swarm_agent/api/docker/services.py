@@ -6,7 +6,7 @@ import msgspec
 
 from swarm_agent.agent.engine.engine_client import EngineError
 from swarm_agent.api import versions, views
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.docker.other_swarm import engine_network
 from swarm_agent.api.filters import keep, label_matches, parse_filters
 from swarm_agent.api.query import flag, given_id, version_of
@@ -30,7 +30,7 @@ FILTERS = {
 }
 
 
-async def list_(backend: Backend, request: Request) -> Response:
+async def list_(backend: Reader, request: Request) -> Response:
     filters = parse_filters(request.query.get("filters", ""), FILTERS)
     with_status = flag(request, "status") and versions.has(request.api_version, versions.SERVICE_STATUS)
 
@@ -45,7 +45,7 @@ async def list_(backend: Backend, request: Request) -> Response:
     return await json_list(keep(backend.store.services.all(), filters, FILTERS), show)
 
 
-async def inspect(backend: Backend, request: Request, wanted: str) -> Response:
+async def inspect(backend: Reader, request: Request, wanted: str) -> Response:
     service = resolve(backend.store, Service, wanted)
     insert = flag(request, "insertDefaults")
     nowhere = held_everywhere(backend.store, service)
@@ -54,13 +54,13 @@ async def inspect(backend: Backend, request: Request, wanted: str) -> Response:
     )
 
 
-async def parse_create(backend: Backend, request: Request) -> CreateService:
+async def parse_create(backend: Reader, request: Request) -> CreateService:
     return CreateService(
         await parse_spec(backend, request), request.header("x-registry-auth"), given_id(request)
     )
 
 
-async def parse_update(backend: Backend, request: Request, wanted: str) -> UpdateService | RollBackService:
+async def parse_update(backend: Reader, request: Request, wanted: str) -> UpdateService | RollBackService:
     version = version_of(request, "service")
     rollback = request.query.get("rollback", "")
     if rollback not in ("", "none", "previous"):
@@ -76,7 +76,7 @@ async def parse_update(backend: Backend, request: Request, wanted: str) -> Updat
     )
 
 
-async def parse_remove(backend: Backend, request: Request, wanted: str) -> RemoveService:  # noqa: ARG001
+async def parse_remove(backend: Reader, request: Request, wanted: str) -> RemoveService:  # noqa: ARG001
     return RemoveService(wanted)
 
 
@@ -84,7 +84,7 @@ def _decode_spec(body: bytes) -> ServiceSpec:
     return normalise(parse_json(body), ServiceSpec)
 
 
-async def parse_spec(backend: Backend, request: Request) -> ServiceSpec:
+async def parse_spec(backend: Reader, request: Request) -> ServiceSpec:
     """The body as a spec that means the same on every node. Networks in Docker's old field (``Networks`` instead of ``TaskTemplate.Networks``) are
     used if the new one is empty.
 
@@ -104,7 +104,7 @@ async def parse_spec(backend: Backend, request: Request) -> ServiceSpec:
     )
 
 
-async def _shared_name(backend: Backend, target: str) -> str:
+async def _shared_name(backend: Reader, target: str) -> str:
     """A reference to a network that is valid on all nodes. A predefined network is referred to by name, as its id differs between engines."""
     if not target or target in PREDEFINED_NETWORKS or _is_known(backend, target):
         return target
@@ -121,7 +121,7 @@ async def _shared_name(backend: Backend, target: str) -> str:
     )
 
 
-def _is_known(backend: Backend, target: str) -> bool:
+def _is_known(backend: Reader, target: str) -> bool:
     try:
         resolve(backend.store, Network, target)
     except HttpError as err:
@@ -129,7 +129,7 @@ def _is_known(backend: Backend, target: str) -> bool:
     return True
 
 
-async def _local_name(backend: Backend, wanted: str) -> str:
+async def _local_name(backend: Reader, wanted: str) -> str:
     """The name of a network of this host's engine; "" if it has no such network."""
     try:
         found = await engine_network(backend, wanted)

@@ -8,7 +8,7 @@ import logging
 import msgspec
 
 from swarm_agent.api import versions, views
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Backend, Reader
 from swarm_agent.api.query import flag, version_of
 from swarm_agent.api.resolve import the_cluster
 from swarm_agent.ca.unlock import new_unlock_key, parse_unlock_key, shown
@@ -53,13 +53,13 @@ async def init(backend: Backend, request: Request) -> Response:
         )
     if body.force_new_cluster and backend.state == "active":
         _must_stay(backend.store.cluster if backend.is_manager else None, body)
-        node_id = await backend.force_new_cluster(body)
+        node_id = await backend.host.force_new_cluster(body)
         await _declare(backend, node_id, body)
         return json_response(node_id)
     if backend.state != "inactive":
         raise HttpError(503, ALREADY)
     _check_ranges(body)
-    return json_response(await backend.init(body))
+    return json_response(await backend.host.init(body))
 
 
 def _must_stay(now: Cluster | None, body: InitRequest) -> None:
@@ -153,14 +153,14 @@ async def join(backend: Backend, request: Request) -> Response:
         raise HttpError(400, "at least 1 RemoteAddr is required to join")
     if body.availability and body.availability not in ("active", "pause", "drain"):
         raise HttpError(400, f'invalid Availability: "{body.availability}"')
-    warnings = await backend.join(body)
+    warnings = await backend.host.join(body)
     return json_response({"Warnings": warnings}) if warnings else Response()
 
 
 async def leave(backend: Backend, request: Request) -> Response:
     if backend.state == "inactive":
         raise HttpError(503, NOT_PART)
-    await backend.leave(force=flag(request, "force"))
+    await backend.host.leave(force=flag(request, "force"))
     return Response()
 
 
@@ -170,21 +170,21 @@ async def unlock(backend: Backend, request: Request) -> Response:
         raise HttpError(503, NOT_PART)
     if backend.state != "locked":
         raise HttpError(409, NOT_LOCKED)
-    await backend.unlock(parse_unlock_key(body.unlock_key or ""))
+    await backend.host.unlock(parse_unlock_key(body.unlock_key or ""))
     return Response()
 
 
 # --- managers ------------------------------------------------------------------------------------------------------------
-async def inspect(backend: Backend, request: Request) -> Response:
+async def inspect(backend: Reader, request: Request) -> Response:
     show = views.cluster if flag(request, "noTokens") else views.swarm
     return json_response(show(the_cluster(backend.store)))
 
 
-async def unlock_key(backend: Backend, request: Request) -> Response:  # noqa: ARG001
+async def unlock_key(backend: Reader, request: Request) -> Response:  # noqa: ARG001
     return json_response({"UnlockKey": shown(the_cluster(backend.store).unlock.key)})
 
 
-async def parse_update(backend: Backend, request: Request) -> UpdateSwarm:  # noqa: ARG001
+async def parse_update(backend: Reader, request: Request) -> UpdateSwarm:  # noqa: ARG001
     return UpdateSwarm(
         version_of(request, "swarm"),
         normalise(parse_json(await request.body()), ClusterSpec),

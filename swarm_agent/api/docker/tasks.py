@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from swarm_agent.api import views
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.filters import Filters, keep, label_matches, one_of, parse_filters
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.task_view import render_task
@@ -30,7 +30,7 @@ FILTERS = {
 _DESIRED = tuple(state.word for state in TaskState)
 
 
-async def list_(backend: Backend, request: Request) -> Response:
+async def list_(backend: Reader, request: Request) -> Response:
     filters = parse_filters(request.query.get("filters", ""), _KEYS)
     asked = filters.pop("_up-to-date", [])
     rows = select(backend.store, filters)
@@ -48,12 +48,12 @@ def select(view: View, filters: Filters) -> list[Task]:
     return keep(_candidates(view, filters), filters, FILTERS)
 
 
-async def inspect(backend: Backend, request: Request, wanted: str) -> Response:  # noqa: ARG001
+async def inspect(backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG001
     task = resolve(backend.store, Task, wanted)
     return json_response(_view(backend, [task])(task))
 
 
-def _view(backend: Backend, rows: list[Task]) -> Callable[[Task], views.Json]:
+def _view(backend: Reader, rows: list[Task]) -> Callable[[Task], views.Json]:
     """Shows any of these tasks as Docker's JSON, with the problems of its volumes or published ports."""
     store = backend.store
     not_taken: dict[str, str] = {}

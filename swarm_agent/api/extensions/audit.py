@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.http.server import Request, Response, json_response
 
 
-async def list_(backend: Backend, request: Request) -> Response:  # noqa: ARG001
+async def list_(backend: Reader, request: Request) -> Response:  # noqa: ARG001
     """The last thousand entries, oldest first."""
     return json_response(backend.audited())

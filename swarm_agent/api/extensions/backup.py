@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator, Iterator
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Backend, Reader
 from swarm_agent.api.leader.execute import note
 from swarm_agent.api.state_backup_views import show_state_backup
 from swarm_agent.http.server import HttpError, Request, Response, Streamed, json_response
@@ -32,7 +32,7 @@ async def backup(backend: Backend, request: Request) -> Streamed:
     key = parse_backup_key(normalise(parse_json(await request.body()), BackupRequest).key or "")
     if not backend.is_manager:
         raise HttpError(503, "This node is not a swarm manager. Make the backup on a manager.")
-    pieces = await backend.backup(key)
+    pieces = await backend.host.backup(key)
     await note(backend, request, "made a backup of the swarm")
     return Streamed(_stream(pieces), headers=(("Content-Type", "application/octet-stream"),))
 
@@ -43,11 +43,11 @@ async def _stream(pieces: Iterator[bytes]) -> AsyncGenerator[bytes, None]:
         await asyncio.sleep(0)  # a piece takes a few milliseconds, and there may be thousands
 
 
-async def inspect_target(backend: Backend, _request: Request) -> Response:
+async def inspect_target(backend: Reader, _request: Request) -> Response:
     return json_response(msgspec.to_builtins(show_state_backup(backend.store, backend.now())))
 
 
-async def parse_target_backup(backend: Backend, _request: Request) -> BackUpState:
+async def parse_target_backup(backend: Reader, _request: Request) -> BackUpState:
     if backend.store.feature_level < features.LEVEL_10:
         raise Unimplemented("a backup to the target on request needs feature level 10: upgrade every manager")
     return BackUpState()
@@ -65,4 +65,4 @@ async def recover(backend: Backend, request: Request) -> Response:
         {k: v for k, v in request.query.items() if v},
         RecoverOptions,
     )
-    return json_response(await backend.recover(options, await request.body(MAX_ARCHIVE), key))
+    return json_response(await backend.host.recover(options, await request.body(MAX_ARCHIVE), key))

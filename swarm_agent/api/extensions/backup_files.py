@@ -17,7 +17,7 @@ import msgspec
 
 from swarm_agent.agent.volume_support import FOLDER
 from swarm_agent.api.answers import ApiAnswer
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Backend, Reader
 from swarm_agent.api.extensions.volume_operations import parse_backup_id, parse_list_backups
 from swarm_agent.api.leader.execute import at_leader, note
 from swarm_agent.api.leader.volume_operations import complete_backup
@@ -118,7 +118,7 @@ async def _open(
     policy = complete_backup(store, (await parse_list_backups(backend, request, name)).backup, name)
     planning.check_secrets(store, policy)
     step = add_credentials(store, VolumeStep(id="", action="", volume=name), policy)
-    damage = ReportBackupDamage(name, policy.repository, since=backend.cluster_now())
+    damage = ReportBackupDamage(name, policy.repository, since=backend.manager.replica.now())
     try:
         repository = backup_steps.open_repository(step, policy, Path(backend.state_dir, FOLDER))
         if volume := store.volumes.get(name):
@@ -146,7 +146,7 @@ async def _open(
     return _Source(reader, entry, damage)
 
 
-async def _report(backend: Backend, request: Request, damage: ReportBackupDamage, error: Exception) -> str:
+async def _report(backend: Reader, request: Request, damage: ReportBackupDamage, error: Exception) -> str:
     """Return the message for an error, and have the leader record it if it is damage."""
     text = f"cannot read the backup on {managed.get_hostname(backend.store, backend.node_id)}: {error}"
     log.warning("volume %s: %s", damage.volume, text)

@@ -7,7 +7,7 @@ import asyncio
 import msgspec
 
 from swarm_agent.api import certificate_views
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.certificates import settings
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.objects import features
@@ -34,7 +34,7 @@ class AcmeRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_f
     eab_hmac_key: str = msgspec.field(default="", name="EABHMACKey")
 
 
-async def load_routes(backend: Backend) -> list[certificate_views.HttpRouteView]:
+async def load_routes(backend: Reader) -> list[certificate_views.HttpRouteView]:
     store, routes = backend.store, []
     try:
         async with asyncio.timeout(USAGE_TIMEOUT_S):
@@ -51,15 +51,15 @@ async def load_routes(backend: Backend) -> list[certificate_views.HttpRouteView]
     return routes
 
 
-async def list_routes(backend: Backend, request: Request) -> Response:  # noqa: ARG001
+async def list_routes(backend: Reader, request: Request) -> Response:  # noqa: ARG001
     return json_response(await load_routes(backend))
 
 
-async def inspect(backend: Backend, request: Request) -> Response:  # noqa: ARG001
+async def inspect(backend: Reader, request: Request) -> Response:  # noqa: ARG001
     return json_response(certificate_views.describe_certificates(backend.store, backend.now()))
 
 
-async def parse_configure(backend: Backend, request: Request) -> ConfigureAcme:
+async def parse_configure(backend: Reader, request: Request) -> ConfigureAcme:
     body = parse_json(await request.body())
     _require_level(backend)
     try:
@@ -83,11 +83,11 @@ async def parse_configure(backend: Backend, request: Request) -> ConfigureAcme:
     return ConfigureAcme(wanted)
 
 
-async def parse_renew(backend: Backend, request: Request, wanted: str) -> RenewCertificate:  # noqa: ARG001
+async def parse_renew(backend: Reader, request: Request, wanted: str) -> RenewCertificate:  # noqa: ARG001
     _require_level(backend)
     return RenewCertificate(wanted.lower())
 
 
-def _require_level(backend: Backend) -> None:
+def _require_level(backend: Reader) -> None:
     if backend.store.feature_level < features.LEVEL_8:
         raise HttpError(501, "certificates for routes need feature level 8: upgrade all managers")

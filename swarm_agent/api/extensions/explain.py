@@ -5,7 +5,7 @@ from __future__ import annotations
 import ipaddress
 
 from swarm_agent.api import views
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.docker import services
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.diagnostics import mutes
@@ -16,22 +16,22 @@ from swarm_agent.objects.commands import Examine, ExplainService, PlanService, T
 from swarm_agent.objects.stored.records import Node, Task
 
 
-async def parse_plan(backend: Backend, request: Request) -> PlanService:
+async def parse_plan(backend: Reader, request: Request) -> PlanService:
     """``POST /swarm-agent/plan`` with a ServiceSpec."""
     return PlanService(await services.parse_spec(backend, request))
 
 
-async def parse_why(backend: Backend, request: Request, wanted: str) -> ExplainService:  # noqa: ARG001
+async def parse_why(backend: Reader, request: Request, wanted: str) -> ExplainService:  # noqa: ARG001
     """``GET /swarm-agent/services/{id}/why``."""
     return ExplainService(wanted)
 
 
-async def parse_doctor(backend: Backend, request: Request) -> Examine:  # noqa: ARG001
+async def parse_doctor(backend: Reader, request: Request) -> Examine:  # noqa: ARG001
     """``GET /swarm-agent/doctor``."""
     return Examine()
 
 
-async def list_findings(backend: Backend, request: Request) -> Response:  # noqa: ARG001
+async def list_findings(backend: Reader, request: Request) -> Response:  # noqa: ARG001
     """``GET /swarm-agent/findings``: the leader's current set, without examining the nodes."""
     current = await backend.query_findings()
     shown, muted = mutes.apart(current.findings, backend.store.cluster, backend.now())
@@ -44,7 +44,7 @@ async def list_findings(backend: Backend, request: Request) -> Response:  # noqa
     )
 
 
-async def parse_trace(backend: Backend, request: Request, wanted: str) -> TraceRequest:  # noqa: ARG001
+async def parse_trace(backend: Reader, request: Request, wanted: str) -> TraceRequest:  # noqa: ARG001
     """``GET /swarm-agent/ports/{id}/trace?client=ADDRESS&protocol=udp``."""
     client, protocol = request.query.get("client", ""), request.query.get("protocol", "tcp")
     if not (wanted.isascii() and wanted.isdecimal() and len(wanted) <= 5 and 0 < int(wanted) < 1 << 16):
@@ -59,7 +59,7 @@ async def parse_trace(backend: Backend, request: Request, wanted: str) -> TraceR
     return TraceRequest(client, (protocol, int(wanted)))
 
 
-async def why_node(backend: Backend, request: Request, wanted: str) -> Response:  # noqa: ARG001
+async def why_node(backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG001
     """``GET /swarm-agent/nodes/{id}/drain``: the tasks that a node still runs, and what keeps them there."""
     node = resolve(backend.store, Node, wanted)
     left = [
@@ -90,14 +90,14 @@ async def why_node(backend: Backend, request: Request, wanted: str) -> Response:
     )
 
 
-async def task_story(backend: Backend, request: Request, wanted: str) -> Response:
+async def task_story(backend: Reader, request: Request, wanted: str) -> Response:
     """The first release's name of ``/history``."""
     response = await task_history(backend, request, wanted)
     response.headers += (("Warning", '299 - "deprecated: use /swarm-agent/tasks/{id}/history"'),)
     return response
 
 
-async def task_history(backend: Backend, request: Request, wanted: str) -> Response:  # noqa: ARG001
+async def task_history(backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG001
     """``GET /swarm-agent/tasks/{id}/history``: all kept tasks of the slot (or node) of a task, oldest first."""
     task = resolve(backend.store, Task, wanted)
     return json_response(

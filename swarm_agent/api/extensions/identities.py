@@ -9,7 +9,7 @@ import msgspec
 
 from swarm_agent.access import changes, keys
 from swarm_agent.api.answers import ApiAnswer
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Backend, Reader
 from swarm_agent.api.leader.execute import at_leader
 from swarm_agent.api.views import time_text
 from swarm_agent.http.server import HttpError, Request, Response, json_response
@@ -85,26 +85,26 @@ class ClientCertificateView(ApiAnswer, frozen=True, kw_only=True):
     port: int
 
 
-async def list_(backend: Backend, request: Request) -> Response:
+async def list_(backend: Reader, request: Request) -> Response:
     """A viewer or deployer sees only itself."""
     own = request.identity
     rows = [own] if own is not None and not own.is_admin else backend.store.tables[Identity].all()
     return json_response([_describe(row, backend.now()) for row in sorted(rows, key=lambda row: row.id)])
 
 
-async def parse_set(backend: Backend, request: Request, wanted: str) -> SetIdentity:
+async def parse_set(backend: Reader, request: Request, wanted: str) -> SetIdentity:
     given = await _read(backend, request, wanted, IdentityRequest)
     ssh_keys = None if given.ssh_keys is None else tuple(map(keys.parse_ssh_key, given.ssh_keys))
     expires = 0 if given.expires is None else _parse_expiry(given.expires)
     return SetIdentity(wanted, given.role, given.stacks, expires, ssh_keys)
 
 
-async def parse_remove(backend: Backend, request: Request, wanted: str) -> RemoveIdentity:  # noqa: ARG001
+async def parse_remove(backend: Reader, request: Request, wanted: str) -> RemoveIdentity:  # noqa: ARG001
     _check(backend, wanted)
     return RemoveIdentity(wanted)
 
 
-async def parse_revoke(backend: Backend, request: Request, wanted: str) -> RevokeKeys:
+async def parse_revoke(backend: Reader, request: Request, wanted: str) -> RevokeKeys:
     return RevokeKeys(wanted, (await _read(backend, request, wanted, RevokeRequest)).key)
 
 
@@ -158,13 +158,13 @@ def _parse_expiry(text: str) -> int:
     return int(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()) * 10**9
 
 
-def _check(backend: Backend, name: str) -> None:
+def _check(backend: Reader, name: str) -> None:
     changes.check_name(name)
     if backend.store.feature_level < features.LEVEL_8:
         raise HttpError(501, "identities need feature level 8: upgrade all managers")
 
 
-async def _read(backend: Backend, request: Request, name: str, into: type[T]) -> T:
+async def _read(backend: Reader, request: Request, name: str, into: type[T]) -> T:
     body = parse_json(await request.body(MAX_BODY) or b"{}")
     _check(backend, name)
     try:

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from swarm_agent.api import image_views, readiness
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.image_views import BlobProgressView, BlobView, MissingBlobsView
 from swarm_agent.api.leader.execute import at_leader
 from swarm_agent.http.server import HttpError, Request, Response, json_response
@@ -52,11 +52,11 @@ class CommitImageRequest(_Json, frozen=True):
     digest: str
 
 
-async def list_(backend: Backend, request: Request) -> Response:  # noqa: ARG001
+async def list_(backend: Reader, request: Request) -> Response:  # noqa: ARG001
     return json_response(image_views.list_images(backend.store))
 
 
-async def find_missing(backend: Backend, request: Request) -> Response:
+async def find_missing(backend: Reader, request: Request) -> Response:
     blobs = {one.digest: one.size for one in (await _read(backend, request, MissingBlobsRequest)).blobs}
     found = await backend.images.survey(blobs)
     held = [BlobView(digest=digest, size=size) for digest, size in found.held.items()]
@@ -64,7 +64,7 @@ async def find_missing(backend: Backend, request: Request) -> Response:
     return json_response(MissingBlobsView(missing=_list_progress(missing, found), held=held))
 
 
-async def get_blob(backend: Backend, request: Request, wanted: str) -> Response:
+async def get_blob(backend: Reader, request: Request, wanted: str) -> Response:
     if "length" in request.query or "offset" in request.query:
         offset, length = _parse_number(request, "offset", "0"), _parse_number(request, "length", "")
         if length > limits.IMAGE_DOCUMENT:
@@ -76,7 +76,7 @@ async def get_blob(backend: Backend, request: Request, wanted: str) -> Response:
     return Response(200, data, headers)
 
 
-async def put_blob(backend: Backend, request: Request, wanted: str) -> Response:
+async def put_blob(backend: Reader, request: Request, wanted: str) -> Response:
     _check_level(backend)
     size, offset = _parse_number(request, "size", ""), _parse_number(request, "offset", "0")
     pieces, encoding = _receive(request), request.header("Content-Encoding").lower()
@@ -89,7 +89,7 @@ async def put_blob(backend: Backend, request: Request, wanted: str) -> Response:
     return json_response(progress, 201 if offset == size else 202)
 
 
-async def commit(backend: Backend, request: Request) -> Response:
+async def commit(backend: Reader, request: Request) -> Response:
     given = await _read(backend, request, CommitImageRequest)
     repository, tag = catalog.parse_name(given.name)
     try:
@@ -100,12 +100,12 @@ async def commit(backend: Backend, request: Request) -> Response:
     return await at_leader(backend, request, CommitImage(image, tag))
 
 
-async def parse_remove(backend: Backend, request: Request, wanted: str) -> RemoveImage:  # noqa: ARG001
+async def parse_remove(backend: Reader, request: Request, wanted: str) -> RemoveImage:  # noqa: ARG001
     _check_level(backend)
     return RemoveImage(wanted)
 
 
-async def resolve(backend: Backend, reference: str) -> dict[str, Any] | None:
+async def resolve(backend: Reader, reference: str) -> dict[str, Any] | None:
     """Return an uploaded image's distribution; None if the image is unknown or this is no manager."""
     await readiness.wait_for_start(backend)
     if not readiness.is_managing(backend):
@@ -155,12 +155,12 @@ def _parse_number(request: Request, name: str, default: str) -> int:
     return int(text)
 
 
-def _check_level(backend: Backend) -> None:
+def _check_level(backend: Reader) -> None:
     if backend.store.feature_level < features.LEVEL_8:
         raise HttpError(501, "uploaded images need feature level 8: upgrade all managers")
 
 
-async def _read(backend: Backend, request: Request, into: type[T]) -> T:
+async def _read(backend: Reader, request: Request, into: type[T]) -> T:
     body = await request.body()
     _check_level(backend)
     try:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from swarm_agent.api import views
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.objects.base import Spec
 from swarm_agent.objects.commands import RemoveLogin, SetLogin
@@ -22,7 +22,7 @@ class LoginRequest(Spec, frozen=True, kw_only=True):
     identity_token: str | None = None
 
 
-async def list_(backend: Backend, request: Request) -> Response:  # noqa: ARG001
+async def list_(backend: Reader, request: Request) -> Response:  # noqa: ARG001
     """Without passwords and tokens."""
     return json_response(
         [
@@ -37,7 +37,7 @@ async def list_(backend: Backend, request: Request) -> Response:  # noqa: ARG001
     )
 
 
-async def parse_set(backend: Backend, request: Request) -> SetLogin:  # noqa: ARG001
+async def parse_set(backend: Reader, request: Request) -> SetLogin:  # noqa: ARG001
     given = normalise(parse_json(await request.body()), LoginRequest)
     scope = scope_of(given.server or "")
     password, token = given.password or "", given.identity_token or ""
@@ -51,5 +51,5 @@ async def parse_set(backend: Backend, request: Request) -> SetLogin:  # noqa: AR
     return SetLogin(scope, given.username or "", password, token)
 
 
-async def parse_remove(backend: Backend, request: Request, wanted: str) -> RemoveLogin:  # noqa: ARG001
+async def parse_remove(backend: Reader, request: Request, wanted: str) -> RemoveLogin:  # noqa: ARG001
     return RemoveLogin(scope_of(wanted))

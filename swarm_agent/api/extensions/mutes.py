@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from swarm_agent.api import views
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.control.diagnostics import mutes
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.objects.base import Spec
@@ -27,12 +27,12 @@ class MuteRequest(Spec, frozen=True, kw_only=True):
     because: str | None = None
 
 
-async def list_(backend: Backend, request: Request) -> Response:  # noqa: ARG001
+async def list_(backend: Reader, request: Request) -> Response:  # noqa: ARG001
     valid = mutes.valid(backend.store.cluster, backend.now())
     return json_response([views.mute(mute) for _, mute in sorted(valid.items())])
 
 
-async def parse_mute(backend: Backend, request: Request) -> MuteFinding:  # noqa: ARG001
+async def parse_mute(backend: Reader, request: Request) -> MuteFinding:  # noqa: ARG001
     given = normalise(parse_json(await request.body()), MuteRequest)
     length, because = given.length or 0, given.because or ""
     if not given.code:
@@ -44,5 +44,5 @@ async def parse_mute(backend: Backend, request: Request) -> MuteFinding:  # noqa
     return MuteFinding(given.code, given.node or "", given.service or "", length, because)
 
 
-async def parse_unmute(backend: Backend, request: Request, wanted: str) -> UnmuteFinding:  # noqa: ARG001
+async def parse_unmute(backend: Reader, request: Request, wanted: str) -> UnmuteFinding:  # noqa: ARG001
     return UnmuteFinding(wanted, request.query.get("node", ""), request.query.get("service", ""))

@@ -7,7 +7,7 @@ from typing import TypeVar
 import msgspec
 
 from swarm_agent.api import notification_views
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.notifications import settings
 from swarm_agent.objects import features
@@ -49,26 +49,26 @@ class SilenceRequest(_Json, frozen=True):
     reason: str = ""
 
 
-async def inspect(backend: Backend, request: Request) -> Response:  # noqa: ARG001
+async def inspect(backend: Reader, request: Request) -> Response:  # noqa: ARG001
     stored = backend.store.notifications or Notifications(id=NOTIFICATIONS_ID)
     return json_response(notification_views.describe(stored, backend.now()))
 
 
-async def parse_configure(backend: Backend, request: Request) -> ConfigureNotifications:
+async def parse_configure(backend: Reader, request: Request) -> ConfigureNotifications:
     given = await _read(backend, request, NotificationsRequest)
     command = ConfigureNotifications(given.receivers, given.replace, given.heartbeat_url)
     settings.check_request(command)
     return command
 
 
-async def parse_test(backend: Backend, request: Request) -> SendTestNotification:
+async def parse_test(backend: Reader, request: Request) -> SendTestNotification:
     given = await _read(backend, request, NotificationTestRequest)
     if given.receiver:
         settings.check_name(given.receiver)
     return SendTestNotification(given.receiver)
 
 
-async def parse_silence(backend: Backend, request: Request) -> SilenceNotifications:
+async def parse_silence(backend: Reader, request: Request) -> SilenceNotifications:
     given = await _read(backend, request, SilenceRequest)
     if not 0 <= given.length <= MAX_SILENCE_DAYS * 24 * 3600 * SECOND:
         raise HttpError(400, f"a silence lasts between 0 and {MAX_SILENCE_DAYS} days")
@@ -77,7 +77,7 @@ async def parse_silence(backend: Backend, request: Request) -> SilenceNotificati
     return SilenceNotifications(given.length, given.nodes, given.reason)
 
 
-async def _read(backend: Backend, request: Request, into: type[T]) -> T:
+async def _read(backend: Reader, request: Request, into: type[T]) -> T:
     body = parse_json(await request.body())
     if backend.store.feature_level < features.LEVEL_7:
         raise HttpError(501, "notifications need feature level 7: upgrade all managers")

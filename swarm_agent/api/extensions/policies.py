@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.compose.fields import parse_size
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.objects import features
@@ -57,7 +57,7 @@ class PoliciesChangedView(msgspec.Struct, frozen=True, rename="pascal"):
     warnings: list[str]
 
 
-async def list_(backend: Backend, request: Request) -> Response:  # noqa: ARG001
+async def list_(backend: Reader, request: Request) -> Response:  # noqa: ARG001
     views = []
     for policy in sorted(backend.store.tables[StackPolicy].all(), key=lambda policy: policy.id):
         usage = quota.measure_usage(backend.store, policy.id)
@@ -77,7 +77,7 @@ async def list_(backend: Backend, request: Request) -> Response:  # noqa: ARG001
     return json_response(views)
 
 
-async def parse_set(backend: Backend, request: Request) -> SetPolicies:
+async def parse_set(backend: Reader, request: Request) -> SetPolicies:
     try:
         given = msgspec.convert(parse_json(await request.body()), PoliciesRequest)
     except msgspec.ValidationError as error:

@@ -8,7 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from swarm_agent.api import views
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.diagnostics import volume_data
 from swarm_agent.control.orchestrator import dependencies
@@ -36,7 +36,7 @@ _STATES: Final = {
 }
 
 
-async def of_services(backend: Backend, request: Request) -> Response:
+async def of_services(backend: Reader, request: Request) -> Response:
     """``services``: names or ids, separated by commas."""
     names = [name for name in request.query.get("services", "").split(",") if name]
     if not names:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from swarm_agent.access.redaction import HIDDEN
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.views import time_text
 from swarm_agent.http.server import HttpError, Request, Response, json_response
@@ -25,7 +25,7 @@ from swarm_agent.objects.stored.records import Service
 MAX_PARALLEL = 1000  # tasks of one service that may move at a time
 
 
-async def list_(backend: Backend, request: Request, wanted: str) -> Response:
+async def list_(backend: Reader, request: Request, wanted: str) -> Response:
     """``GET /swarm-agent/services/{id}/revisions``: the kept revisions, newest first."""
     # An id is a digest of the environment, with which a viewer could check guesses.
     is_viewer = request.identity is not None and request.identity.role == "viewer"
@@ -55,17 +55,17 @@ async def list_(backend: Backend, request: Request, wanted: str) -> Response:
     )
 
 
-async def parse_roll_back(backend: Backend, request: Request, wanted: str) -> RollBackToRevision:  # noqa: ARG001
+async def parse_roll_back(backend: Reader, request: Request, wanted: str) -> RollBackToRevision:  # noqa: ARG001
     """``POST /swarm-agent/services/{id}/rollback?to=N``."""
     return RollBackToRevision(wanted, request.query.get("to", ""))
 
 
-async def parse_pause(backend: Backend, request: Request, wanted: str) -> PauseUpdate:  # noqa: ARG001
+async def parse_pause(backend: Reader, request: Request, wanted: str) -> PauseUpdate:  # noqa: ARG001
     """``POST /swarm-agent/services/{id}/pause``."""
     return PauseUpdate(wanted)
 
 
-async def parse_registry_auth(backend: Backend, request: Request, wanted: str) -> SetRegistryAuth:
+async def parse_registry_auth(backend: Reader, request: Request, wanted: str) -> SetRegistryAuth:
     """``POST /swarm-agent/services/{id}/registry-auth``."""
     header = request.header("x-registry-auth")
     if not header:
@@ -75,7 +75,7 @@ async def parse_registry_auth(backend: Backend, request: Request, wanted: str) -
     return SetRegistryAuth(wanted, header)
 
 
-async def parse_retry(backend: Backend, request: Request, wanted: str) -> RetryService:  # noqa: ARG001
+async def parse_retry(backend: Reader, request: Request, wanted: str) -> RetryService:  # noqa: ARG001
     """``POST /swarm-agent/services/{id}/retry``."""
     if backend.store.feature_level < features.LEVEL_6:
         raise HttpError(
@@ -85,12 +85,12 @@ async def parse_retry(backend: Backend, request: Request, wanted: str) -> RetryS
     return RetryService(wanted)
 
 
-async def parse_run(backend: Backend, request: Request, wanted: str) -> RunJob:  # noqa: ARG001
+async def parse_run(backend: Reader, request: Request, wanted: str) -> RunJob:  # noqa: ARG001
     """``POST /swarm-agent/services/{id}/run``."""
     return RunJob(wanted)
 
 
-async def parse_rebalance(backend: Backend, request: Request) -> Rebalance:  # noqa: ARG001
+async def parse_rebalance(backend: Reader, request: Request) -> Rebalance:  # noqa: ARG001
     """``POST /swarm-agent/rebalance``: the tasks that would move; ``{"Apply": true}`` moves them.
 
     ``Services``: names or ids; all services if there are none. ``Parallel``: how many tasks of a service move at a time (default 1).

@@ -12,7 +12,7 @@ import msgspec
 from swarm_agent.access.request_limits import check_spec
 from swarm_agent.agent.engine.engine_client import EngineError
 from swarm_agent.api import views
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.extensions.build_platforms import assign_platforms
 from swarm_agent.api.extensions.images import resolve as resolve_uploaded
 from swarm_agent.api.extensions.progress import progress_of
@@ -56,7 +56,7 @@ class ComposeRequest(msgspec.Struct, frozen=True, kw_only=True, rename="pascal",
     registries: dict[str, Json] = {}
 
 
-async def read(backend: Backend, request: Request) -> Response:
+async def read(backend: Reader, request: Request) -> Response:
     """Either the specs, or under ``Needed`` the files to send as well.
 
     A client that builds images passes ``build=missing`` or ``build=all``: in the query, which older agents ignore.
@@ -121,7 +121,7 @@ def _image(service: ServiceSpec) -> str:
 
 
 async def _digests(
-    backend: Backend, images: set[str], registries: Mapping[str, Json]
+    backend: Reader, images: set[str], registries: Mapping[str, Json]
 ) -> dict[str, Json | None]:
     """What registries say of each image; None if they could not be asked or do not have it. Clients without a login use the swarm's."""
 
@@ -179,15 +179,15 @@ def _login(image: str, registries: Mapping[str, Json]) -> str:
 
 
 # --- changes -------------------------------------------------------------------------------------------------------------
-async def parse_plan(backend: Backend, request: Request, wanted: str) -> ApplyStack:
+async def parse_plan(backend: Reader, request: Request, wanted: str) -> ApplyStack:
     return msgspec.structs.replace(await _parse(backend, request, wanted), dry_run=True)
 
 
-async def parse_deploy(backend: Backend, request: Request, wanted: str) -> ApplyStack:
+async def parse_deploy(backend: Reader, request: Request, wanted: str) -> ApplyStack:
     return await _parse(backend, request, wanted)
 
 
-async def _parse(backend: Backend, request: Request, name: str) -> ApplyStack:
+async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
     """``{"Spec": ..., "RegistryAuth": {...}, "Prune": true}``, the first two as ``/swarm-agent/compose`` returned them."""
     command = await request.parse_body(lambda body: _decode(body, name))
     if command.rollback_on_failure:
@@ -214,7 +214,7 @@ class StackRollbackRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_
     dry_run: bool = False
 
 
-async def parse_rollback(backend: Backend, request: Request, wanted: str) -> RollBackStack:
+async def parse_rollback(backend: Reader, request: Request, wanted: str) -> RollBackStack:
     try:
         given = msgspec.json.decode(await request.body() or b"{}", type=StackRollbackRequest)
     except UNDECODABLE as err:
@@ -223,17 +223,17 @@ async def parse_rollback(backend: Backend, request: Request, wanted: str) -> Rol
     return RollBackStack(wanted, given.to, given.dry_run)
 
 
-def _require_rollbacks(backend: Backend) -> None:
+def _require_rollbacks(backend: Reader) -> None:
     if backend.store.feature_level < features.LEVEL_8:
         raise HttpError(501, "the rollback of stacks needs feature level 8: upgrade all managers")
 
 
-async def parse_remove(backend: Backend, request: Request, wanted: str) -> RemoveStack:  # noqa: ARG001
+async def parse_remove(backend: Reader, request: Request, wanted: str) -> RemoveStack:  # noqa: ARG001
     return RemoveStack(wanted)
 
 
 # --- what there is ---------------------------------------------------------------------------------------------------------
-async def list_(backend: Backend, request: Request) -> Response:  # noqa: ARG001
+async def list_(backend: Reader, request: Request) -> Response:  # noqa: ARG001
     return json_response([{"Name": name, "Services": count} for name, count in known(backend.store).items()])
 
 
@@ -247,7 +247,7 @@ def known(store: Store) -> dict[str, int]:
     return dict(sorted(names.items()))
 
 
-async def inspect(backend: Backend, request: Request, wanted: str) -> Response:  # noqa: ARG001
+async def inspect(backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG001
     return json_response(described(backend.store, wanted))
 
 
@@ -279,7 +279,7 @@ def described(store: Store, wanted: str) -> Json:
     }
 
 
-async def export(backend: Backend, request: Request, wanted: str) -> Response:  # noqa: ARG001
+async def export(backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG001
     """A stack as it runs, as a Compose file. Its secrets and configs are named in it."""
     store = backend.store
     services = sorted(_of(store, Service, wanted), key=lambda service: service.spec.name or "")

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Generator
 from typing import TypeVar
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.query import flag
 from swarm_agent.api.resolve import resolve
 from swarm_agent.http.server import HttpError, Request, Response, json_response
@@ -35,7 +35,7 @@ async def run_in_slices(work: Generator[None, None, T]) -> T:
         await asyncio.sleep(0)
 
 
-async def get_stats(backend: Backend, request: Request) -> Response:
+async def get_stats(backend: Reader, request: Request) -> Response:
     """Tasks are listed with ``tasks=1``, or those of a ``service`` or ``node``."""
     store, query = backend.store, request.query
     service = resolve(store, Service, query["service"]).id if query.get("service") else ""
@@ -49,7 +49,7 @@ async def get_stats(backend: Backend, request: Request) -> Response:
     return json_response(stats)
 
 
-async def get_history(backend: Backend, request: Request) -> Response:
+async def get_history(backend: Reader, request: Request) -> Response:
     """``ids``: full ids of nodes, services or tasks, separated by commas. An unknown id has no points."""
     ids = tuple((request.query.get("ids") or ALL_TASKS).split(","))
     if len(ids) > USAGE_HISTORIES or max(map(len, ids)) > 64:

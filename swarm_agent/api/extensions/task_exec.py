@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Backend, Reader
 from swarm_agent.api.leader.execute import note
 from swarm_agent.api.resolve import resolve, the_cluster
 from swarm_agent.connections.connection_limiter import open_streams
@@ -56,7 +56,7 @@ async def _about_exec(backend: Backend, request: Request, wanted: str, exec_id: 
     return await _pass(backend, request, task, f"/exec/{exec_id}/{verb}")
 
 
-def _task(backend: Backend, wanted: str) -> Task:
+def _task(backend: Reader, wanted: str) -> Task:
     if not swarm_label(the_cluster(backend.store).spec.labels, EXEC):
         raise HttpError(
             403, "running commands in tasks is not allowed in this swarm; swarmctl exec --allow changes that"

@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.http.server import HttpError, Request
 from swarm_agent.objects import features
 from swarm_agent.objects.base import Spec
@@ -75,14 +75,14 @@ class RestoreVolumeRequest(ForceVolumeRequest, frozen=True, kw_only=True):
 R = TypeVar("R", bound=DryRunVolumeRequest)
 
 
-async def parse_move(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
+async def parse_move(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
     body = await _read(backend, request, MoveVolumeRequest)
     if not body.node:
         raise HttpError(400, "Node is missing: it names the node to move the volume to")
     return _build(wanted, "move", body, source=body.source or "")
 
 
-async def parse_failover(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
+async def parse_failover(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
     body = await _read(backend, request, FailoverVolumeRequest)
     try:
         return _build(wanted, "failover", body, max_loss=parse_duration(body.accept_loss or "0"))
@@ -90,19 +90,19 @@ async def parse_failover(backend: Backend, request: Request, wanted: str) -> Sta
         raise HttpError(400, f"accepted loss: {err}") from err
 
 
-async def parse_backup(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
+async def parse_backup(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
     body = await _read(backend, request, VolumeOperationRequest)
     return msgspec.structs.replace(_build(wanted, "backup", body), force=bool(body.new_repository))
 
 
-async def parse_rekey(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
+async def parse_rekey(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
     body = await _read(backend, request, RekeyVolumeRequest)
     if backend.store.feature_level < features.LEVEL_6:
         raise Unimplemented("changing a repository's keys needs feature level 6: upgrade every manager")
     return msgspec.structs.replace(_build(wanted, "rekey", body), force=bool(body.remove_old))
 
 
-async def parse_verify(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
+async def parse_verify(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
     body = await _read(backend, request, VerifyVolumeRequest)
     if backend.store.feature_level < features.LEVEL_10:
         raise Unimplemented("verifying a backup needs feature level 10: upgrade every manager")
@@ -113,7 +113,7 @@ async def parse_verify(backend: Backend, request: Request, wanted: str) -> Start
     return _build(wanted, "verify", body, backup_id=body.backup or "latest")
 
 
-async def parse_restore(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
+async def parse_restore(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
     body = await _read(backend, request, RestoreVolumeRequest)
     if body.backup and body.backup.startswith(_COPY_PREFIX):
         return _build_copy_restore(backend, wanted, body, body.backup.removeprefix(_COPY_PREFIX))
@@ -137,7 +137,7 @@ def parse_backup_id(given: str | None) -> str:
 
 
 def _build_copy_restore(
-    backend: Backend, name: str, body: RestoreVolumeRequest, copy: str
+    backend: Reader, name: str, body: RestoreVolumeRequest, copy: str
 ) -> StartVolumeOperation:
     if backend.store.feature_level < features.LEVEL_7:
         raise Unimplemented("restoring a kept copy needs feature level 7: upgrade every manager")
@@ -148,19 +148,19 @@ def _build_copy_restore(
     return _build(name, "restore", body, copy=copy, alone=bool(body.alone))
 
 
-async def parse_prune(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
+async def parse_prune(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
     return _build(wanted, "prune", await _read(backend, request, PruneVolumeRequest))
 
 
-async def parse_remove(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
+async def parse_remove(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
     return _build(wanted, "remove", await _read(backend, request, ForceVolumeRequest))
 
 
-async def parse_cancel(backend: Backend, request: Request, wanted: str) -> StartVolumeOperation:
+async def parse_cancel(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
     return _build(wanted, "cancel", await _read(backend, request, ForceVolumeRequest))
 
 
-async def parse_list_backups(backend: Backend, request: Request, wanted: str) -> ListVolumeBackups:
+async def parse_list_backups(backend: Reader, request: Request, wanted: str) -> ListVolumeBackups:
     _check_level(backend)
     location = (request.query.get(key) for key in ("repository", "secret", "env-secret"))
     return ListVolumeBackups(_check_name(wanted), _parse_location(*location))
@@ -174,7 +174,7 @@ def _parse_location(repository: str | None, secret: str | None, env_secret: str 
     return BackupPolicy(repository=location, secret=secret or "", env_secret=env_secret or "")
 
 
-async def _read(backend: Backend, request: Request, kind: type[R]) -> R:
+async def _read(backend: Reader, request: Request, kind: type[R]) -> R:
     _check_level(backend)
     return normalise(parse_json(await request.body() or b"{}"), kind)
 
@@ -192,7 +192,7 @@ def _check_name(name: str) -> str:
     return name
 
 
-def _check_level(backend: Backend) -> None:
+def _check_level(backend: Reader) -> None:
     level = backend.store.feature_level
     if level < features.LEVEL_5:  # the leader may not know the command
         raise Unimplemented(

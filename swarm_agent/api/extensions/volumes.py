@@ -7,7 +7,7 @@ import contextlib
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.query import flag
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.volume_views import LiveVolumes, SwarmVolumeView, list_volumes
@@ -35,7 +35,7 @@ class UseVolumeRequest(AcceptVolumeRequest, frozen=True, kw_only=True):
     allow_empty: bool | None = None
 
 
-async def load_volumes(backend: Backend, name: str = "", *, sizes: bool = False) -> list[SwarmVolumeView]:
+async def load_volumes(backend: Reader, name: str = "", *, sizes: bool = False) -> list[SwarmVolumeView]:
     """With progress and sizes if the leader responds. ``name``: measure only this volume."""
     store, live = backend.store, LiveVolumes()
     wanted = sizes or any(volume.operation or volume.verification for volume in store.volumes.all())
@@ -48,7 +48,7 @@ async def load_volumes(backend: Backend, name: str = "", *, sizes: bool = False)
     return list_volumes(store, live, backend.now())
 
 
-async def list_(backend: Backend, request: Request) -> Response:
+async def list_(backend: Reader, request: Request) -> Response:
     """With ``node``, only volumes that have a copy on that node."""
     found = await load_volumes(backend, sizes=flag(request, "size"))
     if "node" in request.query:
@@ -57,14 +57,14 @@ async def list_(backend: Backend, request: Request) -> Response:
     return json_response(msgspec.to_builtins(found))
 
 
-async def inspect(backend: Backend, request: Request, wanted: str) -> Response:
+async def inspect(backend: Reader, request: Request, wanted: str) -> Response:
     for volume in await load_volumes(backend, wanted, sizes=flag(request, "size")):
         if volume.name == wanted:
             return json_response(msgspec.to_builtins(volume))
     raise HttpError(404, f"volume {wanted} not found")
 
 
-async def parse_use(backend: Backend, request: Request, wanted: str) -> SelectVolumeCopy:
+async def parse_use(backend: Reader, request: Request, wanted: str) -> SelectVolumeCopy:
     body = normalise(parse_json(await request.body()), UseVolumeRequest)
     if not body.node:
         raise HttpError(400, "Node is missing: it names the node whose copy to use")
@@ -72,7 +72,7 @@ async def parse_use(backend: Backend, request: Request, wanted: str) -> SelectVo
     return SelectVolumeCopy(wanted, body.service or "", body.slot, body.node, bool(body.allow_empty))
 
 
-async def parse_accept(backend: Backend, request: Request, wanted: str) -> SelectVolumeCopy:
+async def parse_accept(backend: Reader, request: Request, wanted: str) -> SelectVolumeCopy:
     body = normalise(parse_json(await request.body() or b"{}"), AcceptVolumeRequest)
     _check_level(backend.store)
     return SelectVolumeCopy(wanted, body.service or "", body.slot)

@@ -10,7 +10,7 @@ from itertools import chain, combinations
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.query import flag
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.diagnostics.what_if import Outcome, Paper, Supposition
@@ -27,7 +27,7 @@ PARAMETERS = frozenset(("lose", "add", "each", "drain", "activate"))
 _answering: set[str] = set()  # one person's question at a time, as each takes half the cores
 
 
-async def ask(backend: Backend, request: Request) -> Response:
+async def ask(backend: Reader, request: Request) -> Response:
     """Parameters: ``lose``, hosts that are lost together, separated by commas, as names, ids or label=value; ``add``, a host to which a new one is equal; ``each``, a label
     whose values are lost one at a time; ``drain`` or ``activate``, a node whose availability changes. Without any, each host is lost alone. ``pairs``: what would be lost one at a time is lost two at a time."""
     questions = _questions(backend.store, request.query, pairs=flag(request, "pairs"))
@@ -35,7 +35,7 @@ async def ask(backend: Backend, request: Request) -> Response:
 
 
 async def outcomes(
-    backend: Backend, request: Request, questions: tuple[Supposition, ...] | None = None
+    backend: Reader, request: Request, questions: tuple[Supposition, ...] | None = None
 ) -> bytes:
     """A list of ``Outcome`` as JSON; by default, for the loss of each host. Ends when the client of ``request`` leaves."""
     if questions is None:

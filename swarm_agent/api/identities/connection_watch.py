@@ -8,7 +8,7 @@ import logging
 from typing import Final
 
 from swarm_agent.access.authentication import AccessRefused, authenticate
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.readiness import is_managing
 from swarm_agent.http.server import ClientConnection
 from swarm_agent.objects.errors import SwarmError
@@ -22,7 +22,7 @@ CHECK_S: Final = 1.0
 class ConnectionWatch:
     """Runs only while an identity has a connection."""
 
-    def __init__(self, backend: Backend) -> None:
+    def __init__(self, backend: Reader) -> None:
         self._backend = backend
         self._open: dict[ClientConnection, Identity] = {}  # as of the connection's last request
         self._task: asyncio.Task[None] | None = None

@@ -16,7 +16,7 @@ import msgspec
 from swarm_agent.access.authentication import AccessRefused
 from swarm_agent.access.route_classes import RouteClass, require
 from swarm_agent.api import versions, views
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.cluster_events import Event, EventListener, get_stack
 from swarm_agent.api.docker import events as docker_events
 from swarm_agent.api.docker import networks
@@ -40,7 +40,7 @@ _VERSION_FIELDS: Final = ("Version", "ApiVersion", "MinAPIVersion", "Os", "Arch"
 _INFO_FIELDS: Final = ("Name", "ServerVersion", "OSType", "Architecture", "NCPU", "MemTotal", "SystemTime")
 
 
-async def ping(backend: Backend, request: Request) -> Response:  # noqa: ARG001
+async def ping(backend: Reader, request: Request) -> Response:  # noqa: ARG001
     try:
         async with asyncio.timeout(ENGINE_TIMEOUT_S):
             newest = (await get_unscoped(backend).engine.versions()).newest
@@ -55,19 +55,19 @@ async def ping(backend: Backend, request: Request) -> Response:  # noqa: ARG001
     return Response(200, b"OK", headers)
 
 
-async def get_version(backend: Backend, request: Request) -> Response:  # noqa: ARG001
+async def get_version(backend: Reader, request: Request) -> Response:  # noqa: ARG001
     api = ".".join(map(str, versions.NEWEST))
     return json_response({"ApiVersion": api} | await _copy_fields(backend, "/version", _VERSION_FIELDS))
 
 
-async def get_info(backend: Backend, request: Request) -> Response:  # noqa: ARG001
+async def get_info(backend: Reader, request: Request) -> Response:  # noqa: ARG001
     swarm = swarm_section(backend)
     if "Cluster" in swarm:
         swarm["Cluster"]["Spec"]["Labels"] = {}
     return json_response(await _copy_fields(backend, "/info", _INFO_FIELDS) | {"Swarm": swarm})
 
 
-async def inspect_swarm(backend: Backend, request: Request) -> Response:
+async def inspect_swarm(backend: Reader, request: Request) -> Response:
     """Refuse a client that expects the join tokens, which would otherwise print empty ones."""
     assert request.identity is not None
     if not flag(request, "noTokens"):
@@ -77,7 +77,7 @@ async def inspect_swarm(backend: Backend, request: Request) -> Response:
     return json_response(shown)
 
 
-async def _copy_fields(backend: Backend, path: str, fields: tuple[str, ...]) -> dict[str, Any]:
+async def _copy_fields(backend: Reader, path: str, fields: tuple[str, ...]) -> dict[str, Any]:
     """Empty while the engine is unavailable: clients call these before requests that do not need it."""
     try:
         async with asyncio.timeout(ENGINE_TIMEOUT_S):
@@ -87,7 +87,7 @@ async def _copy_fields(backend: Backend, path: str, fields: tuple[str, ...]) -> 
     return {name: found[name] for name in fields if name in found}
 
 
-async def inspect_distribution(backend: Backend, request: Request, wanted: str) -> Response:
+async def inspect_distribution(backend: Reader, request: Request, wanted: str) -> Response:
     if is_uploaded(wanted):
         return json_response(describe_distribution(backend.store, wanted))
     login = request.header("X-Registry-Auth")
@@ -97,7 +97,7 @@ async def inspect_distribution(backend: Backend, request: Request, wanted: str) 
     return json_response(found)
 
 
-async def list_networks(backend: Backend, request: Request) -> Response:
+async def list_networks(backend: Reader, request: Request) -> Response:
     store = backend.store
     filters = parse_filters(request.query.get("filters", ""), networks.FILTERS)
     used = {n.target for s in store.services.all() for n in s.spec.task_template.networks or ()}
@@ -108,20 +108,20 @@ async def list_networks(backend: Backend, request: Request) -> Response:
     return json_response([views.network(n, carrier) for n in keep(store.networks.all(), filters, tests)])
 
 
-async def inspect_network(backend: Backend, request: Request, wanted: str) -> Response:
+async def inspect_network(backend: Reader, request: Request, wanted: str) -> Response:
     store = backend.store
     network = resolve(store, Network, wanted)
     members = views.network_members(network, store, verbose=flag(request, "verbose"))
     return json_response(views.network(network, views.carrier(store)) | members)
 
 
-async def parse_create_network(backend: Backend, request: Request) -> CreateNetwork:
+async def parse_create_network(backend: Reader, request: Request) -> CreateNetwork:
     if not networks.is_for_the_swarm(parse_json(await request.body())):
         raise AccessRefused("a network of the engine needs the role admin: use the driver overlay")
     return await networks.parse_create(backend, request)
 
 
-async def events(backend: Backend, request: Request) -> Streamed:
+async def events(backend: Reader, request: Request) -> Streamed:
     """The swarm's events about nodes and the identity's stacks; none of the engine."""
     filters = parse_filters(request.query.get("filters", ""), docker_events.FILTERS)
     window = docker_events.parse_window(request.query)

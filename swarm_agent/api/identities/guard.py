@@ -15,11 +15,11 @@ import msgspec
 from swarm_agent.access.authentication import AccessRefused, authenticate
 from swarm_agent.access.request_limits import has_more_values
 from swarm_agent.access.route_classes import RouteClass, require
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Backend, Reader
 from swarm_agent.api.identities.connection_watch import ConnectionWatch
 from swarm_agent.api.identities.docker_routes import RESTRICTED_ROUTES
 from swarm_agent.api.identities.refusals import RefusalLog
-from swarm_agent.api.identities.scoped_backend import restrict
+from swarm_agent.api.identities.scoped_backend import ScopedBackend
 from swarm_agent.api.readiness import must_be_manager
 from swarm_agent.api.routes import find_route
 from swarm_agent.api.routing import ApiRoute
@@ -28,15 +28,16 @@ from swarm_agent.objects import limits
 from swarm_agent.objects.errors import SwarmError, strip_rpc_prefix
 from swarm_agent.objects.stored.identity_records import Identity
 
-FoundRoute = tuple[ApiRoute, dict[str, str]] | None
-Dispatch = Callable[[Backend, Request, FoundRoute], Awaitable[Any]]
+ServeAdmin = Callable[[Request, str], Awaitable[Any]]
+Dispatch = Callable[[Reader, Request, ApiRoute, dict[str, str]], Awaitable[Any]]
 
 
 class RequestGuard:
-    """``dispatch`` serves a request that has passed."""
+    """A request that has passed goes to ``serve_admin`` or, for other roles, to ``dispatch``."""
 
-    def __init__(self, backend: Backend, dispatch: Dispatch) -> None:
+    def __init__(self, backend: Backend, serve_admin: ServeAdmin, dispatch: Dispatch) -> None:
         self._backend = backend
+        self._serve_admin = serve_admin
         self._dispatch = dispatch
         self._watch = ConnectionWatch(backend)
         self._refusals = RefusalLog(backend)
@@ -51,13 +52,12 @@ class RequestGuard:
             return response
         request.identity = identity
         if identity.is_admin:
-            return await self._dispatch(self._backend, request, find_route(request.method, path))
+            return await self._serve_admin(request, path)
         try:
-            found = _authorize(identity, request, path)
+            route, ids = _authorize(identity, request, path)
             _limit(request)
-            answer = await self._dispatch(
-                restrict(self._backend, identity, request.credential), request, found
-            )
+            scoped = ScopedBackend(self._backend, identity, request.credential)
+            answer = await self._dispatch(scoped, request, route, ids)
         except SwarmError as err:
             if err.http_status != 403:
                 raise
@@ -85,10 +85,11 @@ class RequestGuard:
         return error_response(err)
 
 
-def _authorize(identity: Identity, request: Request, path: str) -> FoundRoute:
-    """Return the route, which is never None for a viewer or deployer. Raises AccessRefused."""
+def _authorize(identity: Identity, request: Request, path: str) -> tuple[ApiRoute, dict[str, str]]:
+    """Return the route of a viewer's or deployer's request, and its ids. Raises AccessRefused."""
     found = find_route(request.method, path, RESTRICTED_ROUTES) or find_route(request.method, path)
     require(identity, RouteClass.ADMIN if found is None else found[0].access, "this request")
+    assert found is not None
     if request.query.get("id"):
         require(identity, RouteClass.ADMIN, "choosing an object's id")
     return found

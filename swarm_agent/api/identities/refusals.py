@@ -8,7 +8,7 @@ import logging
 from dataclasses import dataclass
 from typing import Final
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.leader.execute import note
 from swarm_agent.api.readiness import is_managing
 from swarm_agent.http.server import Request
@@ -29,7 +29,7 @@ class _Window:
 
 
 class RefusalLog:
-    def __init__(self, backend: Backend) -> None:
+    def __init__(self, backend: Reader) -> None:
         self._backend = backend
         self._windows: dict[str, _Window] = {}  # by the key's fingerprint
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
-from typing import Any, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from msgspec.structs import replace
 
@@ -13,7 +13,7 @@ from swarm_agent.access.authentication import AccessRefused
 from swarm_agent.access.scoped_store import get_scoped_store
 from swarm_agent.access.visibility import ReadScope
 from swarm_agent.agent.engine.engine_client import EngineError
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Backend, Reader
 from swarm_agent.api.identities.scoped_images import ScopedImages
 from swarm_agent.manager.audit import AuditEntry
 from swarm_agent.manager.log_reading import LogLine, LogQuery
@@ -28,53 +28,24 @@ from swarm_agent.policy.walk import Scope
 from swarm_agent.rpc.messages import CommandReply, Order, UsageQuery, UsageResponse
 from swarm_agent.store import Store
 
-_UNFILTERED: Final = frozenset(
-    (
-        "state",
-        "error",
-        "role",
-        "node_id",
-        "node_addr",
-        "is_manager",
-        "is_leader",
-        "remote_managers",
-        "manager_health",
-        "started",
-        "read_barrier",
-        "staleness",
-        "leaderless_s",
-        "new_id",
-        "now",
-        "cluster_events",  # ``docker_routes.events`` filters them
-        # for ``api.leader.execute.QUESTIONS``, which join these with the store
-        "controllers",
-        "volume_dispatcher",
-    )
-)
+if TYPE_CHECKING:
+    from swarm_agent.control.controllers import Controllers
+    from swarm_agent.dispatcher.volume_steps import VolumeDispatcher
 
 
-def restrict(backend: Backend, identity: Identity, credential: ClientCredential | None = None) -> Backend:
-    """Without ``credential``, the result cannot ask the leader."""
-    return cast("Backend", ScopedBackend(backend, identity, credential))
-
-
-def get_unscoped(backend: Backend) -> Backend:
+def get_unscoped(backend: Reader) -> Backend:
     """Return the whole backend. The caller has to filter what it reads."""
-    scoped = _as_scoped(backend)
-    return backend if scoped is None else scoped.unscoped
+    # A handler's reader that is not scoped is an admin's backend.
+    return backend.unscoped if isinstance(backend, ScopedBackend) else cast("Backend", backend)
 
 
-def _as_scoped(backend: object) -> ScopedBackend | None:
-    return backend if isinstance(backend, ScopedBackend) else None
-
-
-def open_for_image(backend: Backend, image: str) -> Backend:
+def open_for_image(backend: Reader, image: str) -> Reader:
     """Return a backend whose engine and logins may look up the image, if the caller's policy lists it."""
-    if (scoped := _as_scoped(backend)) is not None and scoped.identity.role == "deployer":
+    if isinstance(backend, ScopedBackend) and backend.identity.role == "deployer":
         store = backend.store
         for policy in store.tables[StackPolicy].all():
             if not any(check_image(Scope(store, policy.id, policy.spec), image)):
-                return scoped.unscoped
+                return backend.unscoped
     return backend
 
 
@@ -91,19 +62,70 @@ class _ScopedPast(NamedTuple):
 
 
 class ScopedBackend:
+    """A ``Reader`` for one identity. Without ``credential``, it cannot ask the leader."""
+
     engine = _NoEngine()
 
-    def __init__(self, backend: Backend, identity: Identity, credential: ClientCredential | None) -> None:
+    def __init__(
+        self, backend: Backend, identity: Identity, credential: ClientCredential | None = None
+    ) -> None:
         self._credential = credential
         self.unscoped = backend
         self.identity = identity
         self._scope = ReadScope.of(identity)
         self._sees_all = ALL_STACKS in identity.stacks
+        # These need no filter.
+        self.remote_managers = backend.remote_managers
+        self.manager_health = backend.manager_health
+        self.started = backend.started
+        self.read_barrier = backend.read_barrier
+        self.staleness = backend.staleness
+        self.leaderless_s = backend.leaderless_s
+        self.new_id = backend.new_id
+        self.now = backend.now
+        self.cluster_events = backend.cluster_events  # ``docker_routes.events`` filters them
 
-    def __getattr__(self, name: str) -> Any:
-        if name not in _UNFILTERED:
+    if not TYPE_CHECKING:  # so that mypy rejects the same uses
+
+        def __getattr__(self, name: str) -> Any:
             raise AccessRefused(f"this request uses {name}, which needs the role admin")
-        return getattr(self.unscoped, name)
+
+    @property
+    def state(self) -> str:
+        return self.unscoped.state
+
+    @property
+    def error(self) -> str:
+        return self.unscoped.error
+
+    @property
+    def role(self) -> str:
+        return self.unscoped.role
+
+    @property
+    def node_id(self) -> str:
+        return self.unscoped.node_id
+
+    @property
+    def node_addr(self) -> str:
+        return self.unscoped.node_addr
+
+    @property
+    def is_manager(self) -> bool:
+        return self.unscoped.is_manager
+
+    @property
+    def is_leader(self) -> bool:
+        return self.unscoped.is_leader
+
+    @property
+    def controllers(self) -> Controllers:
+        """Unfiltered, like ``volume_dispatcher``: ``execute.QUESTIONS`` join them with the store."""
+        return self.unscoped.controllers
+
+    @property
+    def volume_dispatcher(self) -> VolumeDispatcher:
+        return self.unscoped.volume_dispatcher
 
     @property
     def store(self) -> Store:

@@ -52,7 +52,7 @@ _proofs: WeakKeyDictionary[ImageService, dict[tuple[str, int, str], _Proof]] = W
 
 
 class ScopedImages:
-    """Has the methods of ``ImageService`` that the API calls. ``store``: the identity's scoped one."""
+    """Implements ``backend.ImageAccess``. ``store``: the identity's scoped one."""
 
     def __init__(self, images: ImageService, store: Store, identity: Identity) -> None:
         self._images = images

@@ -10,7 +10,7 @@ from collections.abc import Callable, Container
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.writes import must_be_free, write_until
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.scheduler.usage import bare
@@ -37,7 +37,7 @@ STOPPED_PER_NODE = 256
 _ID = re.compile(r"[A-Za-z0-9_-]{1,64}")
 
 
-async def attach(backend: Backend, command: AttachContainer) -> Response:
+async def attach(backend: Leader, command: AttachContainer) -> Response:
     """Create or update an attachment. Responds with it once it has all its addresses."""
     id_ = command.attachment or backend.new_id()
     if not _ID.fullmatch(id_):
@@ -51,7 +51,7 @@ async def attach(backend: Backend, command: AttachContainer) -> Response:
     return json_response(msgspec.to_builtins(found), 201)
 
 
-async def _allocate(backend: Backend, id_: str, command: AttachContainer, *, exhausted: bool) -> Attachment:
+async def _allocate(backend: Leader, id_: str, command: AttachContainer, *, exhausted: bool) -> Attachment:
     def decide() -> list[Put | Delete]:
         new = _merge(backend, id_, command)
         if new == backend.store.attachments.get(id_):
@@ -62,12 +62,12 @@ async def _allocate(backend: Backend, id_: str, command: AttachContainer, *, exh
     return await _settled(backend, id_)
 
 
-async def _write(backend: Backend, id_: str, decide: Callable[[], list[Put | Delete]]) -> None:
+async def _write(backend: Leader, id_: str, decide: Callable[[], list[Put | Delete]]) -> None:
     if decide():
         await write_until(backend, f"attachment/{id_}", decide)
 
 
-def _merge(backend: Backend, id_: str, command: AttachContainer) -> Attachment:
+def _merge(backend: Leader, id_: str, command: AttachContainer) -> Attachment:
     now = backend.store.attachments.get(id_)
     if now is None:
         if not command.networks:
@@ -138,7 +138,7 @@ def _drop_networks(attachment: Attachment, network_ids: Container[str]) -> Put |
     return Put(msgspec.structs.replace(attachment, networks=left), attachment.version)
 
 
-async def detach(backend: Backend, command: DetachContainer) -> Response:
+async def detach(backend: Leader, command: DetachContainer) -> Response:
     """Not an error if it is gone already."""
 
     def decide() -> list[Put | Delete]:
@@ -153,7 +153,7 @@ async def detach(backend: Backend, command: DetachContainer) -> Response:
     return Response(204)
 
 
-def _attachable(backend: Backend, wanted: WantedNetwork) -> AttachedNetwork:
+def _attachable(backend: Leader, wanted: WantedNetwork) -> AttachedNetwork:
     network = resolve(backend.store, Network, wanted.network)
     if not network.spec.attachable:
         raise PermissionDenied(f"network {network.spec.name} not manually attachable")
@@ -175,7 +175,7 @@ def _is_ipv4(text: str) -> bool:
     return True
 
 
-def _ports_are_free(backend: Backend, node_id: str, ports: tuple[PortConfig, ...]) -> None:
+def _ports_are_free(backend: Leader, node_id: str, ports: tuple[PortConfig, ...]) -> None:
     taken = {
         (defaults.protocol(port), port.published_port): f"container {other.name}"
         for other in backend.store.attachments.by("node", node_id)
@@ -191,7 +191,7 @@ def _ports_are_free(backend: Backend, node_id: str, ports: tuple[PortConfig, ...
             raise AlreadyExists(f"port {key[1]}/{key[0]} is already published by {holder}")
 
 
-async def _settled(backend: Backend, id_: str) -> Attachment:
+async def _settled(backend: Leader, id_: str) -> Attachment:
     """The attachment as soon as it has its addresses, or was refused."""
     done: asyncio.Future[Attachment] = asyncio.get_running_loop().create_future()
 

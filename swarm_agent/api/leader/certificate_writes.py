@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.certificate_views import AcmeChangedView
 from swarm_agent.certificates import outcomes, settings
 from swarm_agent.certificates.sources import select_source
@@ -16,7 +16,7 @@ from swarm_agent.objects.stored.certificate_records import ISSUERS_ID, Certifica
 from swarm_agent.store import Group, Put
 
 
-async def configure(backend: Backend, command: ConfigureAcme) -> Response:
+async def configure(backend: Leader, command: ConfigureAcme) -> Response:
     """The directory is not contacted until a route needs a certificate from it."""
     while True:
         stored = backend.store.issuers or CertificateIssuers(id=ISSUERS_ID)
@@ -29,7 +29,7 @@ async def configure(backend: Backend, command: ConfigureAcme) -> Response:
             return json_response(AcmeChangedView(changes))
 
 
-async def renew(backend: Backend, command: RenewCertificate) -> Response:
+async def renew(backend: Leader, command: RenewCertificate) -> Response:
     store, host = backend.store, command.host
     while True:
         source = select_source(store, host, backend.now()) if host != ANY_HOST else None

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from typing import Any, cast
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.writes import check_policies
 from swarm_agent.store import ApplyResult, Group, PendingView, Put, Store
 
 
-def without_writing(backend: Backend) -> Backend:
+def without_writing(backend: Leader) -> Leader:
     """This backend for one command: it commits nothing, and shows the command's own writes as if they were committed."""
-    return cast("Backend", _DryRun(backend))
+    return cast("Leader", _DryRun(backend))
 
 
 class _DryRun:
-    def __init__(self, backend: Backend) -> None:
+    def __init__(self, backend: Leader) -> None:
         self._backend = backend
         self.store: Store | PendingView = backend.store
 

@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable
 from typing import Any, cast
 
 from swarm_agent.access.authentication import authenticate
-from swarm_agent.api.backend import Backend
-from swarm_agent.api.identities.scoped_backend import get_unscoped, restrict
+from swarm_agent.api.backend import Backend, Leader, Reader
+from swarm_agent.api.identities.scoped_backend import ScopedBackend, get_unscoped
 from swarm_agent.api.leader import (
     attachment_writes,
     certificate_writes,
@@ -50,7 +50,13 @@ log = logging.getLogger(__name__)
 
 _SECRETS = secret_writes.SecretWrites(Secret)
 _CONFIGS = secret_writes.SecretWrites(Config)
-EXECUTE: dict[type[Any], Callable[[Backend, Any], Awaitable[Response]]] = {
+QUESTIONS: dict[type[Any], Callable[[Reader, Any], Awaitable[Response]]] = {
+    commands.ExplainService: why.explain,
+    commands.QueryVolumes: volume_operations.query,
+}
+"""What every role may ask. They are answered from the identity's scoped view."""
+EXECUTE: dict[type[Any], Callable[[Leader, Any], Awaitable[Response]]] = {
+    **QUESTIONS,
     commands.UpdateSwarm: swarm_writes.update,
     commands.BackUpState: swarm_writes.request_backup,
     commands.UpdateNode: node_writes.update,
@@ -69,7 +75,6 @@ EXECUTE: dict[type[Any], Callable[[Backend, Any], Awaitable[Response]]] = {
     commands.PlanService: questions.plan,
     commands.Examine: questions.examine,
     commands.TraceRequest: questions.trace,
-    commands.ExplainService: why.explain,
     commands.ApplyStack: stack_writes.apply,
     commands.RollBackStack: stack_rollback.roll_back,
     commands.FinishDeployment: stack_rollback.finish,
@@ -107,15 +112,12 @@ EXECUTE: dict[type[Any], Callable[[Backend, Any], Awaitable[Response]]] = {
     commands.RemoveLogin: login_writes.remove,
     commands.SelectVolumeCopy: volume_writes.select_copy,
     commands.StartVolumeOperation: volume_operations.start,
-    commands.QueryVolumes: volume_operations.query,
     commands.ListVolumeBackups: volume_operations.list_backups,
     commands.ReportBackupDamage: volume_operations.record_damage,
     commands.DryRun: lambda backend, dry: EXECUTE[type(dry.command)](
         dry_run.without_writing(backend), dry.command
     ),
 }
-QUESTIONS = frozenset((commands.ExplainService, commands.QueryVolumes))
-"""What every role may ask. They are answered from the identity's scoped view."""
 
 
 class _Acting:
@@ -147,14 +149,14 @@ async def _carry_out(backend: Backend, order: Order) -> Response:
     if order.credential is not None:
         identity = authenticate(backend.store, order.credential, backend.now())
     if identity is None or identity.is_admin:
-        return await EXECUTE[type(command)](cast("Backend", _Acting(backend, order.by)), command)
+        return await EXECUTE[type(command)](cast("Leader", _Acting(backend, order.by)), command)
     if type(command) in QUESTIONS:
-        return await EXECUTE[type(command)](restrict(backend, identity), command)
+        return await QUESTIONS[type(command)](ScopedBackend(backend, identity), command)
     check_command(backend.store, identity, command)
-    return await EXECUTE[type(command)](cast("Backend", _Acting(backend, order.by, identity)), command)
+    return await EXECUTE[type(command)](cast("Leader", _Acting(backend, order.by, identity)), command)
 
 
-async def at_leader(backend: Backend, request: Request, command: AnyCommand) -> Response:
+async def at_leader(backend: Reader, request: Request, command: AnyCommand) -> Response:
     """Have the leader, which may be this manager, carry out the command that a client's request asks for.
 
     Raises:
@@ -176,7 +178,7 @@ async def _send(
     return Response(reply.status, reply.body, reply.headers)
 
 
-async def note(backend: Backend, request: Request, did: str) -> None:
+async def note(backend: Reader, request: Request, did: str) -> None:
     """Have it in the audit log that a client did this. Without a leader, it stands in the log of this manager alone."""
     log.info("%s: %s", request.client, did)
     try:

@@ -8,27 +8,27 @@ from msgspec.structs import replace
 
 from swarm_agent.access import changes, keys
 from swarm_agent.access.authentication import get_trust
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects.commands import IssueCertificate, RemoveIdentity, RevokeKeys, SetIdentity
 from swarm_agent.store import Group
 
 
-async def set_(backend: Backend, command: SetIdentity) -> Response:
+async def set_(backend: Leader, command: SetIdentity) -> Response:
     return await _commit(backend, lambda: changes.declare(backend.store, command, backend.now()))
 
 
-async def remove(backend: Backend, command: RemoveIdentity) -> Response:
+async def remove(backend: Leader, command: RemoveIdentity) -> Response:
     return await _commit(backend, lambda: changes.remove(backend.store, command.name, backend.now()))
 
 
-async def revoke(backend: Backend, command: RevokeKeys) -> Response:
+async def revoke(backend: Leader, command: RevokeKeys) -> Response:
     return await _commit(
         backend, lambda: changes.revoke(backend.store, command.name, command.fingerprint, backend.now())
     )
 
 
-async def issue(backend: Backend, command: IssueCertificate) -> Response:
+async def issue(backend: Leader, command: IssueCertificate) -> Response:
     """Return the certificate, that of its CA, and the key's fingerprint."""
     key = keys.parse_request(command.csr)
     fingerprint = keys.compute_fingerprint(key)
@@ -44,7 +44,7 @@ async def issue(backend: Backend, command: IssueCertificate) -> Response:
             return json_response((certificate.decode(), trust.ca_cert.decode(), fingerprint))
 
 
-async def _commit(backend: Backend, decide: Callable[[], changes.IdentityChange]) -> Response:
+async def _commit(backend: Leader, decide: Callable[[], changes.IdentityChange]) -> Response:
     await backend.read_barrier()  # a deposed leader must not report a revocation as unnecessary
     while True:
         change = decide()

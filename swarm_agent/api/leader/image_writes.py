@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.image_views import ImagePushedView, ImageRemovedView, list_hostnames, list_platforms
 from swarm_agent.api.leader.writes import write_until
 from swarm_agent.http.server import HttpError, Response, json_response
@@ -40,7 +40,7 @@ def _guard_group(view: View, group: Group) -> Group:
     return replace(group, writes=(*group.writes, *guards.values())) if guards else group
 
 
-async def commit(backend: Backend, command: CommitImage) -> Response:
+async def commit(backend: Leader, command: CommitImage) -> Response:
     """Store the image, and move the tag to it."""
     store, given, tag = backend.store, command.image, command.tag
     name = f"{given.repository}:{tag}" if tag else given.repository
@@ -72,7 +72,7 @@ async def commit(backend: Backend, command: CommitImage) -> Response:
     )
 
 
-async def remove(backend: Backend, command: RemoveImage) -> Response:
+async def remove(backend: Leader, command: RemoveImage) -> Response:
     """Remove a tag or, given a digest, all tags. The image goes too, unless something else keeps it.
 
     Earlier revisions do not keep an image that is lost, or that had no tag left to remove.
@@ -103,7 +103,7 @@ async def remove(backend: Backend, command: RemoveImage) -> Response:
     return json_response(result)
 
 
-async def report(backend: Backend, command: ReportImageCopy) -> Response:
+async def report(backend: Leader, command: ReportImageCopy) -> Response:
     def decide() -> list[Put | Delete]:
         image = backend.store.images.get(command.image)
         if image is None:
@@ -119,7 +119,7 @@ async def report(backend: Backend, command: ReportImageCopy) -> Response:
     return Response(204)
 
 
-async def expire(backend: Backend, command: ExpireImages) -> Response:  # noqa: ARG001
+async def expire(backend: Leader, command: ExpireImages) -> Response:  # noqa: ARG001
     def decide() -> list[Put | Delete]:
         expired = retention.list_expired(backend.store, backend.now())
         return [Delete("storedimage", image.id, image.version) for image in expired]

@@ -6,7 +6,7 @@ import re
 from typing import Any
 
 from swarm_agent.agent.engine.engine_client import EngineError
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.writes import write_until
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.http.server import Response, json_response
@@ -21,7 +21,7 @@ REGISTRY_S = 20.0
 _REFUSED = re.compile(r"\b401\b|\b403\b|unauthorized|denied|no basic auth credentials", re.IGNORECASE)
 
 
-async def set_(backend: Backend, command: SetLogin) -> Response:
+async def set_(backend: Leader, command: SetLogin) -> Response:
     """Store the login, also in place of an earlier one, unless the registry refuses it. That this host cannot reach the registry is only a warning, as
     others may."""
     login = Login(
@@ -51,11 +51,11 @@ async def set_(backend: Backend, command: SetLogin) -> Response:
     return json_response({"Server": login.id, **({"Warnings": warnings} if warnings else {})})
 
 
-async def _ask(backend: Backend, login: Login) -> Any:
+async def _ask(backend: Leader, login: Login) -> Any:
     return await backend.engine.call("POST", "/auth", body=auth_config(login), timeout_s=REGISTRY_S)
 
 
-async def remove(backend: Backend, command: RemoveLogin) -> Response:
+async def remove(backend: Leader, command: RemoveLogin) -> Response:
     def decide() -> list[Put | Delete]:
         stored = backend.store.logins.get(command.scope)
         if stored is None:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import msgspec
 
 from swarm_agent.api import views
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.writes import write_until
 from swarm_agent.api.resolve import the_cluster
 from swarm_agent.control.diagnostics import mutes
@@ -21,10 +21,10 @@ from swarm_agent.store import Delete, Put
 Mutes = dict[str, Mute]
 
 
-async def mute(backend: Backend, command: MuteFinding) -> Response:
+async def mute(backend: Leader, command: MuteFinding) -> Response:
     """Mute what the doctor finds now: only from that can it be told later whether it got worse."""
     await backend.read_barrier()
-    found = (await backend.diagnose()).findings
+    found = (await backend.manager.diagnose()).findings
     chosen = mutes.Chosen(command.code, command.node, command.service)
     until = (backend.now() + command.length) // SECOND * SECOND
     new = mutes.mutes_for(found, chosen, until, command.because)
@@ -36,7 +36,7 @@ async def mute(backend: Backend, command: MuteFinding) -> Response:
     return json_response([views.mute(one) for one in new.values()])
 
 
-async def unmute(backend: Backend, command: UnmuteFinding) -> Response:
+async def unmute(backend: Leader, command: UnmuteFinding) -> Response:
     chosen = mutes.Chosen(command.code, command.node, command.service)
 
     def without(old: Mutes) -> Mutes:
@@ -49,7 +49,7 @@ async def unmute(backend: Backend, command: UnmuteFinding) -> Response:
     return Response(204)
 
 
-async def _write(backend: Backend, change: Callable[[Mutes], Mutes]) -> None:
+async def _write(backend: Leader, change: Callable[[Mutes], Mutes]) -> None:
     """Change the mutes, and forget those whose time is over."""
 
     def decide() -> list[Put | Delete]:

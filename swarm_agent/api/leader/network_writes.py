@@ -7,7 +7,7 @@ import ipaddress
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.docker.prune_filters import is_meant
 from swarm_agent.api.leader.attachment_writes import release_networks
 from swarm_agent.api.leader.writes import must_be_free, write_until
@@ -24,7 +24,7 @@ from swarm_agent.store import Delete, Put, View
 from swarm_agent.store.uniqueness import all_subnets_of, ingress_network, name_is_taken, overlapping
 
 
-async def create(backend: Backend, command: CreateNetwork) -> Response:
+async def create(backend: Leader, command: CreateNetwork) -> Response:
     id_ = command.id or backend.new_id()
 
     def decide() -> list[Put | Delete]:
@@ -82,7 +82,7 @@ def _no_host_uses(view: View, wanted: subnets.IPNetwork, where: str) -> None:
         )
 
 
-async def remove(backend: Backend, command: RemoveNetwork) -> Response:
+async def remove(backend: Leader, command: RemoveNetwork) -> Response:
     id_ = resolve(backend.store, Network, command.network).id
     await write_until(backend, f"network/{id_}", lambda: _remove_and_release(backend.store, id_))
     return Response(204)
@@ -115,7 +115,7 @@ def _remove_and_release(view: View, id_: str) -> list[Put | Delete]:
     return [*removal(view, id_), *release_networks(view, {id_})]
 
 
-async def prune(backend: Backend, command: PruneNetworks) -> Response:
+async def prune(backend: Leader, command: PruneNetworks) -> Response:
     """Remove the networks that match the command's filters and that no service or task uses."""
     gone = []
     for network in sorted(backend.store.networks.all(), key=lambda n: n.spec.name or ""):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.writes import write_spec, write_until
 from swarm_agent.api.resolve import resolve, the_cluster
 from swarm_agent.control import http_admission
@@ -20,7 +20,7 @@ from swarm_agent.objects.stored.records import Node
 from swarm_agent.store import Delete, Put
 
 
-async def update(backend: Backend, command: UpdateNode) -> Response:
+async def update(backend: Leader, command: UpdateNode) -> Response:
     spec = command.spec
     node = resolve(backend.store, Node, command.node)
     validate.node(spec)
@@ -38,11 +38,11 @@ async def update(backend: Backend, command: UpdateNode) -> Response:
     return Response()
 
 
-def _may_demote(backend: Backend, node: Node) -> None:
+def _may_demote(backend: Leader, node: Node) -> None:
     managers = [n for n in backend.store.nodes.all() if n.spec.role == "manager"]
     if len(managers) == 1:
         raise FailedPrecondition("attempting to demote the last manager of the swarm")
-    if not backend.may_lose(node.id):
+    if not backend.manager.replica.may_lose(node.id):
         raise FailedPrecondition("can't remove member from the raft: this would result in a loss of quorum")
     if node.is_working_manager and (images := catalog.list_sole_copies(backend.store, node.id)):
         raise FailedPrecondition(
@@ -51,7 +51,7 @@ def _may_demote(backend: Backend, node: Node) -> None:
         )
 
 
-async def remove(backend: Backend, command: RemoveNode) -> Response:
+async def remove(backend: Leader, command: RemoveNode) -> Response:
     id_ = resolve(backend.store, Node, command.node).id
 
     def decide() -> list[Put | Delete]:
@@ -80,7 +80,7 @@ def _may_remove(node: Node, *, force: bool) -> None:
         raise FailedPrecondition(f"node {node.id} is not down and can't be removed")
 
 
-def _may_be_forgotten(backend: Backend, node: Node) -> None:
+def _may_be_forgotten(backend: Leader, node: Node) -> None:
     """Refuse to remove a node that may still run a strict singleton: nothing waits for the tasks of a removed node, so it could run twice."""
     if node.status.fenced:
         return
@@ -93,7 +93,7 @@ def _may_be_forgotten(backend: Backend, node: Node) -> None:
             )
 
 
-def _removal(backend: Backend, node: Node) -> list[Put | Delete]:
+def _removal(backend: Leader, node: Node) -> list[Put | Delete]:
     """The writes that remove a node: its record is deleted, its certificate revoked, its tasks are orphaned."""
     cluster = the_cluster(backend.store)
     now = backend.now()

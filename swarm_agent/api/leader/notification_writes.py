@@ -6,7 +6,7 @@ import asyncio
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.notification_views import (
     NotificationsChangedView,
     NotificationTestView,
@@ -23,12 +23,12 @@ from swarm_agent.objects.stored.records import Node
 from swarm_agent.store import Delete, Group, Put
 
 
-async def configure(backend: Backend, command: ConfigureNotifications) -> Response:
+async def configure(backend: Leader, command: ConfigureNotifications) -> Response:
     """Store new URLs once Apprise has accepted their form. Nothing is sent to them."""
     stored = backend.store.notifications
     for name, url in settings.configure(stored, command).receivers.items():
         is_new = stored is None or stored.receivers.get(name) != url
-        if is_new and (error := await backend.notifier_context.transmit(Transmission("check", url))):
+        if is_new and (error := await backend.manager.notifier_context.transmit(Transmission("check", url))):
             raise UserError(f"receiver {name}: {error}")
     while True:
         stored = backend.store.notifications
@@ -41,7 +41,7 @@ async def configure(backend: Backend, command: ConfigureNotifications) -> Respon
             return json_response(NotificationsChangedView(changes))
 
 
-async def silence(backend: Backend, command: SilenceNotifications) -> Response:
+async def silence(backend: Leader, command: SilenceNotifications) -> Response:
     """Return the silences in force. Without receivers, there are none, and nothing is written."""
     stored = backend.store.notifications
     silenced = {one.node for one in stored.silences} if stored is not None else ()  # even if removed since
@@ -58,8 +58,8 @@ async def silence(backend: Backend, command: SilenceNotifications) -> Response:
     return json_response([])
 
 
-async def send_test(backend: Backend, command: SendTestNotification) -> Response:
-    stored, context = backend.store.notifications, backend.notifier_context
+async def send_test(backend: Leader, command: SendTestNotification) -> Response:
+    stored, context = backend.store.notifications, backend.manager.notifier_context
     if stored is None:
         raise NotFound("there are no receivers: add one with swarmctl notify add")
     if command.receiver and command.receiver not in stored.urls:

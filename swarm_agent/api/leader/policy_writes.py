@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects.commands import SetPolicies
 from swarm_agent.objects.errors import FailedPrecondition, NotFound
@@ -15,7 +15,7 @@ from swarm_agent.policy.lookup import get_policy
 from swarm_agent.store import Group, PendingView, Store
 
 
-async def set_(backend: Backend, command: SetPolicies) -> Response:
+async def set_(backend: Leader, command: SetPolicies) -> Response:
     """Change all policies at once, unless an existing object violates one."""
     store = backend.store
     before = {policy.id: policy.spec for policy in store.tables[StackPolicy].all()}
@@ -39,7 +39,7 @@ async def set_(backend: Backend, command: SetPolicies) -> Response:
     return json_response({"Changes": changes, "Warnings": list(dict.fromkeys(audit.warnings))})
 
 
-async def _audit_again(backend: Backend, stacks: list[str]) -> list[str]:
+async def _audit_again(backend: Leader, stacks: list[str]) -> list[str]:
     """Take new policies back if a write that was admitted just before them violates one. Returns warnings.
 
     A changed policy needs no second audit, because writes to its stack conflict with the change.
@@ -67,7 +67,7 @@ def _draft(store: Store, policies: Mapping[str, PolicySpec | None]) -> PendingVi
     return view
 
 
-async def _commit(backend: Backend, view: PendingView) -> bool:
+async def _commit(backend: Leader, view: PendingView) -> bool:
     groups: tuple[Group, ...] = view.groups()
     return not groups or (await backend.propose(groups)).accepted[0]
 

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from swarm_agent.api import views
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.writes import check_policies
 from swarm_agent.control.diagnostics import mutes, volumes
@@ -29,7 +29,7 @@ MOST_PATHS = 10_000  # in one answer; if there are more, only bad ones are liste
 MAX_TASKS = 5000  # a dry run blocks the leader until it is done
 
 
-async def plan(backend: Backend, command: PlanService) -> Response:
+async def plan(backend: Leader, command: PlanService) -> Response:
     """What it would do to create a service or, if there is one of this name, to update it.
 
     The checks are those of the real call. ``Index`` is the version of the service that the plan is based on. An update that states it is
@@ -76,7 +76,7 @@ async def plan(backend: Backend, command: PlanService) -> Response:
     )
 
 
-def shown_step(backend: Backend, step: PlanStep) -> Json:
+def shown_step(backend: Leader, step: PlanStep) -> Json:
     slot = (
         {"Slot": step.slot_key}
         if isinstance(step.slot_key, int)
@@ -91,10 +91,10 @@ def shown_step(backend: Backend, step: PlanStep) -> Json:
     return out
 
 
-async def examine(backend: Backend, command: Examine) -> Response:  # noqa: ARG001
+async def examine(backend: Leader, command: Examine) -> Response:  # noqa: ARG001
     """What is wrong with the swarm, and how nodes reach each other."""
     await backend.read_barrier()
-    found, examined = await backend.diagnose()
+    found, examined = await backend.manager.diagnose()
     shown, muted = mutes.apart(found, backend.store.cluster, backend.now())
     nodes = sorted(backend.store.nodes.all(), key=lambda n: (n.description.hostname, n.id))
     paths = [(node_id, path) for node_id, examination in examined.items() for path in examination.paths]
@@ -120,10 +120,10 @@ async def examine(backend: Backend, command: Examine) -> Response:  # noqa: ARG0
     )
 
 
-async def trace(backend: Backend, command: TraceRequest) -> Response:
+async def trace(backend: Leader, command: TraceRequest) -> Response:
     """Where a request from outside ends."""
     await backend.read_barrier()
-    examined = (await backend.diagnose(command.port)).examined
+    examined = (await backend.manager.diagnose(command.port)).examined
     client = ipaddress.ip_address(command.client) if command.client else None
     hops = tracing.trace(backend.store, examined, client, command.port)
     return json_response([{"Node": one.node, "Says": one.says, "Ends": one.ends} for one in hops])

@@ -9,7 +9,7 @@ import base64
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.writes import write_until
 from swarm_agent.api.resolve import resolve
 from swarm_agent.http.server import Response, json_response
@@ -40,7 +40,7 @@ def is_new(header: str, service: Service) -> bool:
     return bool(header) and _decode(header) != _decode(service.registry_auth)
 
 
-async def replace(backend: Backend, command: SetRegistryAuth) -> Response:
+async def replace(backend: Leader, command: SetRegistryAuth) -> Response:
     service = resolve(backend.store, Service, command.service)
 
     def decide() -> list[Put]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.orchestrator.retry import retry_slot
 from swarm_agent.control.transaction import Transaction
@@ -12,7 +12,7 @@ from swarm_agent.objects.stored.records import Service
 from swarm_agent.store import Group
 
 
-async def retry(backend: Backend, command: RetryService) -> Response:
+async def retry(backend: Leader, command: RetryService) -> Response:
     """Retry each slot at most once. A slot whose write loses against another one is decided again."""
     await backend.read_barrier()
     service = resolve(backend.store, Service, command.service)
@@ -29,7 +29,7 @@ async def retry(backend: Backend, command: RetryService) -> Response:
     return json_response({"Retried": retried})
 
 
-def _decide(backend: Backend, service_id: str, left: dict[str, int | str]) -> tuple[Group, ...]:
+def _decide(backend: Leader, service_id: str, left: dict[str, int | str]) -> tuple[Group, ...]:
     """Return the writes of one log entry, a group for each slot. Drop slots that need none from ``left``."""
     service = resolve(backend.store, Service, service_id)
     p = Transaction(backend.store, backend.controllers.memory, backend.now(), backend.new_id)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.service_rows import back_to
 from swarm_agent.api.leader.writes import write_spec
 from swarm_agent.api.resolve import resolve
@@ -22,7 +22,7 @@ from swarm_agent.objects.stored.records import Revision, Service
 from swarm_agent.store import Delete, Put
 
 
-async def roll_back(backend: Backend, command: RollBackToRevision) -> Response:
+async def roll_back(backend: Leader, command: RollBackToRevision) -> Response:
     """Restore the task template and endpoint spec of a revision."""
     service = resolve(backend.store, Service, command.service)
     found = [
@@ -43,7 +43,7 @@ async def roll_back(backend: Backend, command: RollBackToRevision) -> Response:
     return Response()
 
 
-def _back(backend: Backend, now: Service, revision: Revision) -> list[Put | Delete]:
+def _back(backend: Leader, now: Service, revision: Revision) -> list[Put | Delete]:
     wanted = options(now.spec.labels)
     for what, asked, had in (
         (f"{PREFIX}singleton", wanted.singleton, revision.singleton),
@@ -67,7 +67,7 @@ def _back(backend: Backend, now: Service, revision: Revision) -> list[Put | Dele
     )
 
 
-async def pause(backend: Backend, command: PauseUpdate) -> Response:
+async def pause(backend: Leader, command: PauseUpdate) -> Response:
     service = resolve(backend.store, Service, command.service)
 
     def change(now: Service) -> list[Put | Delete]:
@@ -82,7 +82,7 @@ async def pause(backend: Backend, command: PauseUpdate) -> Response:
     return Response()
 
 
-async def run(backend: Backend, command: RunJob) -> Response:
+async def run(backend: Leader, command: RunJob) -> Response:
     service = resolve(backend.store, Service, command.service)
     if not defaults.is_job(service.spec):
         raise InvalidSpec(f"service {service.spec.name} is not a job; only jobs can be run again")
@@ -96,7 +96,7 @@ async def run(backend: Backend, command: RunJob) -> Response:
     return Response()
 
 
-async def rebalance(backend: Backend, command: Rebalance) -> Response:
+async def rebalance(backend: Leader, command: Rebalance) -> Response:
     """The tasks that would move, and whether they are being moved."""
     store = backend.store
     named = [resolve(store, Service, name) for name in command.services]
@@ -130,7 +130,7 @@ async def rebalance(backend: Backend, command: Rebalance) -> Response:
     )
 
 
-async def _wish(backend: Backend, service_id: str, parallel: int) -> None:
+async def _wish(backend: Leader, service_id: str, parallel: int) -> None:
     service = backend.store.services.get(service_id)
     if service is not None:
         await write_spec(

@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.writes import must_be_free, write_spec, write_until
 from swarm_agent.api.resolve import content_of, resolve
 from swarm_agent.control import takeover_guard
@@ -34,7 +34,7 @@ class SecretWrites:
         self._kind: type[Any] = kind
         self._word = kind.__name__.lower()
 
-    async def create(self, backend: Backend, command: Create) -> Response:
+    async def create(self, backend: Leader, command: Create) -> Response:
         spec = command.spec
         data = contents.spec(self._word, spec)
         id_ = command.id or backend.new_id()
@@ -49,7 +49,7 @@ class SecretWrites:
         await write_until(backend, f"{self._word}/{id_}", decide)
         return json_response({"ID": id_}, 201)
 
-    async def update(self, backend: Backend, command: Update) -> Response:
+    async def update(self, backend: Leader, command: Update) -> Response:
         """Change the labels; nothing else can be changed."""
         owner: Any = resolve(backend.store, self._kind, command.owner)
         spec, version = command.spec, command.version
@@ -68,7 +68,7 @@ class SecretWrites:
         await write_spec(backend, self._kind, owner.id, version, f"{self._word}/{owner.id}", change)
         return Response()
 
-    async def remove(self, backend: Backend, command: Remove) -> Response:
+    async def remove(self, backend: Leader, command: Remove) -> Response:
         """Remove it with all versions of its content."""
         id_ = resolve(backend.store, self._kind, command.owner).id
 
@@ -79,7 +79,7 @@ class SecretWrites:
         )
         return Response(204)
 
-    async def add_version(self, backend: Backend, command: AddVersion) -> Response:
+    async def add_version(self, backend: Leader, command: AddVersion) -> Response:
         contents.content(self._word, command.data)
         id_ = resolve(backend.store, self._kind, command.owner).id
         number = 0

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control import http_admission, takeover_guard
 from swarm_agent.control.admission import held, must_be_free, must_not_be_the_swarms
@@ -58,7 +58,7 @@ def size(view: View, spec: ServiceSpec) -> int:
 
 
 def created(
-    backend: Backend,
+    backend: Leader,
     view: View,
     id_: str,
     spec: ServiceSpec,
@@ -89,7 +89,7 @@ def created(
 
 
 def updated(
-    backend: Backend,
+    backend: Leader,
     view: View,
     now: Service,
     spec: ServiceSpec,
@@ -134,7 +134,7 @@ def updated(
 
 
 def back_to(
-    backend: Backend, view: View, now: Service, spec: ServiceSpec, revision: Revision, message: str
+    backend: Leader, view: View, now: Service, spec: ServiceSpec, revision: Revision, message: str
 ) -> list[Put | Delete]:
     """The writes of a rollback to ``spec`` and its ``revision``."""
     must_be_kept(view, revision)
@@ -178,7 +178,7 @@ def _before(now: Service, spec: ServiceSpec) -> ServiceSpec | None:
     )
 
 
-def _timed(backend: Backend, changed: Service, before: ServiceSpec) -> Service:
+def _timed(backend: Leader, changed: Service, before: ServiceSpec) -> Service:
     """A new schedule counts from now, not from the creation of the service."""
     wanted = options(changed.spec.labels).schedule
     if wanted is None or changed.job is None or wanted == options(before.labels).schedule:
@@ -205,7 +205,7 @@ def _no_circle(view: View, service: Service) -> None:
         )
 
 
-def acceptable(backend: Backend, view: View, spec: ServiceSpec, before: ServiceSpec | None = None) -> None:
+def acceptable(backend: Leader, view: View, spec: ServiceSpec, before: ServiceSpec | None = None) -> None:
     """Raise if the spec is invalid, or needs what this cluster does not support yet. ``before``: the spec that an update replaces."""
     validate.service(spec)
     check_scalable(view, spec)

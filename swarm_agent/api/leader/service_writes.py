@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.service_rows import (
     acceptable,
     back_to,
@@ -31,7 +31,7 @@ from swarm_agent.store import Delete, Put, Store
 from swarm_agent.store.uniqueness import name_is_taken
 
 
-async def create(backend: Backend, command: CreateService) -> Response:
+async def create(backend: Leader, command: CreateService) -> Response:
     usage = backend.controllers.usage  # not later: whoever leads no more has to say so before the write
     spec = resolved(backend.store, _named(backend, command.spec))
     acceptable(backend, backend.store, spec)
@@ -50,7 +50,7 @@ async def create(backend: Backend, command: CreateService) -> Response:
     return json_response({"ID": id_, "Warnings": said or None}, 201)
 
 
-async def update(backend: Backend, command: UpdateService) -> Response:
+async def update(backend: Leader, command: UpdateService) -> Response:
     usage = backend.controllers.usage
     service = resolve(backend.store, Service, command.service)
     spec, notices = with_known_digest(resolved(backend.store, command.spec), service.spec)
@@ -78,7 +78,7 @@ def _warnings(store: Store, usage: ClusterUsage, id_: str) -> list[str]:
     return [] if service is None else warnings(store, usage, service)
 
 
-async def roll_back(backend: Backend, command: RollBackService) -> Response:
+async def roll_back(backend: Leader, command: RollBackService) -> Response:
     """Exchange a service's spec and its previous one."""
 
     def change(now: Service) -> list[Put | Delete]:
@@ -95,7 +95,7 @@ async def roll_back(backend: Backend, command: RollBackService) -> Response:
     return json_response({"Warnings": [obstacle] if obstacle else None})
 
 
-async def remove(backend: Backend, command: RemoveService) -> Response:
+async def remove(backend: Leader, command: RemoveService) -> Response:
     id_ = resolve(backend.store, Service, command.service).id
 
     def decide() -> list[Put | Delete]:
@@ -106,7 +106,7 @@ async def remove(backend: Backend, command: RemoveService) -> Response:
     return Response()
 
 
-def _named(backend: Backend, spec: ServiceSpec) -> ServiceSpec:
+def _named(backend: Leader, spec: ServiceSpec) -> ServiceSpec:
     """Give a service a name if it has none, as Docker does."""
     if spec.name:
         return spec

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader import network_writes, registry_auth, service_rows
 from swarm_agent.api.leader.secret_writes import version_of
 from swarm_agent.api.resolve import content_of
@@ -62,7 +62,7 @@ class StackDraft:
     ``before``: the stack's services before the change, if a part of it has been written already.
     """
 
-    def __init__(self, backend: Backend, name: str, before: history.States | None = None) -> None:
+    def __init__(self, backend: Leader, name: str, before: history.States | None = None) -> None:
         self._backend = backend
         self._name = name
         self.before = history.capture(backend.store, name) if before is None else before

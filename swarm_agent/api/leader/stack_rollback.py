@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.questions import MAX_TASKS
 from swarm_agent.api.leader.stack_draft import StackDraft
 from swarm_agent.api.leader.stack_writes import forecast_placements
@@ -21,7 +21,7 @@ from swarm_agent.store import Group, Put
 log = logging.getLogger(__name__)
 
 
-async def roll_back(backend: Backend, command: RollBackStack) -> Response:
+async def roll_back(backend: Leader, command: RollBackStack) -> Response:
     await backend.read_barrier()
     while True:
         stack = backend.store.stacks.get(command.name)
@@ -43,7 +43,7 @@ async def roll_back(backend: Backend, command: RollBackStack) -> Response:
             return json_response({**draft.describe({}), "To": target.number})
 
 
-async def finish(backend: Backend, command: FinishDeployment) -> Response:
+async def finish(backend: Leader, command: FinishDeployment) -> Response:
     """Record the result of a running deployment, and undo it if it has failed."""
     await backend.read_barrier()
     while (stack := backend.store.stacks.get(command.name)) is not None and is_running(stack):
@@ -55,7 +55,7 @@ async def finish(backend: Backend, command: FinishDeployment) -> Response:
     return Response(204)
 
 
-async def _undo(backend: Backend, stack: Stack, failure: str) -> bool:
+async def _undo(backend: Leader, stack: Stack, failure: str) -> bool:
     """Return False if somebody else changed the stack first."""
     deployment = stack.deployments[-1]
     log.warning("deployment %d of stack %s has failed: %s", deployment.number, stack.id, failure)
@@ -73,6 +73,6 @@ async def _undo(backend: Backend, stack: Stack, failure: str) -> bool:
         return await _end(backend, stack, f"{failure}; it cannot be rolled back: {err}")
 
 
-async def _end(backend: Backend, stack: Stack, failure: str) -> bool:
+async def _end(backend: Leader, stack: Stack, failure: str) -> bool:
     ended = history.end_latest(stack, "failed" if failure else "succeeded", backend.now(), failure)
     return (await backend.propose((Group(f"stack/{stack.id}", (Put(ended, stack.version),)),))).accepted[0]

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader import network_writes
 from swarm_agent.api.leader.attachment_writes import release_networks
 from swarm_agent.api.leader.questions import MAX_TASKS, shown_step
@@ -30,7 +30,7 @@ Json = dict[str, Any]
 MAX_CONTENTS = 512 << 10  # bytes of secrets and configs in one log entry
 
 
-async def apply(backend: Backend, command: ApplyStack) -> Response:
+async def apply(backend: Leader, command: ApplyStack) -> Response:
     """The changes, made or, with ``dry_run``, forecast."""
     await backend.read_barrier()
     draft = StackDraft(backend, command.name)
@@ -56,7 +56,7 @@ async def apply(backend: Backend, command: ApplyStack) -> Response:
     return json_response(draft.describe({}))
 
 
-def forecast_placements(backend: Backend, draft: StackDraft) -> dict[str, Json]:
+def forecast_placements(backend: Leader, draft: StackDraft) -> dict[str, Json]:
     """Where the tasks of changed services would run, by service id."""
     if draft.count_tasks() > MAX_TASKS:
         raise HttpError(
@@ -99,7 +99,7 @@ class _EarlyContent(NamedTuple):
     number: int
 
 
-async def _contents_first(backend: Backend, command: ApplyStack, early: list[_EarlyContent]) -> None:
+async def _contents_first(backend: Leader, command: ApplyStack, early: list[_EarlyContent]) -> None:
     """Write secrets and configs that would not fit into one log entry together with the rest, one by one. ``early``: receives those that changed."""
     for kind, spec in _contents(command.spec):
         while True:
@@ -115,7 +115,7 @@ async def _contents_first(backend: Backend, command: ApplyStack, early: list[_Ea
                 break
 
 
-async def _take_back(backend: Backend, early: list[_EarlyContent]) -> None:
+async def _take_back(backend: Leader, early: list[_EarlyContent]) -> None:
     """Undo what was written first, as the stack that needed it was refused. What somebody else has changed since stays."""
     for kind, name, before, number in early:
         with contextlib.suppress(SwarmError):  # another service has come to use it
@@ -125,7 +125,7 @@ async def _take_back(backend: Backend, early: list[_EarlyContent]) -> None:
                     break
 
 
-def _as_before(backend: Backend, now: Any, before: Any) -> list[Put | Delete]:
+def _as_before(backend: Leader, now: Any, before: Any) -> list[Put | Delete]:
     """The old data as a new version: services may use the one in between already, and only follow to newer ones."""
     if now.number == before.number:
         return [Put(msgspec.structs.replace(now, spec=before.spec), now.version)]
@@ -135,7 +135,7 @@ def _as_before(backend: Backend, now: Any, before: Any) -> list[Put | Delete]:
 
 
 # --- removal ---------------------------------------------------------------------------------------------------------------
-async def remove(backend: Backend, command: RemoveStack) -> Response:
+async def remove(backend: Leader, command: RemoveStack) -> Response:
     """Remove everything that carries the stack's label. What others use stays, and is named."""
     await backend.read_barrier()
     name = command.name

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.writes import write_spec, write_until
 from swarm_agent.api.resolve import the_cluster
 from swarm_agent.api.state_backup_views import StateBackupRequested
@@ -25,7 +25,7 @@ from swarm_agent.objects.stored.records import Cluster, UnlockKey
 from swarm_agent.store import Delete, Put
 
 
-async def update(backend: Backend, command: UpdateSwarm) -> Response:
+async def update(backend: Leader, command: UpdateSwarm) -> Response:
     validate.cluster(command.spec)
     if KEEP_IMAGES in (command.spec.labels or {}) and backend.store.feature_level < features.LEVEL_8:
         raise Unimplemented(f"the label {KEEP_IMAGES} needs feature level 8: upgrade all managers")
@@ -73,7 +73,7 @@ async def update(backend: Backend, command: UpdateSwarm) -> Response:
     return json_response({"Warnings": said}) if said else Response()
 
 
-async def request_backup(backend: Backend, _command: BackUpState) -> Response:
+async def request_backup(backend: Leader, _command: BackUpState) -> Response:
     """The request is stored, so that the next leader completes it."""
     await backend.read_barrier()
     store = backend.store

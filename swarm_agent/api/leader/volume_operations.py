@@ -7,7 +7,7 @@ import asyncio
 import msgspec
 from msgspec.structs import replace
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader, Reader
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.volume_views import LiveVolumes, VolumeStartedView, show_backup
 from swarm_agent.control.volumes import (
@@ -39,7 +39,7 @@ MEASURE_TIMEOUT_S = 5.0
 LIST_TIMEOUT_S = 25.0
 
 
-async def start(backend: Backend, command: StartVolumeOperation) -> Response:
+async def start(backend: Leader, command: StartVolumeOperation) -> Response:
     await backend.read_barrier()
     id_ = backend.new_id()
     chosen = await _choose_backups(backend, command) if command.operation == "restore" else {}
@@ -59,7 +59,7 @@ async def start(backend: Backend, command: StartVolumeOperation) -> Response:
     return json_response(msgspec.to_builtins(view))
 
 
-async def _choose_backups(backend: Backend, command: StartVolumeOperation) -> dict[str, str]:
+async def _choose_backups(backend: Leader, command: StartVolumeOperation) -> dict[str, str]:
     """The backup ids of a volume and of those that are backed up with it; empty if it is restored alone."""
     store, name = backend.store, command.volume
     alone = command.alone or command.copy or command.backup_of not in ("", name)
@@ -81,10 +81,10 @@ async def _choose_backups(backend: Backend, command: StartVolumeOperation) -> di
 
 
 def _plan(
-    backend: Backend, command: StartVolumeOperation, id_: str, chosen: dict[str, str]
+    backend: Leader, command: StartVolumeOperation, id_: str, chosen: dict[str, str]
 ) -> list[ManagedVolume]:
     store, name, force = backend.store, command.volume, command.force
-    planner = planning.VolumePlanner(store, backend.controllers.usage, backend.cluster_now(), id_)
+    planner = planning.VolumePlanner(store, backend.controllers.usage, backend.manager.replica.now(), id_)
     node = resolve(store, Node, command.node) if command.node else None
     node_id = node.id if node else ""
     match command.operation:
@@ -145,7 +145,7 @@ def complete_backup(store: Store, given: BackupPolicy | None, *names: str) -> Ba
     return backup
 
 
-async def query(backend: Backend, command: QueryVolumes) -> Response:
+async def query(backend: Reader, command: QueryVolumes) -> Response:
     dispatcher = backend.volume_dispatcher
     sizes: dict[str, dict[str, int]] = {}
 
@@ -160,7 +160,7 @@ async def query(backend: Backend, command: QueryVolumes) -> Response:
     return json_response(msgspec.to_builtins(LiveVolumes(sizes, dispatcher.progress)))
 
 
-async def list_backups(backend: Backend, command: ListVolumeBackups) -> Response:
+async def list_backups(backend: Leader, command: ListVolumeBackups) -> Response:
     backup = complete_backup(backend.store, command.backup, command.volume)
     found = await _list(backend, command.volume, backup)
     volume = backend.store.volumes.get(command.volume)
@@ -170,21 +170,23 @@ async def list_backups(backend: Backend, command: ListVolumeBackups) -> Response
     )
 
 
-async def record_damage(backend: Backend, command: ReportBackupDamage) -> Response:
+async def record_damage(backend: Leader, command: ReportBackupDamage) -> Response:
     policy = BackupPolicy(repository=command.location, secret="")
     step = VolumeStep(id="", action="", backup=policy, backup_id=command.backup_id)
     report = VolumeReport(id="", damage=command.error)
     while volume := backend.store.volumes.get(command.volume):
         if backup_retention.may_have_deleted(volume, command.since):
             raise FailedPrecondition("retention has changed the repository meanwhile: repeat the command")
-        changed = verification.record_damage(backend.store, volume, step, report, backend.cluster_now())
+        changed = verification.record_damage(
+            backend.store, volume, step, report, backend.manager.replica.now()
+        )
         write = Group(f"volume/{volume.id}", (Put(changed, volume.version),))
         if changed == volume or (await backend.propose((write,))).accepted[0]:
             break
     return Response(204)
 
 
-async def _list(backend: Backend, name: str, backup: BackupPolicy) -> tuple[VolumeBackup, ...]:
+async def _list(backend: Leader, name: str, backup: BackupPolicy) -> tuple[VolumeBackup, ...]:
     store = backend.store
     planning.check_secrets(store, backup)
     volume = store.volumes.get(name)

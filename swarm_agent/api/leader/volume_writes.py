@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.writes import write_until
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.volume_views import show_claim
@@ -16,7 +16,7 @@ from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.store import Put
 
 
-async def select_copy(backend: Backend, command: SelectVolumeCopy) -> Response:
+async def select_copy(backend: Leader, command: SelectVolumeCopy) -> Response:
     """Responds with the affected claims on the volume."""
     await backend.read_barrier()
     store, usage = backend.store, backend.controllers.usage

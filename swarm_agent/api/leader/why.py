@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from swarm_agent.api import views
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Reader
 from swarm_agent.api.log_tail import read_tail, shorten_line
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.diagnostics import mutes
@@ -19,7 +19,7 @@ LOG_LINES = 10
 LOG_TIMEOUT_S = 2.0
 
 
-async def explain(backend: Backend, command: ExplainService) -> Response:
+async def explain(backend: Reader, command: ExplainService) -> Response:
     """``Notes`` repeats the findings' texts for clients that know no ``Findings``."""
     await backend.read_barrier()
     current = await backend.query_findings()
@@ -55,7 +55,7 @@ async def explain(backend: Backend, command: ExplainService) -> Response:
     )
 
 
-async def _read_log(backend: Backend, task: Task) -> dict[str, Any]:
+async def _read_log(backend: Reader, task: Task) -> dict[str, Any]:
     tail = await read_tail(backend, task, LOG_LINES, LOG_TIMEOUT_S)
     return {
         "TaskID": task.id,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Protocol, TypeVar, cast
 
-from swarm_agent.api.backend import Backend
+from swarm_agent.api.backend import Leader
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.errors import AlreadyExists, OutOfSequence
 from swarm_agent.store import Delete, Group, Put, View
@@ -13,7 +13,7 @@ from swarm_agent.store import Delete, Group, Put, View
 R = TypeVar("R", bound=Record)
 
 
-async def write_until(backend: Backend, key: str, decide: Callable[[], Sequence[Put | Delete]]) -> None:
+async def write_until(backend: Leader, key: str, decide: Callable[[], Sequence[Put | Delete]]) -> None:
     """Commit the writes that ``decide`` returns. If one of the rows has changed meanwhile, decide again.
 
     This is for changes that hold whatever the cluster writes into the rows meanwhile: removals, and new objects. ``decide`` raises if the
@@ -29,7 +29,7 @@ class _Admitting(Protocol):
     def admit(self, groups: tuple[Group, ...]) -> tuple[Group, ...]: ...
 
 
-def check_policies(backend: Backend, groups: tuple[Group, ...]) -> None:
+def check_policies(backend: Leader, groups: tuple[Group, ...]) -> None:
     """Raise what proposing the writes would raise for a stack policy. For plans, which propose nothing."""
     cast("_Admitting", backend).admit(groups)
 
@@ -41,7 +41,7 @@ def must_be_free(view: View, id_: str) -> None:
 
 
 async def write_spec(
-    backend: Backend,
+    backend: Leader,
     kind: type[R],
     id_: str,
     version: int,

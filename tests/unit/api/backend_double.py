@@ -77,6 +77,7 @@ class BackendDouble:
     def __init__(self, engine: EngineClient) -> None:
         self.volume_dispatcher = VolumeDispatcherDouble()
         self.engine = engine
+        self.host = self.manager = self.replica = self
         self.state, self.error, self.role = "active", "", "manager"
         self.after_start = "active"
         self.node_id, self.node_addr = NODE_ID, "10.0.0.1"
@@ -273,9 +274,6 @@ class BackendDouble:
 
     def new_id(self) -> str:
         return f"{next(self._ids):025d}"
-
-    def cluster_now(self) -> int:
-        return self.now()
 
     def now(self) -> int:
         return 1_700_000_000_000_000_000 + self.store.index

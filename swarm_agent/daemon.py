@@ -39,6 +39,7 @@ from swarm_agent.network.host.reconciler import HostNetwork
 from swarm_agent.network.model.contract import NetworkView, NodeNetwork
 from swarm_agent.network.state_files import StateFiles
 from swarm_agent.node import shutdown
+from swarm_agent.node.context import NodeContext
 from swarm_agent.node.discovery_socket import DiscoverySocket
 from swarm_agent.node.member import LocalMember
 from swarm_agent.node.node import LocalNode
@@ -126,7 +127,9 @@ class Daemon:
             self.discovery,
         )
         self.host = LocalNode(
-            config, engine, network, self._execute, self.new_id, rng, self._environment, task_socket
+            NodeContext(
+                config, engine, network, self._execute, self.new_id, rng, self._environment, task_socket
+            )
         )
 
     # --- life ----------------------------------------------------------------------------------------------------
@@ -168,7 +171,9 @@ class Daemon:
         return await self.member.leader.query_discovery(query)
 
     def _needs_discovery(self) -> bool:
-        return self.state != "inactive" if self.member is None else self.member.worker.needs_discovery()
+        return (
+            self.state != "inactive" if self.member is None else self.member.workload.worker.needs_discovery()
+        )
 
     # --- Backend: this node ------------------------------------------------------------------------------------------
     @property
@@ -230,7 +235,7 @@ class Daemon:
 
     @property
     def attachments(self) -> AttachmentWatcher | None:
-        return self.member.attachments if self.member is not None else None
+        return self.member.workload.attachments if self.member is not None else None
 
     def get_overlay_names(self) -> dict[str, str]:
         return self.member.views.overlay_names if self.member is not None else {}
@@ -324,7 +329,7 @@ class Daemon:
     def external_signer(self) -> ExternalSigner:
         from swarm_agent.ca.external import ExternalSigner  # noqa: PLC0415
 
-        return ExternalSigner(lambda: self.member.identity if self.member is not None else None)
+        return ExternalSigner(lambda: self.member.node_files.identity if self.member is not None else None)
 
     @property
     def certificate_trouble(self) -> str:

@@ -8,25 +8,23 @@ import logging
 import zlib
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
-from swarm_agent.agent.engine.engine_client import Engine
 from swarm_agent.agent.engine.image_cleanup import ImageCleaner
 from swarm_agent.agent.engine.images import Images
 from swarm_agent.agent.engine.pulled_images import PulledImages
 from swarm_agent.ca.ca import SERVER_NAME
-from swarm_agent.config import PULLED_IMAGES_FILE, AgentConfig
+from swarm_agent.config import PULLED_IMAGES_FILE
 from swarm_agent.host.environment import Environment
 from swarm_agent.images.relay import ImageRelay
 from swarm_agent.images.sources import ImageSource, RemoteSource
+from swarm_agent.node.context import NodeContext
 from swarm_agent.node.leader_calls import LeaderCalls
+from swarm_agent.node.manager_role import ManagerRole
+from swarm_agent.node.state import NodeStateFiles
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.process import slowness
 from swarm_agent.rpc.grpc import Client
 from swarm_agent.rpc.messages import CopyStatus, ImageNames, ImageQuery
-
-if TYPE_CHECKING:
-    from swarm_agent.node.member import LocalMember
 
 log = logging.getLogger(__name__)
 
@@ -38,20 +36,18 @@ COPY_WAIT_S = (
 
 class NodeImages:
     def __init__(
-        self,
-        member: LocalMember,
-        engine: Engine,
-        config: AgentConfig,
-        environment: Environment,
-        leader: LeaderCalls,
+        self, context: NodeContext, node_files: NodeStateFiles, managing: ManagerRole, leader: LeaderCalls
     ) -> None:
+        config, engine, environment = context.config, context.engine, context.environment
         self._engine, self._environment, self._leader = engine, environment, leader
         self._threshold = config.image_cleanup_threshold
         path = Path(config.state_dir, PULLED_IMAGES_FILE)
         self._pulled = (
             PulledImages(engine, path, environment.write_state, environment.now) if self._threshold else None
         )
-        relay = ImageRelay(lambda: list_sources(member, environment), environment.listen_on_loopback)
+        relay = ImageRelay(
+            lambda: list_sources(node_files, managing, environment), environment.listen_on_loopback
+        )
         self.images = Images(engine, relay, self._await_copy, self._pulled)
 
     async def run(self) -> None:
@@ -82,17 +78,19 @@ class NodeImages:
         return False
 
 
-def list_sources(member: LocalMember, environment: Environment) -> list[ImageSource]:
+def list_sources(
+    node_files: NodeStateFiles, managing: ManagerRole, environment: Environment
+) -> list[ImageSource]:
     """Return the node's own manager, then the others in an order that differs between nodes."""
 
     def connect(addr: str, node_id: str) -> Client:
-        return environment.rpc.client(addr, member.identity, node_id or SERVER_NAME)
+        return environment.rpc.client(addr, node_files.identity, node_id or SERVER_NAME)
 
-    own = member.membership.node_id
-    others = [manager for manager in member.membership.managers if manager.node_id != own]
+    own = node_files.membership.node_id
+    others = [manager for manager in node_files.membership.managers if manager.node_id != own]
     first = zlib.crc32(own.encode()) % max(1, len(others))
     remote = [
         RemoteSource(one.node_id, one.rpc_addr, functools.partial(connect, one.rpc_addr, one.node_id))
         for one in others[first:] + others[:first]
     ]
-    return [*([member.manager.images.copies] if member.manager else []), *remote]
+    return [*([managing.manager.images.copies] if managing.manager else []), *remote]

@@ -8,16 +8,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import random
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any
 
 from swarm_agent.agent.disk_room import Room
-from swarm_agent.config import AgentConfig
-from swarm_agent.host.environment import Environment
 from swarm_agent.node.certificate import AskLeader, Certificate, Surroundings
+from swarm_agent.node.context import NodeContext
 from swarm_agent.node.lifecycle import Action, Conditions, Event, State
 from swarm_agent.node.state import NodeStateFiles
+from swarm_agent.objects import features
 from swarm_agent.objects.errors import ReleaseTooOld, SwarmError, Unavailable
 from swarm_agent.objects.stored.records import AnyRecord, Node
 from swarm_agent.process.deferred import import_manager_code
@@ -26,7 +25,6 @@ from swarm_agent.rpc.messages import JoinRaft, LeaveRaft
 if TYPE_CHECKING:
     from swarm_agent.manager.backup import Recovery
     from swarm_agent.manager.manager import Manager
-    from swarm_agent.manager.rpc_handlers import Execute
 
 log = logging.getLogger(__name__)
 
@@ -44,13 +42,8 @@ class ManagerRole:
 
     def __init__(
         self,
+        context: NodeContext,
         node_files: NodeStateFiles,
-        config: AgentConfig,
-        execute: Execute,
-        new_id: Callable[[], str],
-        rng: random.Random,
-        environment: Environment,
-        level: int,
         ask_leader: AskLeader,
         spawn: Spawn,
         room: Room,
@@ -59,17 +52,13 @@ class ManagerRole:
     ) -> None:
         """``wake`` is called whenever ``conditions`` may have changed."""
         self._node_files = node_files
-        self._config = config
-        self._execute = execute
-        self._new_id = new_id
-        self._rng = rng
-        self._environment = environment
-        self._level = level
+        self._context, self._environment = context, context.environment
+        self.level = features.latest() if context.config.level is None else context.config.level
         self._ask_leader = ask_leader
         self._spawn = spawn
         self._room = room
         self._wake = wake
-        self.certificate = Certificate(node_files, ask_leader, surroundings, rng, environment)
+        self.certificate = Certificate(node_files, ask_leader, surroundings, context.rng, context.environment)
         self.manager: Manager | None = None
         self.trouble = ""  # why this node cannot serve as a manager, "" if it can
         self._ending: Manager | None = None  # being stopped
@@ -281,9 +270,9 @@ class ManagerRole:
         from swarm_agent.manager.settings import ManagerSettings  # noqa: PLC0415
         from swarm_agent.raft.errors import LogCorrupt  # noqa: PLC0415
 
-        node_files, config = self._node_files, self._config
+        node_files, config = self._node_files, self._context.config
         if not node_files.membership.raft_id:
-            await self._environment.write_state(node_files.new_raft_id, self._rng.getrandbits(62) | 1)
+            await self._environment.write_state(node_files.new_raft_id, self._context.rng.getrandbits(62) | 1)
         membership = node_files.membership
         settings = ManagerSettings(
             node_id=membership.node_id,
@@ -296,7 +285,7 @@ class ManagerRole:
             timing=config.timing,
             advertise_host=membership.advertise_host,
             raft_dir=node_files.raft_dir,
-            feature_level=self._level,
+            feature_level=self.level,
             skipped=config.skipped,
             has_log=membership.has_log,
             engine_socket=config.engine_socket,
@@ -305,9 +294,9 @@ class ManagerRole:
         manager = Manager(
             settings,
             lambda: node_files.identity,
-            self._execute,
-            self._new_id,
-            self._rng,
+            self._context.execute,
+            self._context.new_id,
+            self._context.rng,
             self._environment,
             await self._environment.write_state(node_files.have_keys, self._environment.certificates.entropy),
             self.certificate.renew,
@@ -336,7 +325,7 @@ class ManagerRole:
     async def _join_raft(self, manager: Manager) -> None:
         """Ask the leader to add us to Raft, or to update our address, until that succeeds."""
         settings = manager.settings
-        request = JoinRaft(settings.raft_id, settings.rpc_addr, settings.manager_addr, self._level)
+        request = JoinRaft(settings.raft_id, settings.rpc_addr, settings.manager_addr, self.level)
         while self.manager is manager:
             try:
                 if manager.replica.is_leader:

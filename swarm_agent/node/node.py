@@ -9,25 +9,20 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import random
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
 import msgspec
 
-from swarm_agent.agent.engine.engine_client import EngineClient
-from swarm_agent.agent.tasks.task_socket import TaskSocket
 from swarm_agent.api.docker.swarm import ALREADY, NOT_LOCKED, NOT_PART
 from swarm_agent.api.readiness import LOCKED
 from swarm_agent.ca.identity_files import NodeIdentity, load_certificate, load_identity
 from swarm_agent.ca.key_file import LockedKeys, load_keys, remove_keys
-from swarm_agent.config import AgentConfig
 from swarm_agent.files.durable_files import keep_private
 from swarm_agent.host.addresses import split_addr
-from swarm_agent.host.environment import Environment
 from swarm_agent.http.server import HttpError
-from swarm_agent.network.model.contract import NodeNetwork
+from swarm_agent.node.context import NodeContext
 from swarm_agent.node.enrollment import Enrollment, EnrollmentPlan, PlainUnavailable
 from swarm_agent.node.leftovers import Leftovers
 from swarm_agent.node.lifecycle import MEMBER_RUNS, Action, Conditions, Event, State
@@ -42,7 +37,6 @@ from swarm_agent.version import compute_version
 
 if TYPE_CHECKING:
     from swarm_agent.manager.manager import Manager
-    from swarm_agent.manager.rpc_handlers import Execute
 
 log = logging.getLogger(__name__)
 
@@ -68,27 +62,11 @@ DOCKER_STATES = {
 class LocalNode:
     """See the module docstring. Implements ``runner.Actions``. ``member`` is None while no member is running."""
 
-    def __init__(
-        self,
-        config: AgentConfig,
-        engine: EngineClient,
-        network: NodeNetwork,
-        execute: Execute,
-        new_id: Callable[[], str],
-        rng: random.Random,
-        environment: Environment,
-        task_socket: TaskSocket,
-    ) -> None:
-        self._task_socket = task_socket
-        self._config = config
-        self._engine = engine
-        self._network = network
-        self._execute = execute
-        self._new_id = new_id
-        self._rng = rng
-        self._environment = environment
+    def __init__(self, context: NodeContext) -> None:
+        config, engine, environment = context.config, context.engine, context.environment
+        self._context, self._config, self._environment = context, config, environment
         self._state_dir = Path(config.state_dir)
-        self._enrollment = Enrollment(config, engine, new_id, environment, network.host_net)
+        self._enrollment = Enrollment(config, engine, context.new_id, environment, context.network.host_net)
         self._plan: EnrollmentPlan | None = None  # the member this host is about to become
         self._node_files: NodeStateFiles | None = None  # of the member to be started
         self._locked: LockedKeys | None = None  # keys that need the unlock key
@@ -118,7 +96,7 @@ class LocalNode:
         if member is None:
             return self._error
         lost = member.manager.contact.explain_loss() if member.manager is not None else ""
-        return member.session.refusal or member.trouble or lost
+        return member.session.refusal or member.monitor.trouble or lost
 
     @property
     def node_id(self) -> str:
@@ -415,7 +393,7 @@ class LocalNode:
         )
         if not plan.begins_a_cluster:
             await self._environment.write_state(node_files.remember, phase="member")
-        member = self._make_member(node_files)
+        member = LocalMember(self._context, node_files, self._life.wake)
         became = await member.start(lambda: member.managing.start_first(plan.bootstrap, plan.recovery))
         try:
             await self._environment.write_state(node_files.remember, phase="member")
@@ -429,7 +407,7 @@ class LocalNode:
         """Start the member that the state directory describes. Retried while the engine or a port is unavailable; each attempt continues from
         the state files as the previous one left them."""
         assert self._node_files is not None
-        member = self._make_member(self._node_files)
+        member = LocalMember(self._context, self._node_files, self._life.wake)
         became = await member.start(member.managing.start_again)
         self._running, self._error = member, ""
         return became
@@ -440,21 +418,6 @@ class LocalNode:
         if why != self._error:
             log.error("cannot resume membership yet: %s", why)
         self._error = why
-
-    def _make_member(self, node_files: NodeStateFiles) -> LocalMember:
-        return LocalMember(
-            node_files,
-            self._config,
-            self._engine,
-            self._network,
-            self._execute,
-            self._new_id,
-            self._rng,
-            self._life.wake,
-            self._environment,
-            self._task_socket,
-            self._config.level,
-        )
 
     def _member_that_runs(self) -> LocalMember:
         assert self._running is not None, f"a host in state {self._life.state.value} has a member"
@@ -470,14 +433,14 @@ class LocalNode:
             elif action is Action.CAST_OUT:
                 await self._member_that_runs().end()
             elif (node_files := self._node_files_to_give_up()) is not None:
-                member = self._make_member(node_files)
+                member = LocalMember(self._context, node_files, self._life.wake)
                 await member.end_unstarted()
         except Exception:
             log.exception("parts of the swarm may be left on this host")
             if self._running is not None:
                 with contextlib.suppress(Exception):
                     await self._running.stop()
-        if member is not None and not member.worker.emptied:
+        if member is not None and not member.workload.worker.emptied:
             await self._leftovers.add(member.membership)
 
     def _node_files_to_give_up(self) -> NodeStateFiles | None:

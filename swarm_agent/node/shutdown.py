@@ -11,43 +11,26 @@ import json
 import logging
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from swarm_agent.agent.engine.engine_client import Engine
 from swarm_agent.agent.tasks.container import LABEL_CLUSTER, LABEL_TASK
+from swarm_agent.agent.tasks.runner import Runner
 from swarm_agent.files.durable_files import write_atomically
 from swarm_agent.files.state_writer import StateWriter
+from swarm_agent.node.member import LocalMember
+from swarm_agent.node.state import STOPPED_TASKS
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.conditions import SHUTTING_DOWN
 
-if TYPE_CHECKING:
-    from swarm_agent.agent.tasks.runner import Runner
-    from swarm_agent.node.member import LocalMember
-
 log = logging.getLogger(__name__)
 
-STOPPED_TASKS = "stopped-tasks"  # a file in the state directory
 LIMIT_S = 600.0  # for everything; systemd forces a reboot after 30 minutes
 ORDERS_S = 30.0  # for the leader to order the stops, which may need a replacement to be ready first
 SESSION_S = 5.0  # for a session, if there is none
 ENGINE_S = 10.0  # for an engine that does not respond
 REPORT_S = 0.5  # for the last statuses to reach the leader
 POLL_S = 0.25
-
-
-def read_stopped_tasks(state_dir: Path) -> frozenset[str]:
-    """Return the ids of the tasks that the last shutdown stopped without the leader's order.
-
-    Their containers may have exited with 0, which must not count as completion after the reboot.
-    """
-    try:
-        return frozenset((state_dir / STOPPED_TASKS).read_text(errors="replace").split())
-    except FileNotFoundError:
-        return frozenset()
-    except OSError as err:
-        log.warning("cannot read which tasks the last shutdown stopped: %s", err)
-        return frozenset()
 
 
 class HostShutdown:
@@ -83,7 +66,7 @@ class HostShutdown:
             await self._member.hand_over()  # it may have been elected again
 
     def _list_active(self) -> list[Runner]:
-        runners = self._member.worker.runners.values() if self._member is not None else ()
+        runners = self._member.workload.worker.runners.values() if self._member is not None else ()
         return [runner for runner in runners if not runner.status.state.terminal]
 
     def _has_processes(self) -> bool:
@@ -98,7 +81,7 @@ class HostShutdown:
     async def _announce(self, member: LocalMember) -> None:
         """Set the condition, and wait until the leader has ordered every task to stop."""
         member.conditions.set(SHUTTING_DOWN, "the host is shutting down")
-        member.worker.must_halt = lambda _task_id: True
+        member.workload.worker.must_halt = lambda _task_id: True
         self._halt(lambda runner: runner.status.state < TaskState.RUNNING)
         await member.hand_over()
         now = asyncio.get_running_loop().time
@@ -122,12 +105,12 @@ class HostShutdown:
             unowned = {
                 id_: task_id
                 for id_, task_id in (running or {}).items()
-                if self._member is None or not self._member.worker.owns(task_id)
+                if self._member is None or not self._member.workload.worker.owns(task_id)
             }
             for id_ in unowned:
                 if id_ not in self._stops or self._stops[id_].done():
                     self._stops[id_] = asyncio.create_task(self._signal(id_, "stop", LIMIT_S))
-            runners = self._member.worker.runners if self._member is not None else {}
+            runners = self._member.workload.worker.runners if self._member is not None else {}
             await self._record({*unowned.values(), *(id_ for id_, r in runners.items() if r.halted)})
             if running is not None:
                 responded_at = now()

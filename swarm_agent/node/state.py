@@ -20,7 +20,6 @@ from swarm_agent.config import AUDIT_FOLDER as AUDIT
 from swarm_agent.config import LEADER_LOSS_FILE, PULLED_IMAGES_FILE, SAVED_ENDPOINTS_FILE
 from swarm_agent.files.durable_files import remove_written
 from swarm_agent.node.address_hints import AddressHints
-from swarm_agent.node.description_cache import DESCRIPTION
 from swarm_agent.node.membership import (
     MembershipRecord,
     forget_membership,
@@ -28,11 +27,13 @@ from swarm_agent.node.membership import (
     repair_membership,
     save_membership,
 )
-from swarm_agent.node.shutdown import STOPPED_TASKS
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.stored.records import UnlockKey
 
 log = logging.getLogger(__name__)
+
+DESCRIPTION = "description"  # a file in the state directory
+STOPPED_TASKS = "stopped-tasks"  # likewise
 
 
 class NodeStateFiles:
@@ -123,6 +124,20 @@ class NodeStateFiles:
             log.warning("cannot record in %s that this host is leaving its swarm: %s", self.state_dir, err)
 
 
+def read_stopped_tasks(state_dir: Path) -> frozenset[str]:
+    """Return the ids of the tasks that the last shutdown stopped without the leader's order.
+
+    Their containers may have exited with 0, which must not count as completion after the reboot.
+    """
+    try:
+        return frozenset((state_dir / STOPPED_TASKS).read_text(errors="replace").split())
+    except FileNotFoundError:
+        return frozenset()
+    except OSError as err:
+        log.warning("cannot read which tasks the last shutdown stopped: %s", err)
+        return frozenset()
+
+
 def repair_files(state_dir: Path) -> None:
     """Repair the files without which this host would lose its membership."""
     repair_membership(state_dir)
@@ -141,12 +156,15 @@ def forget(state_dir: Path) -> None:
         forget_membership(state_dir)
     shutil.rmtree(state_dir / "raft", ignore_errors=True)
     shutil.rmtree(state_dir / AUDIT, ignore_errors=True)
-    remove_written(state_dir / LEADER_LOSS_FILE)
-    remove_written(state_dir / STOPPED_TASKS)
-    remove_written(state_dir / PULLED_IMAGES_FILE)
-    remove_written(state_dir / SAVED_ENDPOINTS_FILE)
-    remove_written(state_dir / DESCRIPTION)
-    remove_written(state_dir / REFUSAL_FILE)
+    for name in (
+        LEADER_LOSS_FILE,
+        STOPPED_TASKS,
+        PULLED_IMAGES_FILE,
+        SAVED_ENDPOINTS_FILE,
+        DESCRIPTION,
+        REFUSAL_FILE,
+    ):
+        remove_written(state_dir / name)
     remove_identity(state_dir)
     remove_keys(state_dir)
     forget_membership(state_dir)

@@ -158,14 +158,14 @@ class ObserveServer:
         if member is None:
             return out
         ids = member.membership
-        states = Counter(r.status.state.word for r in member.worker.runners.values())
+        states = Counter(r.status.state.word for r in member.workload.worker.runners.values())
         out += [
             metrics.NODE_INFO.sample(1, node_id=ids.node_id, swarm_id=ids.cluster_id),
             metrics.SESSION_CONNECTED.sample(int(member.session.connected.is_set())),
             metrics.NODE_CONDITION.sample_by("type", _flag_conditions(member)),
             metrics.AGENT_TASKS.sample_by("state", states),
-            *usage_metrics.collect_node(member.usage.latest, member.worker.runners),
-            *usage_metrics.collect_traffic(member.proxy),
+            *usage_metrics.collect_node(member.workload.usage.latest, member.workload.worker.runners),
+            *usage_metrics.collect_traffic(member.workload.proxy),
         ]
         manager = member.manager
         if manager is not None and manager.replica.raft is not None:

@@ -39,7 +39,6 @@ from swarm_agent.manager.leadership import Leadership
 from swarm_agent.manager.manager import Manager
 from swarm_agent.manager.replica import Replica
 from swarm_agent.node.manager_role import ManagerRole
-from swarm_agent.node.member import LocalMember
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.stored.records import Service, Task
@@ -132,7 +131,7 @@ def taken_addresses_are_given(m: pytest.MonkeyPatch) -> None:
 
 
 def a_new_leader_is_told_nothing(m: pytest.MonkeyPatch) -> None:
-    m.setattr(LocalMember, "statuses", lambda self: [])
+    m.setattr(Worker, "statuses", lambda self: [])
 
 
 def strays_stay(m: pytest.MonkeyPatch) -> None:

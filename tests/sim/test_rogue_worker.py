@@ -55,7 +55,7 @@ class Rogue:
     def __init__(self, c: SimCluster) -> None:
         self.c = c
         host = c[ROGUE]
-        self.identity = unwrap(host.daemon.member).identity
+        self.identity = unwrap(host.daemon.member).node_files.identity
         self.node_id, self.victim = host.node_id, c[VICTIM].node_id
         self.boot = unwrap(host.process).daemon._environment.boot_id()
         self.rpc = unwrap(host.process).daemon._environment.rpc

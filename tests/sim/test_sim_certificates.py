@@ -51,7 +51,7 @@ def not_of(c: SimCluster, host: SimHost, root: bytes) -> str:
     member = host.daemon.member
     if member is None or not member.in_session():
         return f"{host.name} has no session"
-    identity = member.identity
+    identity = member.node_files.identity
     if identity.root != root or ca.issuer_of(identity.cert, root) != ca.as_issuer(root):
         return f"{host.name} has a certificate of another root"
     node = c.store.nodes.get(host.node_id)
@@ -211,7 +211,7 @@ def test_one_that_was_off_for_too_long_proves_who_it_is() -> None:
         await settings(c, NodeCertExpiry=HOUR_NS)
         for name in ("w1", "w2", "w3"):
             await renew(c[name])
-        old = unwrap(c["w3"].daemon.member).identity
+        old = unwrap(c["w3"].daemon.member).node_files.identity
         await renew(c["w3"])
         await renew(c["w3"])
         await off(c, "w1")

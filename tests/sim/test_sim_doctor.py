@@ -99,7 +99,7 @@ async def engine_stopped(cluster: SimCluster) -> None:
 
 async def task_forgotten(cluster: SimCluster) -> None:
     """By a bug."""
-    worker = unwrap(cluster["w1"].daemon.member).worker
+    worker = unwrap(cluster["w1"].daemon.member).workload.worker
     worker.runners.clear()
 
 
@@ -152,7 +152,7 @@ def test_a_task_that_ends_while_containers_are_listed_leaves_no_stray(
         await asyncio.sleep(1)
         await cluster.create("web")
         await cluster.until_running("web", 1)
-        worker = unwrap(cluster["w1"].daemon.member).worker
+        worker = unwrap(cluster["w1"].daemon.member).workload.worker
         look, listed = worker._strays.look, asyncio.Event()
 
         async def slow() -> list[LabelledContainer]:

@@ -142,7 +142,7 @@ def test_diverged_state_is_found_unasked():
         await cluster.until_running("web", 3)
         follower = next(cluster[name] for name in ("m1", "m2") if name != cluster.leader().name)
         await asyncio.sleep(5)
-        follower.daemon.member.worker.runners.copy().popitem()[1].desired = TaskState.READY
+        follower.daemon.member.workload.worker.runners.copy().popitem()[1].desired = TaskState.READY
         (service,) = follower.manager.store.services.all()
         follower.manager.store.services.put(msgspec.structs.replace(service, evened=1))
         found = await await_codes(cluster, "STATE_DIFFERS", "MANAGERS_DIFFER")

@@ -215,7 +215,9 @@ def test_node_reads_only_the_images_of_its_tasks():
         await cluster.create("other", image=other, **on_node("m1"))
         await cluster.until_running("web", 1)
         process, addr = cluster["w1"].process, cluster["m1"].manager.settings.rpc_addr
-        source = RemoteSource("", "m1", lambda: process.endpoint.client(addr, process.daemon.member.identity))
+        source = RemoteSource(
+            "", "m1", lambda: process.endpoint.client(addr, process.daemon.member.node_files.identity)
+        )
 
         async def read(request, method="ReadBlob"):
             return b"".join([piece.data async for piece in source.stream(method, request)])

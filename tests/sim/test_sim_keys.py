@@ -115,7 +115,7 @@ def test_without_autolock_a_restarted_manager_reads_its_encrypted_log() -> None:
 
 def test_turning_autolock_on_locks_every_manager_and_no_worker() -> None:
     async def story(c: SimCluster) -> None:
-        private = {name: unwrap(c[name].daemon.member).identity.key for name in c.hosts}
+        private = {name: unwrap(c[name].daemon.member).node_files.identity.key for name in c.hosts}
         key = await update(c, autolock=True)
         await followed(c)
         for name in ("m1", "m2", "m3"):
@@ -125,7 +125,7 @@ def test_turning_autolock_on_locks_every_manager_and_no_worker() -> None:
             assert pem(c[name]).startswith(b"-----BEGIN SEALED PRIVATE KEY-----")
             member = c[name].daemon.member
             assert member is not None
-            assert member.identity.key != private[name]
+            assert member.node_files.identity.key != private[name]
         assert key_file(c["w1"]) is None
         assert private["w1"] in pem(c["w1"])
 

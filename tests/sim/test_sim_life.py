@@ -381,7 +381,7 @@ def test_a_demoted_manager_has_no_link_although_its_certificate_lives_on() -> No
         await c.start(3, 0)
         leader = c.leader()
         host = next(h for h, _ in c.managers() if h is not leader)
-        node_id, old = host.node_id, unwrap(host.daemon.member).identity
+        node_id, old = host.node_id, unwrap(host.daemon.member).node_files.identity
         before = await dial(host, leader, old)
         await set_role(c, node_id, "worker")
         await c.until("it is a worker", lambda: node_trouble(c, host, "worker"), 60)
@@ -395,7 +395,7 @@ def test_a_demoted_manager_has_no_link_although_its_certificate_lives_on() -> No
                 manager.replica.access.admit_link(ca.presented(old.cert))
         await set_role(c, node_id, "manager")
         await c.until("it is a manager again", lambda: node_trouble(c, host, "manager"), 60)
-        renewed = await dial(host, leader, unwrap(host.daemon.member).identity)
+        renewed = await dial(host, leader, unwrap(host.daemon.member).node_files.identity)
         await asyncio.sleep(5.0)
         assert not renewed.done(), "a member of Raft keeps its links"
         renewed.cancel()

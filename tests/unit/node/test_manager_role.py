@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from swarm_agent.node import manager_role
+from swarm_agent.node.context import NodeContext
 from swarm_agent.node.lifecycle import Action, Conditions, Event, State
 from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.node.runner import LifecycleRunner
@@ -116,6 +117,7 @@ class Host:
         node_files: Any = self.node_files
         room: Any = self.room
         anything: Any = SimpleNamespace(
+            level=3,
             rpc_port=0,
             write_state=write_inline,
             raft_port=0,
@@ -125,20 +127,8 @@ class Host:
             certificates=SimpleNamespace(entropy=None),
         )
         self.life = LifecycleRunner(self)
-        self.side = ManagerRole(
-            node_files,
-            anything,
-            anything,
-            str,
-            random.Random(1),
-            anything,
-            3,
-            anything,
-            self.spawn,
-            room,
-            self.life.wake,
-            anything,
-        )
+        context = NodeContext(anything, None, None, anything, str, random.Random(1), anything, None)
+        self.side = ManagerRole(context, node_files, anything, self.spawn, room, self.life.wake, anything)
         self.node = Node(id="n1", role="manager", spec=NodeSpec(role="manager"))
         certificate: Any = SimpleNamespace(renew=self.renew)
         self.side.certificate = certificate

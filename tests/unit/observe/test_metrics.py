@@ -95,18 +95,20 @@ def _member(manager: Any = None, *, node_id: str = "n1", swarm_id: str = "s1") -
         for number, state in enumerate((TaskState.RUNNING, TaskState.RUNNING, TaskState.PREPARING))
     }
     return SimpleNamespace(
-        proxy=SimpleNamespace(
-            view=SimpleNamespace(routes=[SimpleNamespace(service_id="s", service_name="web")]),
-            meter=SimpleNamespace(totals={("s", ""): (2, 1, 0.5), ("s", "0"): (2, 1, 0.5)}),
+        workload=SimpleNamespace(
+            proxy=SimpleNamespace(
+                view=SimpleNamespace(routes=[SimpleNamespace(service_id="s", service_name="web")]),
+                meter=SimpleNamespace(totals={("s", ""): (2, 1, 0.5), ("s", "0"): (2, 1, 0.5)}),
+            ),
+            worker=SimpleNamespace(runners=runners),
+            usage=SimpleNamespace(
+                latest=UsageReading(UsageCounters(), {"0": UsageCounters(25 * 10**8, 1)}, 1, 2)
+            ),
         ),
         membership=SimpleNamespace(node_id=node_id, cluster_id=swarm_id),
         session=SimpleNamespace(connected=SimpleNamespace(is_set=lambda: True)),
-        worker=SimpleNamespace(runners=runners),
         manager=manager,
         conditions=LocalConditions(),
-        usage=SimpleNamespace(
-            latest=UsageReading(UsageCounters(), {"0": UsageCounters(25 * 10**8, 1)}, 1, 2)
-        ),
     )
 
 
@@ -181,7 +183,7 @@ def test_every_role_serves_its_share() -> None:
 
 def test_a_metric_without_samples_is_left_out() -> None:
     member = _member()
-    member.worker.runners = {}
+    member.workload.worker.runners = {}
     assert "swarm_agent_tasks" not in parse(page(member))
 
 

@@ -1,0 +1,60 @@
+"""Reports as conditions whether this host can write its state and whether its manager side works."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from swarm_agent.agent.conditions import LocalConditions
+from swarm_agent.agent.disk_room import Room
+from swarm_agent.agent.volume_support import find_pool_shortage
+from swarm_agent.node.address_hints import AddressHints
+from swarm_agent.node.manager_role import ManagerRole
+from swarm_agent.objects.stored import conditions
+from swarm_agent.process import ticks
+
+LOOK_EVERY_S = 1.0
+
+
+class StateMonitor:
+    def __init__(self, room: Room, managing: ManagerRole, local: LocalConditions, volume_pool: str) -> None:
+        self._room = room
+        self._managing = managing
+        self._conditions = local
+        self._pool = volume_pool
+
+    @property
+    def trouble(self) -> str:
+        """Why this node cannot serve as a manager or cannot write its state; "" if nothing is wrong."""
+        return self._managing.trouble or self._room.trouble
+
+    async def run(self, hints: AddressHints, in_session: Callable[[], bool]) -> None:
+        """Poll the state directory, for its disk space and for new address hints."""
+        while True:
+            if hints.hosts or not in_session():
+                hints.reload()
+            self.check_room()
+            self.report()
+            await asyncio.sleep(ticks.compute_delay(LOOK_EVERY_S))
+
+    def check_room(self) -> None:
+        """Check the disk space. File systems send no events; this poll serves all parts of the host."""
+        before = self._room.trouble
+        if self._room.look() != before:
+            self._managing.room_changed()
+
+    def handle_write_error(self, err: OSError) -> bool:
+        """Return whether the disk caused a failed write of a task's files. Reports before the task fails."""
+        before = self._room.trouble
+        found = self._room.failed(err)
+        if self._room.trouble != before:
+            self._managing.room_changed()
+        self.report()
+        return found
+
+    def report(self) -> None:
+        self._conditions.set(conditions.STATE_DISK, self._room.trouble)
+        self._conditions.set(conditions.MANAGER_FAILED, self._managing.trouble)
+        if pool := self._pool:
+            was_low = bool(self._conditions.get(conditions.VOLUME_POOL))
+            self._conditions.set(conditions.VOLUME_POOL, find_pool_shortage(pool, was_low=was_low))

@@ -1,0 +1,84 @@
+"""Builds what a node runs for the leader: tasks, attachments, volume steps and the reverse proxy."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from swarm_agent.agent.attached.attachment_client import AttachmentClient
+from swarm_agent.agent.attached.attachment_watcher import create_watcher
+from swarm_agent.agent.network_applier import NetworkApplier
+from swarm_agent.agent.session.session import SessionAgent
+from swarm_agent.agent.tasks.lease import Lease
+from swarm_agent.agent.tasks.worker import Worker
+from swarm_agent.agent.usage.usage_sampler import UsageSampler
+from swarm_agent.agent.volume_steps import StepExecutor, StepRunner
+from swarm_agent.agent.volume_support import thaw_abandoned
+from swarm_agent.node.context import NodeContext
+from swarm_agent.node.describer import NodeDescriber
+from swarm_agent.node.image_sources import NodeImages
+from swarm_agent.node.leader_calls import LeaderCalls
+from swarm_agent.node.manager_role import ManagerRole
+from swarm_agent.node.state import NodeStateFiles, read_stopped_tasks
+from swarm_agent.reverse_proxy.controller import ReverseProxy
+
+
+class Workload:
+    def __init__(
+        self,
+        context: NodeContext,
+        node_files: NodeStateFiles,
+        session: SessionAgent,
+        leader: LeaderCalls,
+        views: NetworkApplier,
+        describer: NodeDescriber,
+        managing: ManagerRole,
+        handle_write_error: Callable[[OSError], bool],
+    ) -> None:
+        config, environment = context.config, context.environment
+        engine, network = context.engine, context.network
+        self.proxy = ReverseProxy(environment.proxy_directory, views.ready, describer.conditions.set)
+        client = AttachmentClient(node_files.membership.node_id, leader.attach, lambda: views.done)
+        self.attachments = create_watcher(
+            client, engine, network, node_files.state_dir, environment.write_state
+        )
+        self.images = NodeImages(context, node_files, managing, leader)
+        images = self.images.images
+
+        def create_executor() -> StepExecutor:
+            from swarm_agent.volumes.executor import VolumeExecutor  # noqa: PLC0415 - rarely needed
+
+            return VolumeExecutor(engine, config, lambda: node_files.identity, describer.due.set, images)
+
+        thaw_abandoned(config.state_dir)
+        self.volume_steps = StepRunner(
+            environment.volume_executor or create_executor,
+            images,
+            session.report_volume,
+            describer.send,
+            config.state_dir,
+        )
+        self.worker = Worker(
+            node_files.membership.node_id,
+            engine,
+            network,
+            session.report,
+            environment.files,
+            environment.now,
+            Lease(engine, environment.guard(config.engine_socket), environment.boottime),
+            describer.health,
+            environment.processes,
+            environment.port_is_free,
+            environment.connections,
+            handle_write_error,
+            node_files.membership.cluster_id,
+            views.engine_changed,
+            self.attachments.poke,
+            context.task_socket,
+            self.volume_steps.prepare_start,
+            images=images,
+        )
+        self.worker.must_halt = read_stopped_tasks(node_files.state_dir).__contains__
+        self.usage = UsageSampler(
+            environment.usage(engine), self.worker.runners.values, session.report_usage, environment.now
+        )
+        self.usage.complete = self.proxy.add_traffic

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+from collections.abc import Collection
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +30,7 @@ ENVIRONMENT = Path("/etc/environment")
 ENVIRONMENT_MODE = 0o644
 AGENT = "swarm-agent.service"
 CONFIGURATION = "/etc/swarm-agent/agent.toml"
+UNIT_DIRECTORY = "/etc/systemd/system"
 AGENT_UNITS = (AGENT, "swarm-agent-net.service")
 
 
@@ -63,8 +65,8 @@ def compare_program(params: Json, units: Json) -> list[str]:
     directory = params["directory"]
     python = _python.choose(params["python"], _platforms.detect(), Path(directory))
     desired = _versions.name_version(params["wanted"], python, params["python_digest"])
-    versions = {(units[name]["process"] or {}).get("version") for name in AGENT_UNITS}
-    if {*versions, _versions.find_current(directory)} != {desired}:
+    is_running = all(_runs_version(units[name], desired) for name in AGENT_UNITS)
+    if _versions.find_current(directory) != desired or not is_running:
         return ["the agent's version"]
     last_good = _last_good.LastGood(directory, params["own_files"])
     return [] if last_good.recorded() == last_good.installed() else [last_good.path]
@@ -72,16 +74,40 @@ def compare_program(params: Json, units: Json) -> list[str]:
 
 def compare_processes(files: list[Json], units: Json) -> list[str]:
     """Return the agent's units that were not started from the desired unit file and configuration."""
-    contents = {item["path"]: item["content"] or "" for item in files}
-    configuration = hashlib.sha256(contents.get(CONFIGURATION, "").encode()).hexdigest()
+    return [f"the process of {name}" for name in AGENT_UNITS if not _runs_with(name, units[name], files)]
+
+
+def list_outdated(
+    units: Json, version: str, files: list[Json] | None = None, written: Collection[str] = ()
+) -> list[str]:
+    """Return the running units that need a restart. Roles call it as the filter ``swarm_outdated_units``."""
 
     def is_current(name: str) -> bool:
-        process, text = units[name]["process"], contents.get(f"/etc/systemd/system/{name}", "")
-        if not process or units[name]["reload"] or f"{_process.MARK}={process['unit']}\n" not in text:
+        if f"{UNIT_DIRECTORY}/{name}" in written or not _runs_version(units[name], version):
             return False
-        return name != AGENT or process["configuration"] == configuration
+        return files is None or _runs_with(name, units[name], files)
 
-    return [f"the process of {name}" for name in AGENT_UNITS if not is_current(name)]
+    return [name for name in sorted(units) if units[name]["process"] and not is_current(name)]
+
+
+def _runs_version(unit: Json, version: str) -> bool:
+    return bool(unit["process"]) and unit["process"]["version"] == version
+
+
+def _runs_with(name: str, unit: Json, files: list[Json]) -> bool:
+    """Whether a unit's process was started from the desired unit file and configuration."""
+
+    def find_content(path: str) -> str:  # in a role, reading an item's content renders its template
+        return next((item["content"] or "" for item in files if item["path"] == path), "")
+
+    process = unit["process"]
+    if not process or unit["reload"]:
+        return False
+    if f"{_process.MARK}={process['unit']}\n" not in find_content(f"{UNIT_DIRECTORY}/{name}"):
+        return False
+    if name != AGENT:
+        return True
+    return bool(process["configuration"] == hashlib.sha256(find_content(CONFIGURATION).encode()).hexdigest())
 
 
 def compare_units(units: Json) -> list[str]:

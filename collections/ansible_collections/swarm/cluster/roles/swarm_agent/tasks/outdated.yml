@@ -13,5 +13,4 @@
   ansible.builtin.set_fact:
     swarm_agent_outdated: >-
       {{ swarm_agent_compared.diff.before != swarm_agent_compared.diff.after
-         or ansible_facts.cluster_host.units.values() | map(attribute='process') | select
-            | rejectattr('version', 'equalto', swarm_agent_compared.wanted) | length > 0 }}
+         or ansible_facts.cluster_host.units | swarm.cluster.swarm_outdated_units(swarm_agent_compared.wanted) | length > 0 }}

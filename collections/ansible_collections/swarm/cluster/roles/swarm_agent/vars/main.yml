@@ -179,17 +179,8 @@ swarm_agent_extras:
 # Units whose process does not run with the program, unit file and configuration that are there now, whoever changed them. So a run that
 # was interrupted between writing and restarting is continued.
 swarm_agent_stale: >-
-  {%- set found = [] -%}
-  {%- for name, unit in ansible_facts.cluster_host.units | dictsort -%}
-  {%- if unit.process and (
-      unit.reload or ('/etc/systemd/system/' ~ name) in swarm_agent_written.paths
-      or unit.process.version != swarm_agent_program.wanted
-      or unit.process.unit != swarm_agent_unmarked[name] | ansible.builtin.hash('sha256')
-      or (name == 'swarm-agent.service' and unit.process.configuration != swarm_agent_toml | ansible.builtin.hash('sha256'))) -%}
-  {%- set _ = found.append(name) -%}
-  {%- endif -%}
-  {%- endfor -%}
-  {{ found }}
+  {{ ansible_facts.cluster_host.units
+     | swarm.cluster.swarm_outdated_units(swarm_agent_program.wanted, swarm_agent_files, swarm_agent_written.paths) }}
 # The role's work that the facts show, for drift.yml.
 swarm_agent_due:
   the agent's Python: "{{ ansible_facts.cluster_host.agent_python.package != '' }}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import logging
 import random
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
 
 from swarm_agent.ca import ca
 from swarm_agent.ca.external import ExternalSigner
@@ -19,7 +19,7 @@ from swarm_agent.host.environment import Environment
 from swarm_agent.images.copies import ImageContext
 from swarm_agent.images.service import ImageService
 from swarm_agent.manager.audit import AuditLog
-from swarm_agent.manager.backup import Recovery
+from swarm_agent.manager.backup import VERSION, BackupHeader, Recovery, seal
 from swarm_agent.manager.certificate_issuer import CertificateIssuer
 from swarm_agent.manager.doctor import Diagnosis
 from swarm_agent.manager.examiner import Examiner
@@ -42,6 +42,7 @@ from swarm_agent.notifications.leader_loss import report_leader_loss
 from swarm_agent.notifications.notifier import NotifierContext
 from swarm_agent.notifications.sender import transmit
 from swarm_agent.objects.errors import (
+    SwarmError,
     Unavailable,
 )
 from swarm_agent.objects.ports import PortKey
@@ -66,6 +67,7 @@ from swarm_agent.rpc.messages import (
 )
 from swarm_agent.store import Change, Group, Put, StoreEntry, encode_entry
 from swarm_agent.upstream.copier import UpstreamCopier
+from swarm_agent.version import compute_version
 
 log = logging.getLogger(__name__)
 
@@ -217,21 +219,22 @@ class Manager:
         self.images.start(self.supervisor)
         self.supervisor.start("notifications without a leader", self._report_leader_loss)
         if bootstrap is not None:
-            await replica.wait_until(lambda: replica.is_leader, 20.0, "to become leader of the new cluster")
+            await self._wait_to_lead("of the new cluster")
             if self.store.cluster is None:
                 await replica.propose(
                     (Group("bootstrap", tuple(Put(r, 0) for r in bootstrap)),), "swarm init"
                 )
         if recovery is not None:
-            await replica.wait_until(
-                lambda: replica.is_leader, 20.0, "to become leader of the recovered cluster"
-            )
+            await self._wait_to_lead("of the recovered cluster")
             await mark_restored_claims(self.store, replica.propose)  # before any node can take a task
             await become_only_manager(self.store, replica.propose, recovery.node)
         if alone:
-            await replica.wait_until(lambda: replica.is_leader, 20.0, "to become leader as the only manager")
+            await self._wait_to_lead("as the only manager")
             await stay_manager(self.store, replica.propose, self.settings.node_id)
             await self.tell_addresses()
+
+    async def _wait_to_lead(self, how: str) -> None:
+        await self.replica.wait_until(lambda: self.replica.is_leader, 20.0, f"to become leader {how}")
 
     async def _report_leader_loss(self) -> None:
         path = self.settings.raft_dir.parent / LEADER_LOSS_FILE
@@ -339,6 +342,30 @@ class Manager:
     # --- for the API ---------------------------------------------------------------------------------------------------
     def read_logs(self, query: LogQuery) -> AsyncGenerator[list[LogLine], None]:
         return LogReading(self.store, self.logs, self._environment.now, query).lines()
+
+    async def create_backup(self, key: bytes) -> Iterator[bytes]:
+        assert self.replica.raft is not None
+        try:
+            meta, view = await self.replica.raft.state()
+        except SwarmError as err:
+            raise Unavailable(
+                f"no backup was created: no majority of managers answers, so it could be outdated: {err}"
+            ) from err
+        head = BackupHeader(
+            version=VERSION,
+            cluster_id=self.settings.cluster_id,
+            created=self._environment.now(),
+            index=meta.index,
+            feature_level=self.store.feature_level,
+            release=compute_version(),
+            salt=self._environment.certificates.entropy(16),
+        )
+
+        def pieces() -> Iterator[bytes]:
+            yield from seal(head, key, meta, view)
+            self.backed_up_at = self._environment.now()
+
+        return pieces()
 
     async def diagnose(self, port: PortKey | None = None) -> Diagnosis:
         """Have all nodes examine themselves, and conclude what is wrong. ``port``: a published one to report about."""

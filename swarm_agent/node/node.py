@@ -13,12 +13,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
-import msgspec
-
 from swarm_agent.api.docker.swarm import ALREADY, NOT_LOCKED, NOT_PART
 from swarm_agent.api.readiness import LOCKED
-from swarm_agent.ca.identity_files import NodeIdentity, load_certificate, load_identity
-from swarm_agent.ca.key_file import LockedKeys, load_keys, remove_keys
+from swarm_agent.ca.identity_files import NodeIdentity, load_certificate
 from swarm_agent.files.durable_files import keep_private
 from swarm_agent.host.addresses import split_addr
 from swarm_agent.http.server import HttpError
@@ -27,13 +24,13 @@ from swarm_agent.node.enrollment import Enrollment, EnrollmentPlan, PlainUnavail
 from swarm_agent.node.leftovers import Leftovers
 from swarm_agent.node.lifecycle import MEMBER_RUNS, Action, Conditions, Event, State
 from swarm_agent.node.member import LocalMember
-from swarm_agent.node.membership import MembershipRecord, load_membership, save_membership, upgrade_membership
+from swarm_agent.node.membership import load_membership
 from swarm_agent.node.runner import LifecycleRunner
 from swarm_agent.node.state import NodeStateFiles, begin, forget, repair_files
+from swarm_agent.node.stored_member import StoredMember
 from swarm_agent.objects.errors import NoLeader, SwarmError, Unavailable
 from swarm_agent.objects.spec.specs import InitRequest, JoinRequest, RecoverOptions
 from swarm_agent.process import slowness
-from swarm_agent.version import compute_version
 
 if TYPE_CHECKING:
     from swarm_agent.manager.manager import Manager
@@ -64,12 +61,11 @@ class LocalNode:
 
     def __init__(self, context: NodeContext) -> None:
         config, engine, environment = context.config, context.engine, context.environment
-        self._context, self._config, self._environment = context, config, environment
+        self._context, self._environment = context, environment
         self._state_dir = Path(config.state_dir)
         self._enrollment = Enrollment(config, engine, context.new_id, environment, context.network.host_net)
         self._plan: EnrollmentPlan | None = None  # the member this host is about to become
-        self._node_files: NodeStateFiles | None = None  # of the member to be started
-        self._locked: LockedKeys | None = None  # keys that need the unlock key
+        self._stored = StoredMember(config, environment.certificates.entropy)
         self._running: LocalMember | None = None
         self._error = ""  # why the member cannot start yet
         self._leftovers = Leftovers(self._state_dir, engine, environment)
@@ -116,70 +112,9 @@ class LocalNode:
         keep_private(self._state_dir)
         repair_files(self._state_dir)
         self._leftovers.resume()
-        found = self._what_is_there()
+        found = self._stored.find()
         if found is not None:
             self._life.post(found)
-
-    def _what_is_there(self) -> Event | None:
-        membership = load_membership(self._state_dir)
-        if membership is None:
-            return None
-        if membership.phase != "member":
-            log.warning("a change of this host's membership was interrupted (phase: %s)", membership.phase)
-            return Event.FOUND_REMAINS
-        upgrade_membership(self._state_dir, membership)
-        membership = self._readdressed(membership)
-        keys = load_keys(self._state_dir, self._environment.certificates.entropy)
-        if isinstance(keys, LockedKeys) and membership.role == "worker" and self._drop_a_workers_lock():
-            keys = None
-        if isinstance(keys, LockedKeys):
-            log.warning(
-                'the keys of this manager are locked: use "docker swarm unlock". Containers keep running'
-            )
-            self._locked = keys
-            return Event.FOUND_LOCKED
-        identity = load_identity(self._state_dir, keys)
-        if identity is None:
-            log.error(
-                "%s/certificates is missing: this host is in no swarm until it joins one again",
-                self._state_dir,
-            )
-            return None
-        self._node_files = NodeStateFiles(self._state_dir, membership, identity, keys)
-        return Event.FOUND_MEMBER
-
-    def _drop_a_workers_lock(self) -> bool:
-        """Remove key files that no longer encrypt anything, as left by a demotion that was interrupted before its last write.
-
-        Returns whether that was the case."""
-        try:
-            identity = load_identity(self._state_dir, None)
-        except ValueError:
-            return False
-        if identity is None or identity.subject.role != "worker":
-            return False
-        remove_keys(self._state_dir)
-        return True
-
-    def _readdressed(self, membership: MembershipRecord) -> MembershipRecord:
-        """Apply a changed ``advertise_addr`` of the configuration. The leader learns of it when this node connects."""
-        host = self._config.advertise_addr
-        if host != membership.outdated_addr:  # the same address may be configured again later
-            membership = msgspec.structs.replace(membership, outdated_addr="")
-        elif self._config.follow_address:
-            return membership
-        if not host or host == membership.advertise_host:
-            return membership
-        log.warning("the address of this host changes from %s to %s", membership.advertise_host, host)
-        moves = membership.data_addr == membership.advertise_host
-        moved = msgspec.structs.replace(
-            membership, advertise_host=host, data_addr=host if moves else membership.data_addr
-        )
-        try:
-            save_membership(self._state_dir, moved)
-        except OSError as err:  # continue on a full disk: the next start applies the configuration again
-            log.error("cannot save the new address, free some space in %s: %s", self._state_dir, err)
-        return moved
 
     async def stop(self, *, pausing: bool = False) -> None:
         """Stop the member; the host stays in the swarm. ``pausing``: announce that it will be back within seconds."""
@@ -241,25 +176,8 @@ class LocalNode:
         Raises:
             InvalidUnlockKey: the keys stay locked; the call can be repeated.
         """
-        await self._life.ask(Event.UNLOCK, check=lambda: self._open_keys(unlock_key))
+        await self._life.ask(Event.UNLOCK, check=lambda: self._stored.unlock(unlock_key))
         await self._life.until(lambda: self._life.state is not State.STARTING, JOIN_WAIT_S)
-
-    def _open_keys(self, unlock_key: bytes) -> None:
-        membership = load_membership(self._state_dir)
-        if self._locked is None or membership is None:
-            raise HttpError(409, NOT_LOCKED)
-        keys = self._locked.unlock(unlock_key)
-        try:
-            identity = load_identity(self._state_dir, keys)
-        except ValueError as err:
-            raise PlainUnavailable(str(err)) from err
-        if identity is None:
-            raise PlainUnavailable(
-                f"{self._state_dir}/certificates is missing: leave the swarm with --force and join it again"
-            )
-        log.info("the keys of this manager are unlocked")
-        self._locked = None
-        self._node_files = NodeStateFiles(self._state_dir, membership, identity, keys)
 
     async def force_new_cluster(self, request: InitRequest) -> str:
         await self._life.ask(Event.FORCE_NEW_CLUSTER, request)
@@ -270,33 +188,9 @@ class LocalNode:
         await self._life.ask(Event.FORCED_LEAVE if force else Event.LEAVE, force)
 
     async def backup(self, key: bytes) -> Iterator[bytes]:
-        from swarm_agent.manager.backup import VERSION, BackupHeader, seal  # noqa: PLC0415
-
-        manager = self.member.manager if self.member is not None else None
-        if manager is None:
+        if self.member is None or self.member.manager is None:
             raise NoLeader
-        assert manager.replica.raft is not None
-        try:
-            meta, view = await manager.replica.raft.state()
-        except SwarmError as err:
-            raise Unavailable(
-                f"no backup was created: no majority of managers answers, so it could be outdated: {err}"
-            ) from err
-        head = BackupHeader(
-            version=VERSION,
-            cluster_id=manager.settings.cluster_id,
-            created=self._environment.now(),
-            index=meta.index,
-            feature_level=manager.store.feature_level,
-            release=compute_version(),
-            salt=self._environment.certificates.entropy(16),
-        )
-
-        def pieces() -> Iterator[bytes]:
-            yield from seal(head, key, meta, view)
-            manager.backed_up_at = self._environment.now()
-
-        return pieces()
+        return await self.member.manager.create_backup(key)
 
     # --- Actions of the life cycle ---------------------------------------------------------------------------------------
     def conditions(self) -> Conditions:
@@ -327,7 +221,7 @@ class LocalNode:
                 await self._go(action, force=bool(request))
             case Action.FORGET:
                 await self._environment.write_state(forget, self._state_dir)
-                self._running = self._node_files = self._locked = None
+                self._running = self._stored.files = self._stored.locked = None
                 self._error = ""
             case _:
                 return await self._member_that_runs().managing.carry_out(action)
@@ -406,8 +300,8 @@ class LocalNode:
     async def _start(self) -> Event:
         """Start the member that the state directory describes. Retried while the engine or a port is unavailable; each attempt continues from
         the state files as the previous one left them."""
-        assert self._node_files is not None
-        member = LocalMember(self._context, self._node_files, self._life.wake)
+        assert self._stored.files is not None
+        member = LocalMember(self._context, self._stored.files, self._life.wake)
         became = await member.start(member.managing.start_again)
         self._running, self._error = member, ""
         return became

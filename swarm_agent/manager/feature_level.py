@@ -8,22 +8,23 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 import msgspec
 
+from swarm_agent.manager.role_manager import Propose
 from swarm_agent.migrations import records as migration
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.records import Cluster, Node
+from swarm_agent.process.waiting import wait_for_event
 from swarm_agent.raft import RaftNode
-from swarm_agent.store import ApplyResult, Change, Group, Put, Store
+from swarm_agent.store import Change, Group, Put, Store
 from swarm_agent.store.uniqueness import ingress_network
 
 log = logging.getLogger(__name__)
 
-Propose = Callable[[tuple[Group, ...]], Awaitable[ApplyResult]]
 RETRY_S = 1.0
 
 
@@ -82,11 +83,7 @@ class FeatureLevelManager:
                 except SwarmError as err:
                     log.info("cannot raise the feature level yet: %s", err)
                     again = True
-                try:
-                    async with asyncio.timeout(RETRY_S if again else None):
-                        await self._wake.wait()
-                except TimeoutError:
-                    pass
+                await wait_for_event(self._wake, RETRY_S if again else None)
         finally:
             self.close()
 

@@ -14,6 +14,7 @@ import msgspec
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import FailedPrecondition, ReleaseTooOld, SwarmError
 from swarm_agent.objects.stored.records import Node
+from swarm_agent.process.waiting import wait_for_event
 from swarm_agent.raft import Member, RaftNode
 from swarm_agent.rpc.messages import JoinRaft
 from swarm_agent.store import ApplyResult, Change, Group, Put, Store
@@ -44,11 +45,7 @@ class RoleManager:
             while True:
                 self._wake.clear()
                 again = await self._look()
-                try:
-                    async with asyncio.timeout(RETRY_S if again else None):
-                        await self._wake.wait()
-                except TimeoutError:
-                    pass
+                await wait_for_event(self._wake, RETRY_S if again else None)
         finally:
             self.close()
 

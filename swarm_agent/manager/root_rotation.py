@@ -9,20 +9,20 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 import msgspec
 
 from swarm_agent.ca.ca import as_issuer
 from swarm_agent.ca.tokens import new_tokens
+from swarm_agent.manager.role_manager import Propose
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.records import Cluster, Node, RootCA
-from swarm_agent.store import ApplyResult, Change, Group, Put, Store
+from swarm_agent.store import Change, Group, Put, Store
 
 log = logging.getLogger(__name__)
 
-Propose = Callable[[tuple[Group, ...]], Awaitable[ApplyResult]]
 RETRY_S = 2.0
 
 

@@ -20,6 +20,7 @@ from swarm_agent.objects.stored.records import Cluster, Secret
 from swarm_agent.objects.stored.volume_records import StateBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.process import supervision
+from swarm_agent.process.waiting import wait_for_event
 from swarm_agent.store import Change, Group, Put, Store
 
 log = logging.getLogger(__name__)
@@ -69,9 +70,7 @@ class StateBackupScheduler:
                 except SwarmError as error:
                     log.warning("cannot record the backup of the swarm's state: %s", error)
                     delay_s = RETRY_S
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(delay_s):
-                        await self._wake.wait()
+                await wait_for_event(self._wake, delay_s)
 
     def find_problems(self) -> Iterator[Finding]:
         if self._behind_since and self._now() > self._behind_since + state_backups.MAX_LAG:

@@ -20,7 +20,7 @@ from swarm_agent.host.environment import Environment
 from swarm_agent.node.state import NodeStateFiles
 from swarm_agent.objects.errors import NodeRemoved, SwarmError, Unavailable
 from swarm_agent.objects.examination import Trouble
-from swarm_agent.process.waiting import defer_cancellation
+from swarm_agent.process.waiting import defer_cancellation, wait_for_event
 from swarm_agent.rpc.messages import Renew, Trust
 
 log = logging.getLogger(__name__)
@@ -171,13 +171,8 @@ class Certificate:
             if alone and await self._root_is_outdated():
                 return
             self._news.clear()
-            try:
-                async with asyncio.timeout(
-                    min(LOOK_ALONE_S if alone else LOOK_EVERY_S, max(0.1, left / 1e9))
-                ):
-                    await self._news.wait()
-            except TimeoutError:
-                pass
+            poll_s = LOOK_ALONE_S if alone else LOOK_EVERY_S
+            await wait_for_event(self._news, min(poll_s, max(0.1, left / 1e9)))
 
     async def _root_is_outdated(self) -> bool:
         """Whether a manager shows another root than the one this node trusts. The answer is not verified: it only leads to ``_reissue``, which is."""

@@ -19,6 +19,7 @@ from swarm_agent.node.state import NodeStateFiles
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import ReleaseTooOld, SwarmError, Unavailable
 from swarm_agent.objects.stored.records import AnyRecord, Node
+from swarm_agent.process.backoff import generate_backoff
 from swarm_agent.process.deferred import import_manager_code
 from swarm_agent.rpc.messages import JoinRaft, LeaveRaft
 
@@ -64,7 +65,7 @@ class ManagerRole:
         self._ending: Manager | None = None  # being stopped
         self._outgrown = ""  # why our release is too old: no manager side until the daemon is restarted
         self._node: Node | None = None
-        self._pause_s = FAILED_RETRY_S
+        self._pauses = generate_backoff(FAILED_RETRY_S, LONGEST_RETRY_S)
         self._works_since: float | None = None
         self._damaged = False  # whether the log on disk cannot be used
 
@@ -96,10 +97,7 @@ class ManagerRole:
 
     def pause_s(self, state: State) -> float:
         """The pause before the next attempt, in seconds. It grows while the manager side keeps failing."""
-        if state is not State.FAILED:
-            return RETRY_S
-        pause, self._pause_s = self._pause_s, min(LONGEST_RETRY_S, self._pause_s * 2)
-        return pause
+        return next(self._pauses) if state is State.FAILED else RETRY_S
 
     @property
     def _failed(self) -> bool:
@@ -255,7 +253,7 @@ class ManagerRole:
             self._say(f"cannot write: {self._room.trouble}")
         since, now = self._works_since, asyncio.get_running_loop().time()
         if since is not None and now - since >= STEADY_S:
-            self._pause_s = FAILED_RETRY_S
+            self._pauses = generate_backoff(FAILED_RETRY_S, LONGEST_RETRY_S)
         await self.stop()
 
     async def _start(

@@ -127,7 +127,7 @@ def test_a_node_removed_by_force_takes_everything_away_and_may_join_again() -> N
         await c.api("DELETE", f"/nodes/{host.node_id}", query="force=1")
         await c.until("w2 is outside", lambda: "" if daemon.state == "inactive" else daemon.state)
         await c.join(host, "Worker")
-        network = daemon.host._network
+        network = daemon.host._context.network
         assert isinstance(network, FakeNodeNetwork)
         calls = [name for name, _ in network.calls]
         assert calls.count("leave") == 1

@@ -64,13 +64,13 @@ def _collection(paths: str) -> str:
 _RAFT = _daemon("raft/ store/")
 _CONTROL = _daemon("control/ objects/")
 _AGENT = _daemon("agent/ dispatcher/")
-_MEMBER = _daemon("node/ manager/ ca/ rpc/ files/ config.py daemon.py")
+_MEMBER = _daemon("node/ manager/ ca/ rpc/ system/ environment.py config.py daemon.py")
 _NETWORK = _daemon("network/ netd/")
-_LOOP = _daemon("process/ connections/ daemon.py")
+_LOOP = _daemon("system/ http/ daemon.py")
 _VOLUMES = _daemon("volumes/ control/volumes/ cli/volumes/ dispatcher/volume_steps.py agent/volume_")
 _BACKUPS = _daemon("manager/state_backup.py manager/backup.py cli/backups.py api/extensions/backup")
 _BACKUPS += _collection("playbooks/backup.yml playbooks/restore.yml plugins/modules/swarm_volume_")
-_IMAGES = "tests/cluster/builds/ " + _daemon("builds/ images/ cli/images/ upstream/")
+_IMAGES = "tests/cluster/builds/ " + _daemon("images/ cli/images/")
 _IMAGES += _collection(
     "plugins/modules/swarm_stack.py plugins/action/swarm_stack.py plugins/modules/swarm_image_"
 )
@@ -110,7 +110,7 @@ _WITHOUT_HOSTS = (
         10,
         env="SWARM_SIM_SEEDS=6 SWARM_VOLUME_SEEDS=4",
         aliases=("sim-scripted", "sim-raft", "sim-cluster"),
-        covers=_SIMULATION + _CONTROL + _AGENT + _MEMBER + _FINDINGS + _daemon("certificates/ autoscale/"),
+        covers=_SIMULATION + _CONTROL + _AGENT + _MEMBER + _FINDINGS + _daemon("reverse_proxy/certificates/"),
     ),
     Part("browser-long", "long", 4, BROWSER, covers=_DASHBOARD),
     Part(
@@ -132,7 +132,8 @@ _FEATURES = (
         "identities",
         setup=f"{UNPACK}, devtools.hosts.releases",
         covers=_AGENT
-        + _daemon("api/ http/ cli/ observe/ compose/ dashboard/ deployments/ discovery/ access/ policy/")
+        + _daemon("api/ http/ cli/ observe/ compose/ dashboard/ discovery/ access/ policy/")
+        + _daemon("control/deployments/")
         + _collection("plugins/"),
     ),
     _cluster(
@@ -199,7 +200,7 @@ _FEATURES = (
         covers="tests/cluster/https/ "
         + _PROXY
         + _UNITS
-        + _daemon("certificates/ autoscale/")
+        + _daemon("control/autoscale/")
         + _collection("roles/swarm_agent/tasks/proxy"),
     ),
 )
@@ -213,7 +214,11 @@ _FAULTS = (
         timeout=1800,
         split="loadgroup",
         aliases=("fault-notifications",),
-        covers="tests/faults/ " + _AGENT + _NETWORK + _FINDINGS + _daemon("host/"),
+        covers="tests/faults/ "
+        + _AGENT
+        + _NETWORK
+        + _FINDINGS
+        + _daemon("environment.py system/addresses.py"),
     ),
     Part("load", "long", 7, ENGINE, timeout=1200, split="loadgroup", covers=_AGENT + _NETWORK + _LOOP),
     Part(
@@ -325,7 +330,7 @@ _EMULATED = (
         f"{MACHINES} qemu-system-aarch64",
         "devtools.vm prepare vm-arm64",
         timeout=3600,
-        covers="devtools/vm/ requirements.lock " + _daemon("process/syscalls.py network/kernel/"),
+        covers="devtools/vm/ requirements.lock " + _daemon("system/syscalls.py network/kernel/"),
     ),
 )
 PARTS = {

@@ -18,7 +18,7 @@ from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.stored.records import Generic
 from swarm_agent.objects.text_files import decode_text
 from swarm_agent.objects.underlay import WIREGUARD_PORT
-from swarm_agent.process.log_format import LOG_LEVELS
+from swarm_agent.system.log_format import LOG_LEVELS
 
 log = logging.getLogger(__name__)
 

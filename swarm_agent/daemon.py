@@ -32,8 +32,8 @@ from swarm_agent.api.identities.listeners import ClientAuthority, SshSockets
 from swarm_agent.api.router import Api
 from swarm_agent.ca.ca import Source
 from swarm_agent.config import DEFAULT_PATH, AgentConfig, check_devices, parse_config, read_config
-from swarm_agent.connections.hijacked_streams import StreamLedger
-from swarm_agent.host.environment import Environment
+from swarm_agent.environment import Environment
+from swarm_agent.http.hijacked_streams import StreamLedger
 from swarm_agent.http.server import HttpServer
 from swarm_agent.network.host.reconciler import HostNetwork
 from swarm_agent.network.model.contract import NetworkView, NodeNetwork
@@ -55,10 +55,6 @@ from swarm_agent.objects.ids import new_id
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.underlay import Underlay
 from swarm_agent.observe.server import ObserveServer
-from swarm_agent.process import heap, service_manager, slowness, ticks
-from swarm_agent.process.log_format import set_up_logging
-from swarm_agent.process.service_manager import extend_timeout, is_host_stopping, notify
-from swarm_agent.process.threads import TolerantThreadPool
 from swarm_agent.rpc.grpc import Grpc
 from swarm_agent.rpc.messages import (
     CommandReply,
@@ -71,6 +67,10 @@ from swarm_agent.rpc.messages import (
 )
 from swarm_agent.rpc.poller import start_poller
 from swarm_agent.store import ApplyResult, CannotApply, Group, Store
+from swarm_agent.system import heap, service_manager, slowness, ticks
+from swarm_agent.system.log_format import set_up_logging
+from swarm_agent.system.service_manager import extend_timeout, is_host_stopping, notify
+from swarm_agent.system.threads import TolerantThreadPool
 from swarm_agent.version import compute_version
 
 if TYPE_CHECKING:

@@ -14,8 +14,8 @@ from swarm_agent.network.model.contract import NetworkView, NodeNetwork
 from swarm_agent.network.model.planner import only_adds
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.examination import Trouble
-from swarm_agent.process import slowness
-from swarm_agent.process.waiting import wait_for_event
+from swarm_agent.system import slowness
+from swarm_agent.system.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 

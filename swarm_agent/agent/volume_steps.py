@@ -16,7 +16,7 @@ from swarm_agent.agent.volume_support import FOLDER, locate_journal
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.limits import TEXT
 from swarm_agent.objects.volume_steps import DamagedBackup, VolumeReport, VolumeStep
-from swarm_agent.process.backoff import generate_backoff
+from swarm_agent.system.backoff import generate_backoff
 
 log = logging.getLogger(__name__)
 

@@ -23,7 +23,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from swarm_agent.access.keys import read_credential
 from swarm_agent.ca.ca import certificate_in, certificates_in, extension_of
 from swarm_agent.ca.tls import certificate_of_peer, subject_of_peer
-from swarm_agent.connections.connection_limiter import Gate, Visitor, open_streams, tcp_listener
+from swarm_agent.http.connection_limiter import Gate, Visitor, open_streams, tcp_listener
 from swarm_agent.http.server import HttpError, HttpServer, Request
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, Unavailable
 from swarm_agent.objects.limits import API_PORT

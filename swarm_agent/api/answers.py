@@ -20,7 +20,6 @@ from swarm_agent.objects.spec.specs import (
 
 T = TypeVar("T")
 Maybe: TypeAlias = Union[T, UnsetType]  # noqa: UP007 - an alias of a union with ``|`` takes no parameters
-Json = dict[str, Any]
 
 
 class ApiAnswer(msgspec.Struct, frozen=True, kw_only=True, rename="pascal", forbid_unknown_fields=True):

@@ -16,9 +16,9 @@ import socket
 import stat
 from pathlib import Path
 
-from swarm_agent.connections.connection_limiter import BACKLOG
+from swarm_agent.http.connection_limiter import BACKLOG
 from swarm_agent.netd.fallback_proxy import KEPT, MEETING_POINT, Offer, identity
-from swarm_agent.process import service_manager, ticks
+from swarm_agent.system import service_manager, ticks
 
 log = logging.getLogger(__name__)
 

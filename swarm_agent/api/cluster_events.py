@@ -11,8 +11,8 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Config, Network, Node, Secret, Service, Task
 from swarm_agent.objects.volumes import VOLUME_MOVED
-from swarm_agent.process import supervision
 from swarm_agent.store import Change, Store
+from swarm_agent.system import supervision
 
 Event = dict[str, Any]
 REMEMBERED = 256

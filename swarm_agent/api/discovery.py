@@ -17,6 +17,7 @@ from swarm_agent.api.task_view import render_task
 from swarm_agent.discovery.snapshot import DiscoveryView
 from swarm_agent.http.server import HttpError, Request, Response, json_list, json_response
 from swarm_agent.objects.base import Record
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels.options import DISCOVERY, SOCKET_LABEL
 from swarm_agent.objects.limits import DISCOVERY_FILTER_VALUES
 from swarm_agent.objects.stored.records import Network, Node, Service, Task
@@ -37,10 +38,10 @@ _REFUSAL = (
 class _Kind(NamedTuple):
     record: type[Record]
     filters: Mapping[str, Callable[[Any, str], bool]]
-    render: Callable[[Any, DiscoveryView, views.Json], views.Json]  # with a cache for one response
+    render: Callable[[Any, DiscoveryView, Json], Json]  # with a cache for one response
 
 
-def _render_task(task: Task, view: DiscoveryView, cache: views.Json) -> views.Json:
+def _render_task(task: Task, view: DiscoveryView, cache: Json) -> Json:
     return render_task(task, view.store.revisions.get(task.revision_id), view.store, "", cache)
 
 
@@ -80,7 +81,7 @@ async def handle(get_view: Callable[[], Awaitable[DiscoveryView]], request: Requ
     kind, view = _KINDS[match["kind"]], await get_view()
     if match["id"]:
         return json_response(kind.render(resolve(view.store, kind.record, match["id"]), view, {}))
-    cache: views.Json = {}
+    cache: Json = {}
     return await json_list(_select(kind, view, request), lambda row: kind.render(row, view, cache))
 
 

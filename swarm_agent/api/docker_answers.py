@@ -5,7 +5,8 @@ from __future__ import annotations
 import msgspec
 from msgspec import UNSET
 
-from swarm_agent.api.answers import ApiAnswer, Json, Maybe, ReasonView
+from swarm_agent.api.answers import ApiAnswer, Maybe, ReasonView
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec.specs import (
     ClusterSpec,
     ConfigSpec,

@@ -18,9 +18,8 @@ from swarm_agent.api.backend import Reader
 from swarm_agent.api.routes import ROUTES
 from swarm_agent.api.routing import ApiRoute, SchemaName
 from swarm_agent.http.server import Request, Response, json_response
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec.specs import StackSpec
-
-Json = dict[str, Any]
 
 
 class RebalanceRequest(msgspec.Struct, rename="pascal"):

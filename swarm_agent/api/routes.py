@@ -6,15 +6,13 @@ Each row has where the call runs, who may make it, its handler, and its descript
 
 from __future__ import annotations
 
-from typing import Any
 from urllib.parse import unquote
 
 from swarm_agent.access.route_classes import RouteClass
 from swarm_agent.api.docker import attach, containers, distribution, events, info, networks, swarm
 from swarm_agent.api.routing import ApiRoute, DashboardModule, ManagerModule, Where, add_dry_runs, route
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec import specs
-
-Json = dict[str, Any]
 
 # Modules with handlers
 openapi = ManagerModule("api.openapi")

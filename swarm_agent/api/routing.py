@@ -15,7 +15,7 @@ from types import ModuleType
 from typing import Any, NamedTuple
 
 from swarm_agent.access.route_classes import RouteClass
-from swarm_agent.process.deferred import DeferredHandlers
+from swarm_agent.system.deferred import DeferredHandlers
 
 RouteHandler = Callable[..., Awaitable[Any]]
 

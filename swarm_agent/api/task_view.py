@@ -9,7 +9,6 @@ import msgspec
 from swarm_agent.api.template_view import render_template
 from swarm_agent.api.views import (
     ROUTED_OPTION,
-    Json,
     format_cidr,
     reasons,
     render_generic,
@@ -21,6 +20,7 @@ from swarm_agent.api.views import (
 )
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.ipv6 import ipv6_of, subnet_for
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.driver_options import VNI_OPTION
 from swarm_agent.objects.spec.local_networks import is_local

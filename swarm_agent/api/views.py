@@ -16,6 +16,7 @@ from swarm_agent.api.template_view import render_template
 from swarm_agent.ca.ca import Issuer, as_issuer
 from swarm_agent.objects import features
 from swarm_agent.objects.enums import NodeState, TaskState
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels import encryption
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.spec import defaults, go_types
@@ -41,7 +42,6 @@ from swarm_agent.objects.underlay import MTU_OPTION, WIREGUARD_OVERHEAD, Underla
 from swarm_agent.rpc.messages import ManagerHealth
 from swarm_agent.store import Store
 
-Json = dict[str, Any]
 ROUTED_OPTION = "swarm-agent.routed"  # of the ingress network: what really carries published ports
 
 

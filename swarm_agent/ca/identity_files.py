@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from swarm_agent.ca.ca import Subject, certificate_in, subject_of
-from swarm_agent.files.durable_files import read_written, remove_written, repair_written, write_atomically
+from swarm_agent.system.durable_files import read_written, remove_written, repair_written, write_atomically
 
 if TYPE_CHECKING:
     from swarm_agent.ca.key_file import KeyFile, StoredKey

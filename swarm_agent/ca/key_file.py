@@ -20,8 +20,8 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from swarm_agent.ca.unlock import InvalidUnlockKey
-from swarm_agent.files.durable_files import read_written, remove_written, repair_written, write_atomically
 from swarm_agent.objects.errors import UNDECODABLE, SwarmError
+from swarm_agent.system.durable_files import read_written, remove_written, repair_written, write_atomically
 
 NAME = "keys.json"
 SECRET_BYTES = 32

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from swarm_agent.ca.ca import SERVER_NAME, Subject, read_x509, subject_of
 from swarm_agent.ca.identity_files import NodeIdentity
-from swarm_agent.process import syscalls
+from swarm_agent.system import syscalls
 
 
 def refusal(client: NodeIdentity, server: NodeIdentity) -> str:

@@ -35,7 +35,7 @@ from swarm_agent.cli.images import commands as image_commands
 from swarm_agent.cli.volumes import commands as volume_commands
 from swarm_agent.config import AgentConfig
 from swarm_agent.objects.errors import strip_rpc_prefix
-from swarm_agent.process.log_format import LOG_LEVELS
+from swarm_agent.system.log_format import LOG_LEVELS
 from swarm_agent.version import compute_version
 
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Collection, Iterator, Sequence
-from typing import Any, Final
+from typing import Final
 from urllib.parse import quote, urlencode
 
 from swarm_agent.cli.client import EXIT_FAILED, call
 from swarm_agent.cli.terminal import ProgressRow
 from swarm_agent.cli.watching import EXIT_ROLLED_BACK, MOST_ROWS, Sight, watch
+from swarm_agent.objects.json_types import Json
 
-Json = dict[str, Any]
 SETTLED_S = 5.0  # so long all services must stay as declared before a change has succeeded
 _MOVING: Final = frozenset(("starting", "updating", "rolling back", "rebalancing"))
 _COLOURS: Final = {"converged": "green", "paused": "red", "failed": "red", "rolled back": "red"}

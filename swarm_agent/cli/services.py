@@ -15,10 +15,9 @@ from swarm_agent.cli.progress import left_on, progress, told, wait_for_services,
 from swarm_agent.cli.tasks import find_tasks
 from swarm_agent.cli.terminal import escape_controls, print_table
 from swarm_agent.cli.watching import add_wait, patience
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec import hidden_values
 from swarm_agent.objects.text_files import decode_text
-
-Json = dict[str, Any]
 
 
 # --- plan ----------------------------------------------------------------------------------------------------------------

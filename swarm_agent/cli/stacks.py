@@ -21,9 +21,9 @@ from swarm_agent.cli.watching import TIMEOUT_S
 from swarm_agent.compose.budget import ExpansionBudget, ProjectTooLarge
 from swarm_agent.compose.env_file import parse_env_file
 from swarm_agent.compose.nodes import ComposeError
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.text_files import decode_text
 
-Json = dict[str, Any]
 DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 OVERRIDES = {"compose": "compose.override", "docker-compose": "docker-compose.override"}
 

@@ -23,9 +23,9 @@ from urllib.parse import parse_qsl, quote, urlencode
 
 from swarm_agent.cli.client import ApiConnection, Failed, add_command, call
 from swarm_agent.objects.durations import parse_duration
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels.options import EXEC
 
-Json = dict[str, Any]
 CHUNK = 64 * 1024
 SIZE_S = 10.0  # how long to try to set the terminal's size, which the engine refuses until the command runs
 ENDED_S = 5.0  # how long the engine may take to know the exit code after the command's output has ended

@@ -12,6 +12,7 @@ import yaml
 
 from swarm_agent.compose.nodes import unquoted_value
 from swarm_agent.objects.durations import duration_text
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec.specs import (
     IMAGE_LABEL,
     STACK_LABEL,
@@ -31,7 +32,6 @@ from swarm_agent.objects.spec.specs import (
     UpdateConfig,
 )
 
-Json = dict[str, Any]
 _PREDEFINED = ("host", "none", "bridge")
 _RECURSIVE = {
     "non_recursive": "disabled",

@@ -11,8 +11,8 @@ from swarm_agent.control.controllers import Controllers
 from swarm_agent.control.transaction import MAX_WRITES, Key
 from swarm_agent.control.work_queue import Quarantine
 from swarm_agent.objects.errors import SwarmError, UserError
-from swarm_agent.process.waiting import wait_for_event
 from swarm_agent.store import ApplyResult, Change, Group, Store
+from swarm_agent.system.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 

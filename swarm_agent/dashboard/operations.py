@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 from markupsafe import Markup
@@ -19,10 +19,10 @@ from swarm_agent.dashboard.layout import (
 from swarm_agent.manager.overview import SwarmFacts, TaskFact
 from swarm_agent.manager.past import PastView
 from swarm_agent.objects.findings import Finding
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.raft.latency import BOUNDS_S
 
-Json = dict[str, Any]
 LISTED: Final = 50  # changes on the page Time
 MATRIX: Final = 30  # hosts whose paths are shown as a matrix
 SAMPLES: Final = 200  # of a day, in its plot

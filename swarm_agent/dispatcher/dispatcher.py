@@ -44,7 +44,6 @@ from swarm_agent.objects.stored.records import (
     Task,
 )
 from swarm_agent.objects.stored.volume_records import ManagedVolume
-from swarm_agent.process import slowness
 from swarm_agent.rpc.messages import (
     Beat,
     CheckReport,
@@ -70,6 +69,7 @@ from swarm_agent.rpc.messages import (
     VolumeReports,
 )
 from swarm_agent.store import Change, Store, slot_index_key
+from swarm_agent.system import slowness
 
 log = logging.getLogger(__name__)
 

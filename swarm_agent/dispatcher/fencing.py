@@ -19,10 +19,10 @@ from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.errors import NotFound, SwarmError
 from swarm_agent.objects.leases import FENCE_S
 from swarm_agent.objects.stored.records import Node
-from swarm_agent.process import slowness
-from swarm_agent.process.waiting import wait_for_event_until
 from swarm_agent.rpc.messages import Down, Heard, Leased
 from swarm_agent.store import Store
+from swarm_agent.system import slowness
+from swarm_agent.system.waiting import wait_for_event_until
 
 log = logging.getLogger(__name__)
 

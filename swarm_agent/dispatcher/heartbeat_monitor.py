@@ -23,9 +23,9 @@ from swarm_agent.objects.errors import NotFound, SwarmError
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored import conditions
 from swarm_agent.objects.stored.records import Node
-from swarm_agent.process import slowness
 from swarm_agent.rpc.messages import BEATS_A_PERIOD
 from swarm_agent.store import Store
+from swarm_agent.system import slowness
 
 log = logging.getLogger(__name__)
 

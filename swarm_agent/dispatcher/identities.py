@@ -23,9 +23,9 @@ from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.errors import AlreadyExists, SwarmError
 from swarm_agent.objects.stored.conditions import DUPLICATE_IDENTITY
 from swarm_agent.objects.stored.records import Node
-from swarm_agent.process import slowness
 from swarm_agent.rpc.messages import Hello, Probe
 from swarm_agent.store import Store
+from swarm_agent.system import slowness
 
 log = logging.getLogger(__name__)
 

@@ -10,9 +10,9 @@ from swarm_agent.objects import features
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.objects.volume_steps import VolumeStep
-from swarm_agent.process import slowness
 from swarm_agent.rpc.messages import Down, Hello, Trust, Welcome
 from swarm_agent.store import Store
+from swarm_agent.system import slowness
 
 
 class NodeSession:

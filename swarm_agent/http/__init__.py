@@ -1,4 +1,4 @@
-"""HTTP/1.1 over asyncio streams: the server behind the API, the connection to the local engine, and the proxy between the two.
+"""HTTP/1.1 over asyncio streams, and what all our servers share: the accept loop and raw streams.
 
-Does not know what a path means: ``api`` does.
+It does not know what a path means: ``api`` does.
 """

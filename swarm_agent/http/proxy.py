@@ -12,8 +12,8 @@ from collections.abc import Awaitable, Callable
 
 import h11
 
-from swarm_agent.connections.hijacked_streams import INTERRUPTED, detach_socket, splice
 from swarm_agent.http.client import EngineConnection, EngineUnreachable
+from swarm_agent.http.hijacked_streams import INTERRUPTED, detach_socket, splice
 from swarm_agent.http.server import CHUNK, HANDED_OVER, HttpError, Request
 
 HOP_HEADERS = frozenset((b"connection", b"content-length", b"transfer-encoding", b"upgrade"))

@@ -18,8 +18,8 @@ from urllib.parse import parse_qsl, urlsplit
 import h11
 import msgspec
 
-from swarm_agent.connections.connection_limiter import Gate, Visitor, open_streams
-from swarm_agent.connections.hijacked_streams import StreamLedger
+from swarm_agent.http.connection_limiter import Gate, Visitor, open_streams
+from swarm_agent.http.hijacked_streams import StreamLedger
 from swarm_agent.objects.errors import InvalidSpec, SwarmError, UserError
 from swarm_agent.objects.limits import API_BODY, API_HEAD, API_IDLE, API_SOCKET
 from swarm_agent.objects.stored.identity_records import ClientCredential, Identity

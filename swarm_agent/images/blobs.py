@@ -26,7 +26,7 @@ from swarm_agent.images.manifests import check_digest, is_digest
 from swarm_agent.objects import limits
 from swarm_agent.objects.errors import NotFound, UserError
 from swarm_agent.objects.units import format_bytes
-from swarm_agent.process import slowness
+from swarm_agent.system import slowness
 
 log = logging.getLogger(__name__)
 

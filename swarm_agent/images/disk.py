@@ -11,8 +11,8 @@ from typing import ParamSpec, TypeVar
 
 from swarm_agent.agent.disk_room import FAILURES
 from swarm_agent.objects.errors import Unavailable, UserError
-from swarm_agent.process import slowness
-from swarm_agent.process.threads import TolerantThreadPool
+from swarm_agent.system import slowness
+from swarm_agent.system.threads import TolerantThreadPool
 
 P = ParamSpec("P")
 T = TypeVar("T")

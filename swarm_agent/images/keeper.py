@@ -24,10 +24,10 @@ from swarm_agent.images.sources import ImageSources
 from swarm_agent.objects.commands import ExpireImages, ReportImageCopy
 from swarm_agent.objects.errors import SwarmError, Unavailable
 from swarm_agent.objects.stored.image_records import StoredImage
-from swarm_agent.process import slowness
-from swarm_agent.process.waiting import wait_for_event
 from swarm_agent.rpc.messages import Order
 from swarm_agent.store import Change
+from swarm_agent.system import slowness
+from swarm_agent.system.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 

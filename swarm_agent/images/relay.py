@@ -17,7 +17,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, 
 from typing import Any
 
 from swarm_agent.agent.engine.engine_client import EngineError
-from swarm_agent.connections.connection_limiter import tcp_listener
+from swarm_agent.http.connection_limiter import tcp_listener
 from swarm_agent.http.server import Handler, HttpServer, Request, Response, Streamed, json_response
 from swarm_agent.images.manifests import parse_manifest
 from swarm_agent.images.sources import ImageSource, ImageSources

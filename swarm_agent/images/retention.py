@@ -14,9 +14,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from collections.abc import Set as AbstractSet
 
+from swarm_agent.control.deployments.history import list_restorable_specs
+from swarm_agent.control.deployments.watcher import is_running
 from swarm_agent.control.orchestrator.update import is_unfinished
-from swarm_agent.deployments.history import list_restorable_specs
-from swarm_agent.deployments.watcher import is_running
 from swarm_agent.images.catalog import keeps_upstream, list_holders, list_images, names_image, normalize
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.images import is_uploaded

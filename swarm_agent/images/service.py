@@ -22,9 +22,9 @@ from swarm_agent.images.manifests import OciDescriptor, OciManifest
 from swarm_agent.images.sources import ImageSources, RemoteSource
 from swarm_agent.objects.errors import NotFound, PermissionDenied, SwarmError
 from swarm_agent.objects.stored.image_records import ImagePlatform, StoredImage
-from swarm_agent.process.supervision import Supervisor, guard
 from swarm_agent.rpc.grpc import Method
 from swarm_agent.rpc.messages import BlobPiece, BlobRange, CopyBlobs, ImageQuery
+from swarm_agent.system.supervision import Supervisor, guard
 
 log = logging.getLogger(__name__)
 

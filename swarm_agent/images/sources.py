@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from swarm_agent.objects.errors import NotFound, PermissionDenied, SwarmError, Unavailable
 from swarm_agent.objects.stored.image_records import StoredImage
-from swarm_agent.process import slowness
 from swarm_agent.rpc.grpc import Client
 from swarm_agent.rpc.messages import BlobPiece, BlobRange, ImageQuery
+from swarm_agent.system import slowness
 
 log = logging.getLogger(__name__)
 

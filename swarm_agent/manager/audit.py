@@ -37,8 +37,8 @@ from swarm_agent.objects.stored.records import (
     VolumeClaim,
 )
 from swarm_agent.objects.stored.volume_records import ManagedVolume
-from swarm_agent.process import supervision
 from swarm_agent.store import Change, Store
+from swarm_agent.system import supervision
 
 log = logging.getLogger(__name__)
 

@@ -32,10 +32,10 @@ from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import Cluster, Node, Service, Task, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import list_mounts
-from swarm_agent.process import ticks
-from swarm_agent.process.supervision import Supervisor
 from swarm_agent.rpc.messages import COMPARE_ONLY, UsageQuery
 from swarm_agent.store import Change, Store
+from swarm_agent.system import ticks
+from swarm_agent.system.supervision import Supervisor
 
 DOCTOR = "findings"  # the name of this feature
 TICK_S = 5.0

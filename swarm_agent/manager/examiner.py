@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from swarm_agent.dispatcher.dispatcher import Dispatcher
 from swarm_agent.objects.examination import Examination
 from swarm_agent.objects.ports import PortKey
-from swarm_agent.process import slowness
+from swarm_agent.system import slowness
 
 TIMEOUT_S = 4.0
 SLOW_TIMEOUT_S = 50.0  # less than the clock difference that the doctor reports

@@ -18,10 +18,10 @@ from swarm_agent.migrations import records as migration
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.records import Cluster, Node
-from swarm_agent.process.waiting import wait_for_event
 from swarm_agent.raft import RaftNode
 from swarm_agent.store import Change, Group, Put, Store
 from swarm_agent.store.uniqueness import ingress_network
+from swarm_agent.system.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 

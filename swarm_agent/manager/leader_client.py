@@ -17,7 +17,6 @@ from swarm_agent.manager.rpc_handlers import Execute
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import NodeRemoved, NoLeader, NotLeading, SwarmError, Unavailable
 from swarm_agent.objects.findings import FindingSet
-from swarm_agent.process import slowness
 from swarm_agent.rpc.grpc import Client, NotTaken, Redirect, Rpc
 from swarm_agent.rpc.messages import (
     CommandReply,
@@ -33,6 +32,7 @@ from swarm_agent.rpc.messages import (
     UsageQuery,
     UsageResponse,
 )
+from swarm_agent.system import slowness
 
 FINDINGS_TIMEOUT_S = 2.0
 

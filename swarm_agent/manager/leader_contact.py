@@ -9,8 +9,8 @@ from collections.abc import Callable
 from swarm_agent.manager import leaderless
 from swarm_agent.manager.replica import LEADER_WAIT_S, Replica
 from swarm_agent.objects.errors import NoLeader, Unavailable
-from swarm_agent.process import slowness
 from swarm_agent.raft import RaftStatus
+from swarm_agent.system import slowness
 
 RETRY_S = 0.05
 

@@ -10,13 +10,13 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterable
 
-from swarm_agent.autoscale.autoscaler import Autoscaler
-from swarm_agent.certificates.keeper import CertificateKeeper
+from swarm_agent.control.autoscale.autoscaler import Autoscaler
+from swarm_agent.control.deployments.watcher import DeploymentWatcher
 from swarm_agent.control.diagnostics import deployments
 from swarm_agent.control.loop import ControlLoop
-from swarm_agent.deployments.watcher import DeploymentWatcher
 from swarm_agent.dispatcher.dispatcher import Dispatcher
 from swarm_agent.images import findings as image_findings
+from swarm_agent.images.upstream.copier import UpstreamCopier
 from swarm_agent.manager.doctor import DOCTOR, Doctor
 from swarm_agent.manager.feature_level import FeatureLevelManager
 from swarm_agent.manager.reachability import ReachabilityMonitor
@@ -28,11 +28,11 @@ from swarm_agent.notifications.journals import ReplicatedJournal
 from swarm_agent.notifications.notifier import Notifier, NotifierContext
 from swarm_agent.objects.errors import NotLeading
 from swarm_agent.objects.findings import Finding
-from swarm_agent.process.supervision import LoopFunction, Supervisor
 from swarm_agent.raft import RaftNode
+from swarm_agent.reverse_proxy.certificates.keeper import CertificateKeeper
 from swarm_agent.rpc.messages import CommandReply, Order, UsageQuery
 from swarm_agent.store import ApplyResult, Group, Store
-from swarm_agent.upstream.copier import UpstreamCopier
+from swarm_agent.system.supervision import LoopFunction, Supervisor
 
 
 class Leadership:

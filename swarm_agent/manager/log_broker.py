@@ -9,8 +9,8 @@ from typing import NamedTuple
 from swarm_agent.agent.session.session import first_to_end
 from swarm_agent.ca.ca import Subject
 from swarm_agent.objects.errors import SwarmError
-from swarm_agent.process import slowness
 from swarm_agent.rpc.messages import LogPiece, LogsWanted, Nothing, TaskLog
+from swarm_agent.system import slowness
 
 OPEN_S = 10.0  # how long a node may take to begin its answer
 

@@ -15,9 +15,9 @@ from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import Service, Task
-from swarm_agent.process.supervision import guard_request
 from swarm_agent.rpc.messages import LogPiece, TaskLog
 from swarm_agent.store import Change, Store
+from swarm_agent.system.supervision import guard_request
 
 AHEAD = 16  # pieces that nodes may be ahead of the client, up to 64 KiB each
 PATIENCE_S = (

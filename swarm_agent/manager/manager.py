@@ -12,12 +12,11 @@ from swarm_agent.ca.external import ExternalSigner
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.ca.join_server import JoinServer
 from swarm_agent.ca.key_file import KeyFile
-from swarm_agent.certificates.jobs import run_job
-from swarm_agent.certificates.keeper import CertificateKeeper
 from swarm_agent.config import IMAGE_FOLDER, LEADER_LOSS_FILE
-from swarm_agent.host.environment import Environment
+from swarm_agent.environment import Environment
 from swarm_agent.images.copies import ImageContext
 from swarm_agent.images.service import ImageService
+from swarm_agent.images.upstream.copier import UpstreamCopier
 from swarm_agent.manager.audit import AuditLog
 from swarm_agent.manager.backup import VERSION, BackupHeader, Recovery, seal
 from swarm_agent.manager.certificate_issuer import CertificateIssuer
@@ -48,8 +47,6 @@ from swarm_agent.objects.errors import (
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import AnyRecord, Cluster, Node
-from swarm_agent.process import slowness
-from swarm_agent.process.supervision import Supervisor
 from swarm_agent.raft import (
     Disk,
     LoopHost,
@@ -62,11 +59,14 @@ from swarm_agent.raft import (
     Retention,
     run_on,
 )
+from swarm_agent.reverse_proxy.certificates.jobs import run_job
+from swarm_agent.reverse_proxy.certificates.keeper import CertificateKeeper
 from swarm_agent.rpc.messages import (
     JoinRaft,
 )
 from swarm_agent.store import Change, Group, Put, StoreEntry, encode_entry
-from swarm_agent.upstream.copier import UpstreamCopier
+from swarm_agent.system import slowness
+from swarm_agent.system.supervision import Supervisor
 from swarm_agent.version import compute_version
 
 log = logging.getLogger(__name__)

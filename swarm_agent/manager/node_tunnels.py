@@ -10,8 +10,8 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from swarm_agent.ca.ca import Subject
 from swarm_agent.http.client import TunnelSocket
 from swarm_agent.objects.errors import Unavailable
-from swarm_agent.process import slowness
 from swarm_agent.rpc.messages import TunnelPiece, TunnelWanted
+from swarm_agent.system import slowness
 
 OPEN_S = 10.0  # how long a node may take to connect its engine
 CHUNK = 64 * 1024

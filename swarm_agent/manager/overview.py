@@ -20,8 +20,8 @@ from swarm_agent.objects.findings import Finding
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import TaskTemplate
 from swarm_agent.objects.stored.records import Node, Reason, Service, Task
-from swarm_agent.process.supervision import guard_request
 from swarm_agent.store import Change, Store
+from swarm_agent.system.supervision import guard_request
 
 CRASH_LOOP_FAILURES: Final = 2
 _SLICE: Final = 100  # tasks between two pauses

@@ -14,8 +14,8 @@ from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.limits import PAST_CHANGES
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import Node, Task
-from swarm_agent.process import supervision
 from swarm_agent.store import Change, Store
+from swarm_agent.system import supervision
 
 DAY: Final = 86_400 * SECOND
 

@@ -13,9 +13,9 @@ from swarm_agent.dispatcher.node_status import with_condition
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.conditions import MANAGER_FAILED, MANAGER_UNREACHABLE
 from swarm_agent.objects.stored.records import Node
-from swarm_agent.process import slowness, ticks
 from swarm_agent.raft import RaftStatus
 from swarm_agent.store import Store
+from swarm_agent.system import slowness, ticks
 
 log = logging.getLogger(__name__)
 

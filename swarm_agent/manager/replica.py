@@ -7,7 +7,7 @@ import logging
 from collections.abc import Callable
 
 from swarm_agent.ca.identity_files import NodeIdentity
-from swarm_agent.host.environment import Environment
+from swarm_agent.environment import Environment
 from swarm_agent.manager.access import AccessControl
 from swarm_agent.manager.leader_role import LeaderRole
 from swarm_agent.manager.leadership import Leadership
@@ -19,7 +19,6 @@ from swarm_agent.objects.errors import (
     Unavailable,
 )
 from swarm_agent.objects.spec.defaults import SECOND
-from swarm_agent.process import slowness
 from swarm_agent.raft import (
     NotLeader,
     RaftNode,
@@ -32,6 +31,7 @@ from swarm_agent.rpc.messages import (
 from swarm_agent.rpc.raft_links import Tls
 from swarm_agent.rpc.raft_transport import PeerTransport
 from swarm_agent.store import ApplyResult, Group, Store, StoreEntry, encode_entry
+from swarm_agent.system import slowness
 
 log = logging.getLogger(__name__)
 

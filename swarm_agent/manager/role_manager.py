@@ -14,10 +14,10 @@ import msgspec
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import FailedPrecondition, ReleaseTooOld, SwarmError
 from swarm_agent.objects.stored.records import Node
-from swarm_agent.process.waiting import wait_for_event
 from swarm_agent.raft import Member, RaftNode
 from swarm_agent.rpc.messages import JoinRaft
 from swarm_agent.store import ApplyResult, Change, Group, Put, Store
+from swarm_agent.system.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 

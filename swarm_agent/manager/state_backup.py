@@ -19,9 +19,9 @@ from swarm_agent.objects.labels.volume_options import SECOND, BackupPolicy
 from swarm_agent.objects.stored.records import Cluster, Secret
 from swarm_agent.objects.stored.volume_records import StateBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
-from swarm_agent.process import supervision
-from swarm_agent.process.waiting import wait_for_event
 from swarm_agent.store import Change, Group, Put, Store
+from swarm_agent.system import supervision
+from swarm_agent.system.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 

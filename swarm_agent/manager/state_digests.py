@@ -7,9 +7,9 @@ from collections import OrderedDict
 from collections.abc import Sequence
 from typing import Final
 
-from swarm_agent.process import supervision
 from swarm_agent.store import Change, Store
 from swarm_agent.store.snapshots import SnapshotView
+from swarm_agent.system import supervision
 
 KEPT: Final = 4  # marks; only the doctor sets any
 _DUTY: Final = 0.001  # share of the time that unrequested digests may take

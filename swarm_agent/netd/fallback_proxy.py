@@ -27,10 +27,10 @@ from urllib.parse import quote, unquote, urlsplit
 
 import h11
 
-from swarm_agent.connections.hijacked_streams import INTERRUPTED, StreamLedger, detach_socket, splice
-from swarm_agent.connections.http_connection import ServerConnection
-from swarm_agent.process import service_manager
-from swarm_agent.process.waiting import wait_for_event
+from swarm_agent.http.hijacked_streams import INTERRUPTED, StreamLedger, detach_socket, splice
+from swarm_agent.http.http_connection import ServerConnection
+from swarm_agent.system import service_manager
+from swarm_agent.system.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 

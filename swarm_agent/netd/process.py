@@ -27,7 +27,7 @@ from pathlib import Path
 
 import h11
 
-from swarm_agent.connections.http_connection import ServerConnection
+from swarm_agent.http.http_connection import ServerConnection
 from swarm_agent.netd import lease_watchdog as guarding
 from swarm_agent.netd.container_dns import ContainerDNS
 from swarm_agent.netd.fallback_proxy import StandIn
@@ -37,9 +37,9 @@ from swarm_agent.network.dns.dnsserver import Forwarder, NameServer
 from swarm_agent.network.dns.resolver import Zone
 from swarm_agent.network.kernel.veth import Sweeper
 from swarm_agent.network.state_files import DEFAULT_FOLDER, FOLDERS, StateFiles
-from swarm_agent.process import heap
-from swarm_agent.process.service_manager import notify
-from swarm_agent.process.waiting import wait_for_event
+from swarm_agent.system import heap
+from swarm_agent.system.service_manager import notify
+from swarm_agent.system.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from swarm_agent.agent.conditions import LocalConditions
 from swarm_agent.config import AgentConfig
-from swarm_agent.host.environment import Environment
+from swarm_agent.environment import Environment
 from swarm_agent.network.model.contract import HOST_LINK
 from swarm_agent.node.membership import MembershipRecord
 from swarm_agent.node.state import NodeStateFiles

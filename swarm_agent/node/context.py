@@ -9,7 +9,7 @@ from typing import NamedTuple
 from swarm_agent.agent.engine.engine_client import EngineClient
 from swarm_agent.agent.tasks.task_socket import TaskSocket
 from swarm_agent.config import AgentConfig
-from swarm_agent.host.environment import Environment
+from swarm_agent.environment import Environment
 from swarm_agent.network.model.contract import NodeNetwork
 from swarm_agent.rpc.messages import CommandReply, Order
 

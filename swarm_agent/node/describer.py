@@ -21,14 +21,14 @@ from swarm_agent.agent.session.handover_reporter import HandoverReporter
 from swarm_agent.agent.session.held_ports import HeldPorts
 from swarm_agent.ca import ca
 from swarm_agent.ca.tokens import root_digest
-from swarm_agent.files.durable_files import read_written, remove_written, write_atomically
 from swarm_agent.node.context import NodeContext
 from swarm_agent.node.state import DESCRIPTION, NodeStateFiles
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored import conditions
 from swarm_agent.objects.stored.records import HostNet, NodeDescription
-from swarm_agent.process import ticks
-from swarm_agent.process.waiting import wait_for_event
+from swarm_agent.system import ticks
+from swarm_agent.system.durable_files import read_written, remove_written, write_atomically
+from swarm_agent.system.waiting import wait_for_event
 from swarm_agent.version import compute_version
 
 log = logging.getLogger(__name__)

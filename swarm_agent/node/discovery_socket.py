@@ -14,13 +14,13 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from swarm_agent.connections.connection_limiter import BACKLOG, Visitor
 from swarm_agent.discovery.cache import Fetch, SnapshotCache, WriteFile
+from swarm_agent.http.connection_limiter import BACKLOG, Visitor
 from swarm_agent.http.server import HttpServer
 from swarm_agent.netd.fallback_proxy import identity
 from swarm_agent.objects.limits import DISCOVERY_CONNECTIONS
 from swarm_agent.objects.stored.identity_records import ClientCredential
-from swarm_agent.process import service_manager
+from swarm_agent.system import service_manager
 
 log = logging.getLogger(__name__)
 

@@ -21,8 +21,7 @@ from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.ca.join_server import Issued, IssueRequest, JoinRefused, ask_for_certificate, fetch_root
 from swarm_agent.ca.tokens import parse_token
 from swarm_agent.config import AgentConfig
-from swarm_agent.host.addresses import own_address, split_addr
-from swarm_agent.host.environment import Environment
+from swarm_agent.environment import Environment
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.http.server import HttpError
 from swarm_agent.migrations import records as migration
@@ -34,6 +33,7 @@ from swarm_agent.objects.spec.specs import InitRequest, JoinRequest, RecoverOpti
 from swarm_agent.objects.stored.records import AnyRecord, HostNet, UnlockKey
 from swarm_agent.objects.underlay import VXLAN_PORT, Underlay
 from swarm_agent.store import Store
+from swarm_agent.system.addresses import own_address, split_addr
 
 if TYPE_CHECKING:
     from swarm_agent.manager.backup import Recovery

@@ -14,7 +14,7 @@ from swarm_agent.agent.engine.images import Images
 from swarm_agent.agent.engine.pulled_images import PulledImages
 from swarm_agent.ca.ca import SERVER_NAME
 from swarm_agent.config import PULLED_IMAGES_FILE
-from swarm_agent.host.environment import Environment
+from swarm_agent.environment import Environment
 from swarm_agent.images.relay import ImageRelay
 from swarm_agent.images.sources import ImageSource, RemoteSource
 from swarm_agent.node.context import NodeContext
@@ -22,9 +22,9 @@ from swarm_agent.node.leader_calls import LeaderCalls
 from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.node.state import NodeStateFiles
 from swarm_agent.objects.errors import SwarmError
-from swarm_agent.process import slowness
 from swarm_agent.rpc.grpc import Client
 from swarm_agent.rpc.messages import CopyStatus, ImageNames, ImageQuery
+from swarm_agent.system import slowness
 
 log = logging.getLogger(__name__)
 

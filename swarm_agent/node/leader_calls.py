@@ -11,9 +11,9 @@ from swarm_agent.agent.session.session import SessionAgent
 from swarm_agent.ca.join_server import ManagerAddress
 from swarm_agent.objects.commands import AttachContainer, DetachContainer
 from swarm_agent.objects.errors import SwarmError, Unavailable
-from swarm_agent.process import slowness
 from swarm_agent.rpc.grpc import Client, Redirect
 from swarm_agent.rpc.messages import CommandReply, DiscoveryQuery, DiscoveryResponse
+from swarm_agent.system import slowness
 
 REDIRECTS = 3
 ATTACH_TIMEOUT_S = 20.0

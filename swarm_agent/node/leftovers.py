@@ -8,10 +8,10 @@ from pathlib import Path
 
 from swarm_agent.agent.engine.engine_client import Engine
 from swarm_agent.agent.tasks.strays import Strays
-from swarm_agent.files.durable_files import remove_written, write_atomically
-from swarm_agent.host.environment import Environment
+from swarm_agent.environment import Environment
 from swarm_agent.node.membership import MembershipRecord
 from swarm_agent.objects.errors import SwarmError
+from swarm_agent.system.durable_files import remove_written, write_atomically
 
 log = logging.getLogger(__name__)
 

@@ -19,9 +19,9 @@ from swarm_agent.node.state import NodeStateFiles
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import ReleaseTooOld, SwarmError, Unavailable
 from swarm_agent.objects.stored.records import AnyRecord, Node
-from swarm_agent.process.backoff import generate_backoff
-from swarm_agent.process.deferred import import_manager_code
 from swarm_agent.rpc.messages import JoinRaft, LeaveRaft
+from swarm_agent.system.backoff import generate_backoff
+from swarm_agent.system.deferred import import_manager_code
 
 if TYPE_CHECKING:
     from swarm_agent.manager.backup import Recovery

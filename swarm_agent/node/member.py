@@ -25,13 +25,13 @@ from swarm_agent.node.state import NodeStateFiles
 from swarm_agent.node.state_monitor import StateMonitor
 from swarm_agent.node.workload import Workload
 from swarm_agent.objects.errors import SwarmError
-from swarm_agent.process import slowness
-from swarm_agent.process.supervision import FeatureFailure, LoopFunction, Supervisor
 from swarm_agent.rpc.grpc import Client
 from swarm_agent.rpc.messages import (
     Hello,
     Leave,
 )
+from swarm_agent.system import slowness
+from swarm_agent.system.supervision import FeatureFailure, LoopFunction, Supervisor
 
 if TYPE_CHECKING:
     from swarm_agent.manager.manager import Manager

@@ -16,8 +16,6 @@ from typing import TYPE_CHECKING, Any, cast
 from swarm_agent.api.docker.swarm import ALREADY, NOT_LOCKED, NOT_PART
 from swarm_agent.api.readiness import LOCKED
 from swarm_agent.ca.identity_files import NodeIdentity, load_certificate
-from swarm_agent.files.durable_files import keep_private
-from swarm_agent.host.addresses import split_addr
 from swarm_agent.http.server import HttpError
 from swarm_agent.node.context import NodeContext
 from swarm_agent.node.enrollment import Enrollment, EnrollmentPlan, PlainUnavailable
@@ -30,7 +28,9 @@ from swarm_agent.node.state import NodeStateFiles, begin, forget, repair_files
 from swarm_agent.node.stored_member import StoredMember
 from swarm_agent.objects.errors import NoLeader, SwarmError, Unavailable
 from swarm_agent.objects.spec.specs import InitRequest, JoinRequest, RecoverOptions
-from swarm_agent.process import slowness
+from swarm_agent.system import slowness
+from swarm_agent.system.addresses import split_addr
+from swarm_agent.system.durable_files import keep_private
 
 if TYPE_CHECKING:
     from swarm_agent.manager.manager import Manager

@@ -25,7 +25,6 @@ from swarm_agent.node.workload import Workload
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.objects.volume_steps import VolumeStep
-from swarm_agent.process.supervision import Supervisor
 from swarm_agent.rpc.grpc import Client
 from swarm_agent.rpc.messages import (
     COMPARE_ONLY,
@@ -36,6 +35,7 @@ from swarm_agent.rpc.messages import (
     Trust,
     TunnelWanted,
 )
+from swarm_agent.system.supervision import Supervisor
 
 log = logging.getLogger(__name__)
 

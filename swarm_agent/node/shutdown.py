@@ -15,13 +15,13 @@ from pathlib import Path
 from swarm_agent.agent.engine.engine_client import Engine
 from swarm_agent.agent.tasks.container import LABEL_CLUSTER, LABEL_TASK
 from swarm_agent.agent.tasks.runner import Runner
-from swarm_agent.files.durable_files import write_atomically
-from swarm_agent.files.state_writer import StateWriter
 from swarm_agent.node.member import LocalMember
 from swarm_agent.node.state import STOPPED_TASKS
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.conditions import SHUTTING_DOWN
+from swarm_agent.system.durable_files import write_atomically
+from swarm_agent.system.state_writer import StateWriter
 
 log = logging.getLogger(__name__)
 

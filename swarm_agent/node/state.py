@@ -18,7 +18,6 @@ from swarm_agent.ca.join_server import ManagerAddress
 from swarm_agent.ca.key_file import Entropy, KeyFile, remove_keys, repair_keys
 from swarm_agent.config import AUDIT_FOLDER as AUDIT
 from swarm_agent.config import LEADER_LOSS_FILE, PULLED_IMAGES_FILE, SAVED_ENDPOINTS_FILE
-from swarm_agent.files.durable_files import remove_written
 from swarm_agent.node.address_hints import AddressHints
 from swarm_agent.node.membership import (
     MembershipRecord,
@@ -29,6 +28,7 @@ from swarm_agent.node.membership import (
 )
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.stored.records import UnlockKey
+from swarm_agent.system.durable_files import remove_written
 
 log = logging.getLogger(__name__)
 

@@ -11,7 +11,7 @@ from swarm_agent.agent.volume_support import find_pool_shortage
 from swarm_agent.node.address_hints import AddressHints
 from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.objects.stored import conditions
-from swarm_agent.process import ticks
+from swarm_agent.system import ticks
 
 LOOK_EVERY_S = 1.0
 

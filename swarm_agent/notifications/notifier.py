@@ -16,8 +16,8 @@ from swarm_agent.notifications.sender import Transmission, Transmit
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.findings import FindingSet
 from swarm_agent.objects.stored.notification_records import HEARTBEAT, NotificationJournal, Notifications
-from swarm_agent.process import supervision
 from swarm_agent.store import Store
+from swarm_agent.system import supervision
 
 log = logging.getLogger(__name__)
 

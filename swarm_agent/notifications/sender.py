@@ -7,7 +7,7 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
-from swarm_agent.process.one_shot import ProcessFailed, run_module
+from swarm_agent.system.one_shot import ProcessFailed, run_module
 
 TIMEOUT_S = 45.0
 

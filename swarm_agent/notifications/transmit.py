@@ -12,7 +12,7 @@ import signal
 import sys
 from typing import TYPE_CHECKING, Any
 
-from swarm_agent.process.one_shot import find_trusted_roots
+from swarm_agent.system.one_shot import find_trusted_roots
 
 if TYPE_CHECKING:
     from apprise import NotifyBase

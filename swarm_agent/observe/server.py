@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, Protocol
 
 import h11
 
-from swarm_agent.connections.connection_limiter import Gate, Visitor, open_streams, tcp_listener
-from swarm_agent.connections.http_connection import ServerConnection
+from swarm_agent.http.connection_limiter import Gate, Visitor, open_streams, tcp_listener
+from swarm_agent.http.http_connection import ServerConnection
 from swarm_agent.node.member import LocalMember
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.limits import METRICS_PORT
 from swarm_agent.objects.stored import conditions
-from swarm_agent.process import slowness, ticks
+from swarm_agent.system import slowness, ticks
 from swarm_agent.version import compute_version
 
 if TYPE_CHECKING:

@@ -16,7 +16,6 @@ from typing import Any
 import msgspec
 
 from swarm_agent.objects.errors import InvalidSpec
-from swarm_agent.process import slowness
 from swarm_agent.raft import wire
 from swarm_agent.raft.config import RaftConfig, Retention
 from swarm_agent.raft.core import (
@@ -45,6 +44,7 @@ from swarm_agent.raft.log import Codec, Log, Owner, Recovered
 from swarm_agent.raft.loops import LoopHost, SameLoop, run_on
 from swarm_agent.raft.pending import Proposals, Reads
 from swarm_agent.raft.status import RaftStatus, StateMachine
+from swarm_agent.system import slowness
 
 log = logging.getLogger(__name__)
 

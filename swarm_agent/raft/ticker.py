@@ -10,9 +10,9 @@ import asyncio
 from collections.abc import Callable
 
 from swarm_agent.objects.leases import LEASE_S
-from swarm_agent.process import slowness
 from swarm_agent.raft.config import RaftConfig
 from swarm_agent.raft.core import Core
+from swarm_agent.system import slowness
 
 
 class Ticker:

@@ -1,4 +1,4 @@
-"""A proxy host's side of HTTPS routes: it keeps the host's HAProxy in step with the leader's view.
+"""HTTPS routes: a proxy host keeps its HAProxy in step with the leader's view, which has the certificates.
 
 See docs/design/reverse-proxy.md.
 """

@@ -20,13 +20,13 @@ from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.limits import USAGE_TASKS
 from swarm_agent.objects.samples import SAMPLE_INTERVAL_S, NodeSample
 from swarm_agent.objects.stored.conditions import PROXY_FAILING
-from swarm_agent.process import service_manager
-from swarm_agent.process.waiting import wait_for_event
 from swarm_agent.reverse_proxy.configuration import CERTIFICATES, CONFIG, ProxyListeners
 from swarm_agent.reverse_proxy.driver import ProxyDriver
 from swarm_agent.reverse_proxy.mirror import delete_files
 from swarm_agent.reverse_proxy.runtime_api import TIMEOUT_S, ProxyUnavailable
 from swarm_agent.reverse_proxy.traffic import STATISTICS_COMMAND, TrafficMeter
+from swarm_agent.system import service_manager
+from swarm_agent.system.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 

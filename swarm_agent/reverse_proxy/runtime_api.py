@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from swarm_agent.objects.errors import SwarmError
-from swarm_agent.process import slowness
 from swarm_agent.reverse_proxy.configuration import SERVER_OPTIONS, ServerKey
+from swarm_agent.system import slowness
 
 TIMEOUT_S = 3.0
 MAX_PAYLOAD = 15_000  # bytes; with its command, it must fit into one buffer, which has 16 KiB by default

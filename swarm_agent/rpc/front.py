@@ -26,7 +26,7 @@ from urllib.parse import unquote
 from swarm_agent.ca import tls
 from swarm_agent.ca.ca import Subject
 from swarm_agent.ca.identity_files import NodeIdentity
-from swarm_agent.connections.connection_limiter import Gate, Visitor, tcp_listener
+from swarm_agent.http.connection_limiter import Gate, Visitor, tcp_listener
 from swarm_agent.objects.limits import CONNECTIONS_A_MEMBER, RPC_PORT
 
 log = logging.getLogger(__name__)

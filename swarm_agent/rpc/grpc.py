@@ -32,10 +32,10 @@ from swarm_agent.objects.errors import (
     Unavailable,
     UserError,
 )
-from swarm_agent.process import slowness
 from swarm_agent.rpc import sizes
 from swarm_agent.rpc.front import ROLES, Front
 from swarm_agent.rpc.messages import TYPES
+from swarm_agent.system import slowness
 
 log = logging.getLogger(__name__)
 

@@ -68,7 +68,7 @@ class Beat(msgspec.Struct, frozen=True, tag="beat"):
 
     lease: int = 0  # a number that the manager confirms with ``Leased``; 0: no lease is needed
     answer: bool = False  # asks for ``Heard``; only if the manager's ``Welcome`` offers it
-    slowness: int = 1  # the node's, see ``swarm_agent.process.slowness``
+    slowness: int = 1  # the node's, see ``swarm_agent.system.slowness``
 
 
 class Statuses(msgspec.Struct, frozen=True, tag="statuses"):

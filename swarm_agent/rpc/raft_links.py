@@ -19,10 +19,10 @@ from typing import Any, Protocol, cast
 
 from swarm_agent.ca import ca, tls
 from swarm_agent.ca.identity_files import NodeIdentity
-from swarm_agent.connections.connection_limiter import Gate, Visitor, tcp_listener
+from swarm_agent.http.connection_limiter import Gate, Visitor, tcp_listener
 from swarm_agent.objects.errors import PermissionDenied, Unavailable
 from swarm_agent.objects.limits import RAFT_BACKLOG, RAFT_FRAME, RAFT_PORT
-from swarm_agent.process import slowness
+from swarm_agent.system import slowness
 
 log = logging.getLogger(__name__)
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from swarm_agent.objects.json_types import Json
 from swarm_agent.takeover import blockers, report, specs
 from swarm_agent.takeover.blockers import TakeoverBlocker
-from swarm_agent.takeover.client import Json, dig
+from swarm_agent.takeover.client import dig
 from swarm_agent.takeover.groups import JOB
 from swarm_agent.takeover.journal import IMPORTED, RETURNING, SWITCHED, SWITCHING
 from swarm_agent.takeover.session import TakeoverSession

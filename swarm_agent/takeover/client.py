@@ -12,7 +12,8 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 from urllib.parse import quote
 
-Json = dict[str, Any]
+from swarm_agent.objects.json_types import Json
+
 T = TypeVar("T")
 
 _POLL_S = 0.2

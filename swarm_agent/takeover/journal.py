@@ -6,8 +6,9 @@ import json
 import uuid
 from dataclasses import asdict, dataclass, field
 
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels.handover import MIGRATION
-from swarm_agent.takeover.client import Json, SwarmApi, TakeoverError, dig
+from swarm_agent.takeover.client import SwarmApi, TakeoverError, dig
 
 PATH = f"/configs/{MIGRATION}"
 IMPORTED, SWITCHING, SWITCHED, RETURNING = "imported", "switching", "switched", "returning"

@@ -9,9 +9,10 @@ import contextlib
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from swarm_agent.objects.json_types import Json
 from swarm_agent.takeover import specs
 from swarm_agent.takeover.blockers import TakeoverBlocker
-from swarm_agent.takeover.client import Json, StepTimeoutError, SwarmApi, TakeoverError, dig
+from swarm_agent.takeover.client import StepTimeoutError, SwarmApi, TakeoverError, dig
 from swarm_agent.takeover.groups import JOB, OVERLAP, STOP_FIRST
 from swarm_agent.takeover.journal import IMPORTED, RETURNING, SWITCHED, SWITCHING
 from swarm_agent.takeover.session import TakeoverSession

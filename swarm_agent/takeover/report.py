@@ -7,9 +7,10 @@ import itertools
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+from swarm_agent.objects.json_types import Json
 from swarm_agent.takeover import blockers
 from swarm_agent.takeover.blockers import TakeoverBlocker, TakeoverFacts
-from swarm_agent.takeover.client import Json, dig
+from swarm_agent.takeover.client import dig
 from swarm_agent.takeover.groups import STOP_FIRST
 from swarm_agent.takeover.snapshot import SwarmListing, get_name
 

@@ -6,8 +6,9 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
+from swarm_agent.objects.json_types import Json
 from swarm_agent.takeover import specs
-from swarm_agent.takeover.client import Json, SwarmApi, SwarmApiError, TakeoverError, dig
+from swarm_agent.takeover.client import SwarmApi, SwarmApiError, TakeoverError, dig
 
 READER = "swarm-agent-secret-reader"
 SERVICE_ID = "com.docker.swarm.service.id"

@@ -14,8 +14,9 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels import handover
-from swarm_agent.takeover.client import Json, dig
+from swarm_agent.takeover.client import dig
 
 LABEL = handover.MIGRATION
 HANDOVER = handover.LABEL

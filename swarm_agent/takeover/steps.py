@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from swarm_agent.objects.json_types import Json
 from swarm_agent.takeover import assessment, blockers, finish, groups, report
-from swarm_agent.takeover.client import Json, StepTimeoutError, SwarmApiError, TakeoverError
+from swarm_agent.takeover.client import StepTimeoutError, SwarmApiError, TakeoverError
 from swarm_agent.takeover.importer import SwarmImporter, find_changed_settings
 from swarm_agent.takeover.journal import IMPORTED, SWITCHED
 from swarm_agent.takeover.mover import GroupMover, SwitchAbortedError

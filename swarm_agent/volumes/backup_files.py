@@ -14,8 +14,8 @@ from collections.abc import AsyncGenerator
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from swarm_agent.process.programs import CHUNK
-from swarm_agent.process.waiting import wait_until_ready
+from swarm_agent.system.programs import CHUNK
+from swarm_agent.system.waiting import wait_until_ready
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import ResticRepository, ResticSnapshot
 

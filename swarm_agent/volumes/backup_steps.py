@@ -24,7 +24,7 @@ from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.labels.volume_options import PREFIX, SECOND, BackupPolicy
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
-from swarm_agent.process.waiting import defer_cancellation, supervise
+from swarm_agent.system.waiting import defer_cancellation, supervise
 from swarm_agent.volumes import files, lookup, processes, repair, retention, state_steps, verification
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import (

@@ -19,8 +19,8 @@ import msgspec
 from swarm_agent.ca import tls
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.objects.errors import UNDECODABLE
-from swarm_agent.process import slowness
-from swarm_agent.process.waiting import defer_cancellation, wait_until_ready
+from swarm_agent.system import slowness
+from swarm_agent.system.waiting import defer_cancellation, wait_until_ready
 from swarm_agent.volumes.processes import VolumeError
 
 T = TypeVar("T")

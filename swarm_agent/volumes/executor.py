@@ -14,7 +14,7 @@ from swarm_agent.agent.volume_support import FOLDER
 from swarm_agent.config import AgentConfig
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
-from swarm_agent.process.backoff import generate_backoff
+from swarm_agent.system.backoff import generate_backoff
 from swarm_agent.volumes import files, inspection, snapshot_sets, transfers
 from swarm_agent.volumes.processes import VolumeError, require
 from swarm_agent.volumes.storage import VolumeStorage, check_plain

@@ -9,7 +9,7 @@ import shutil
 from collections.abc import AsyncIterator
 from pathlib import Path
 
-from swarm_agent.process.waiting import defer_cancellation, supervise
+from swarm_agent.system.waiting import defer_cancellation, supervise
 from swarm_agent.volumes.processes import VolumeError, run
 
 MIB = 1024 * 1024

@@ -24,7 +24,7 @@ from swarm_agent.agent.engine.engine_client import Engine
 from swarm_agent.agent.usage.cgroups import CgroupReader
 from swarm_agent.agent.volume_support import FREEZER_STATES, thaw
 from swarm_agent.objects.stored.records import ContainerStatus
-from swarm_agent.process.waiting import defer_cancellation, wait_for_exit
+from swarm_agent.system.waiting import defer_cancellation, wait_for_exit
 from swarm_agent.volumes.processes import VolumeError, require
 
 LIMIT_S = 5.0

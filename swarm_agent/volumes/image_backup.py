@@ -18,12 +18,12 @@ from pathlib import Path
 from typing import IO, NamedTuple
 
 from swarm_agent.agent.engine.engine_client import Answer, EngineClient
-from swarm_agent.builds.store_client import IMAGES
 from swarm_agent.images.blobs import HASH_STEP, PIECE, SYNC_BYTES
+from swarm_agent.images.builds.store_client import IMAGES
 from swarm_agent.images.disk import STAGING
 from swarm_agent.objects import limits
 from swarm_agent.objects.errors import SwarmError
-from swarm_agent.process.waiting import defer_cancellation
+from swarm_agent.system.waiting import defer_cancellation
 from swarm_agent.volumes import files, image_snapshots
 from swarm_agent.volumes.image_snapshots import CONTENT, FOLDER, KIND, StoredBlob, UploadedImage
 from swarm_agent.volumes.processes import VolumeError

@@ -12,8 +12,8 @@ import time
 from collections.abc import Callable
 from typing import IO
 
-from swarm_agent.builds.errors import ImageRequestFailed
-from swarm_agent.builds.store_client import IMAGES, ImageStoreClient
+from swarm_agent.images.builds.errors import ImageRequestFailed
+from swarm_agent.images.builds.store_client import IMAGES, ImageStoreClient
 from swarm_agent.objects import limits
 from swarm_agent.volumes import image_snapshots
 from swarm_agent.volumes.image_snapshots import CONTENT, KIND, UploadedImage

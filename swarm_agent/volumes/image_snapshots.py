@@ -22,8 +22,8 @@ import msgspec
 
 from swarm_agent.images.manifests import is_digest
 from swarm_agent.objects.images import is_uploaded
-from swarm_agent.process.programs import CHUNK
-from swarm_agent.process.waiting import defer_cancellation
+from swarm_agent.system.programs import CHUNK
+from swarm_agent.system.waiting import defer_cancellation
 from swarm_agent.volumes.restic import RepositoryDamaged, ResticRepository, ResticSnapshot
 
 KIND = "swarm-agent-images"

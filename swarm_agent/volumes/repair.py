@@ -16,7 +16,7 @@ import shutil
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
-from swarm_agent.process.waiting import defer_cancellation
+from swarm_agent.system.waiting import defer_cancellation
 from swarm_agent.volumes import damage, files, pack_headers
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import FROM_STORAGE, RepositoryDamaged, ResticRepository

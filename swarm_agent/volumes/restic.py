@@ -21,8 +21,8 @@ from typing import Any, NamedTuple
 
 from swarm_agent.objects.backup_credentials import build_environment, locate_repository, redact
 from swarm_agent.objects.volume_steps import DamagedBackup
-from swarm_agent.process import syscalls
-from swarm_agent.process.waiting import defer_cancellation, supervise
+from swarm_agent.system import syscalls
+from swarm_agent.system.waiting import defer_cancellation, supervise
 from swarm_agent.volumes import damage, processes
 from swarm_agent.volumes.processes import ProgramFailed, VolumeError
 

@@ -18,8 +18,8 @@ import msgspec
 
 from swarm_agent.agent.engine.engine_client import EngineClient
 from swarm_agent.objects.backup_key import new_backup_key, shown
-from swarm_agent.process import syscalls
-from swarm_agent.process.waiting import defer_cancellation
+from swarm_agent.system import syscalls
+from swarm_agent.system.waiting import defer_cancellation
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import DUMP, RepositoryDamaged, ResticRepository, ResticSnapshot
 

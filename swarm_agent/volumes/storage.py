@@ -16,10 +16,10 @@ import msgspec
 from swarm_agent.agent.engine.engine_client import Engine
 from swarm_agent.agent.engine.images import Images
 from swarm_agent.agent.volume_support import STAGING_PREFIX, is_pool_mounted, locate_journal
-from swarm_agent.files.durable_files import read_written, write_atomically
-from swarm_agent.files.state_writer import StateWriter
 from swarm_agent.objects.volume_steps import VolumeStep
-from swarm_agent.process.waiting import defer_cancellation
+from swarm_agent.system.durable_files import read_written, write_atomically
+from swarm_agent.system.state_writer import StateWriter
+from swarm_agent.system.waiting import defer_cancellation
 from swarm_agent.volumes import btrfs, files, rsync
 from swarm_agent.volumes.btrfs import PoolVolume
 from swarm_agent.volumes.engine_volumes import EngineVolume, EngineVolumes, check_name, reject_users

@@ -13,12 +13,12 @@ from typing import NamedTuple
 import msgspec
 
 from swarm_agent.ca.identity_files import NodeIdentity
-from swarm_agent.connections.connection_limiter import Gate, Visitor, tcp_listener
+from swarm_agent.http.connection_limiter import Gate, Visitor, tcp_listener
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.limits import GateLimits
 from swarm_agent.objects.volume_steps import VolumeStep
-from swarm_agent.process.backoff import generate_backoff
-from swarm_agent.process.waiting import supervise
+from swarm_agent.system.backoff import generate_backoff
+from swarm_agent.system.waiting import supervise
 from swarm_agent.volumes import btrfs, files, rsync
 from swarm_agent.volumes.channel import TransferChannel
 from swarm_agent.volumes.processes import VolumeError, require

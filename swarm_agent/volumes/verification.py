@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
-from swarm_agent.process.waiting import supervise
+from swarm_agent.system.waiting import supervise
 from swarm_agent.volumes import damage, image_snapshots, processes
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import (

@@ -27,10 +27,10 @@ from swarm_agent.objects.stored.records import (
     NodeDescription,
     TaskStatus,
 )
-from swarm_agent.process.log_format import set_up_logging
 from swarm_agent.rpc import grpc
 from swarm_agent.rpc.messages import Hello
 from swarm_agent.rpc.poller import start_poller
+from swarm_agent.system.log_format import set_up_logging
 from tests.lib.fake_engine import FakeEngine, FakeEngineClient
 from tests.lib.fake_network import FakeNodeNetwork
 

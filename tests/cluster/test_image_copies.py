@@ -9,7 +9,7 @@ from swarm_agent.agent.engine import image_cleanup
 from swarm_agent.agent.engine.engine_client import EngineClient
 from swarm_agent.agent.engine.images import Images
 from swarm_agent.agent.engine.pulled_images import PulledImages
-from swarm_agent.files.state_writer import StateWriter
+from swarm_agent.system.state_writer import StateWriter
 from tests.cluster.network.lab import until
 from tests.cluster.swarm_lab import swarm_lab
 from tests.cluster.swarms import wait_until_ready

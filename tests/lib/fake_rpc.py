@@ -22,7 +22,6 @@ from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.ca.join_server import Answering, JoinRefused
 from swarm_agent.objects.errors import PermissionDenied, SwarmError, Unavailable
 from swarm_agent.objects.limits import RAFT_PORT
-from swarm_agent.process import slowness
 from swarm_agent.rpc import sizes
 from swarm_agent.rpc.grpc import (
     DECODERS,
@@ -36,6 +35,7 @@ from swarm_agent.rpc.grpc import (
 )
 from swarm_agent.rpc.messages import Nothing
 from swarm_agent.rpc.raft_links import Admit
+from swarm_agent.system import slowness
 
 KEEPALIVE_S = 10.0  # as the real one's options: five seconds of silence, five for the answer
 CONNECT_S = 2.0  # as the real one's options

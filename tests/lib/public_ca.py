@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from cryptography import x509
 
 from swarm_agent.ca import ca
-from swarm_agent.certificates import private_ca
+from swarm_agent.reverse_proxy.certificates import private_ca
 from tests.lib.pebble import QuietServer
 
 

@@ -7,7 +7,7 @@ import json
 import tarfile
 from urllib.parse import parse_qsl, urlsplit
 
-from swarm_agent.builds.errors import ImageRequestFailed
+from swarm_agent.images.builds.errors import ImageRequestFailed
 
 LAYOUTS = ("classic", "oci", "containerd")  # of Engine 20.10, of 25 and later, and of the containerd store
 

@@ -9,8 +9,8 @@ import random
 from cryptography import x509
 
 from swarm_agent.ca import ca
-from swarm_agent.certificates import jobs, private_ca
-from swarm_agent.certificates.jobs import JobResult, NameCheck
+from swarm_agent.reverse_proxy.certificates import jobs, private_ca
+from swarm_agent.reverse_proxy.certificates.jobs import JobResult, NameCheck
 from tests.lib.sim_host import SimSource
 
 DIRECTORY = "https://ca.example.com/directory"

@@ -23,7 +23,7 @@ from swarm_agent.agent.tasks.draining import Connections
 from swarm_agent.ca import ca
 from swarm_agent.config import AgentConfig
 from swarm_agent.daemon import Daemon
-from swarm_agent.host.environment import Environment
+from swarm_agent.environment import Environment
 from swarm_agent.http.server import Request, error_response
 from swarm_agent.manager.manager import Manager
 from swarm_agent.network.kernel.bound_sockets import BoundSocket

@@ -12,7 +12,7 @@ from swarm_agent.manager import overview
 from swarm_agent.objects import features
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.stored import conditions
-from swarm_agent.process import slowness
+from swarm_agent.system import slowness
 from tests.lib.fake_engine import GiB, Program
 from tests.lib.sim_checks import ClusterChecks, unsettled
 from tests.lib.sim_cluster import simulation

@@ -8,9 +8,15 @@ import logging
 
 import pytest
 
-from swarm_agent.certificates.jobs import FinishOrder, JobResult, NameCheck, PlaceOrder, RenewalWindow
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.spec.specs import STACK_LABEL
+from swarm_agent.reverse_proxy.certificates.jobs import (
+    FinishOrder,
+    JobResult,
+    NameCheck,
+    PlaceOrder,
+    RenewalWindow,
+)
 from tests.lib.sim_acme import SimAcme
 from tests.lib.sim_cluster import service_spec, simulation
 from tests.sim.test_sim_notifications import list_codes as list_all_codes

@@ -7,7 +7,7 @@ import pytest
 
 from swarm_agent.control.volumes import state_changes
 from swarm_agent.manager import leadership
-from swarm_agent.process.supervision import Supervisor
+from swarm_agent.system.supervision import Supervisor
 from tests.lib.sim_receivers import SimReceivers
 from tests.sim.test_sim_findings import await_codes, get_doctor, play
 from tests.sim.test_sim_state_backups import Target

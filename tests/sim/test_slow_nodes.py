@@ -16,9 +16,9 @@ from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.leases import FENCE_S
 from swarm_agent.objects.spec.specs import NodeSpec
 from swarm_agent.objects.stored.records import Node, NodeDescription
-from swarm_agent.process import slowness
 from swarm_agent.rpc.messages import Beat, Described, Hello
 from swarm_agent.store import Group, Put
+from swarm_agent.system import slowness
 from tests.lib.sim_cluster import simulation
 from tests.lib.virtual_loop import run
 from tests.sim.test_fencing import running

@@ -27,7 +27,7 @@ def test_named_files_exist():
 
 def test_top_of_the_daemon_has_no_loose_modules():
     modules = {path.stem for path in (ROOT / "swarm_agent").glob("*.py")}
-    assert modules == {"__init__", "config", "daemon", "version"}
+    assert modules == {"__init__", "config", "daemon", "environment", "version"}
 
 
 def test_label_reference_describes_exactly_the_known_labels():

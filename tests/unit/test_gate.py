@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.connections import connection_limiter as gate_module
-from swarm_agent.connections.connection_limiter import Gate, Visitor, open_streams, tcp_listener
+from swarm_agent.http import connection_limiter as gate_module
+from swarm_agent.http.connection_limiter import Gate, Visitor, open_streams, tcp_listener
 from swarm_agent.objects.limits import GateLimits
 
 

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import h11
 import pytest
 
-from swarm_agent.connections.hijacked_streams import StreamLedger, splice
+from swarm_agent.http.hijacked_streams import StreamLedger, splice
 from swarm_agent.manager.node_tunnels import NodeTunnels
 from swarm_agent.rpc.messages import TunnelPiece
 

@@ -13,14 +13,14 @@ from pathlib import Path
 import pytest
 
 from swarm_agent.api.api_socket import ApiSocket
-from swarm_agent.process import service_manager
+from swarm_agent.system import service_manager
 
 SERVE = """
 import asyncio, os, sys
 from pathlib import Path
 from swarm_agent.api.api_socket import ApiSocket
 from swarm_agent.http.server import HttpServer, Response
-from swarm_agent.process.service_manager import notify
+from swarm_agent.system.service_manager import notify
 
 async def main():
     async def answer(request):
@@ -35,7 +35,7 @@ asyncio.run(main())
 PLUGIN = """
 import asyncio, sys
 from pathlib import Path
-from swarm_agent.process.service_manager import notify
+from swarm_agent.system.service_manager import notify
 from swarm_agent.netd.fallback_proxy import StandIn
 
 async def main():

@@ -7,8 +7,8 @@ import pytest
 
 from swarm_agent.manager.leaderless import explain_read_timeout
 from swarm_agent.network.dns.dnsserver import answers
-from swarm_agent.process import slowness
-from swarm_agent.process.slowness import HOLD_S, SlownessMeter
+from swarm_agent.system import slowness
+from swarm_agent.system.slowness import HOLD_S, SlownessMeter
 from tests.lib.virtual_loop import run
 
 

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from swarm_agent.netd import lease_watchdog
-from swarm_agent.process import syscalls
+from swarm_agent.system import syscalls
 from swarm_agent.volumes import state_archive
 
 

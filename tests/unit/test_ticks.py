@@ -1,6 +1,6 @@
 import pytest
 
-from swarm_agent.process import ticks
+from swarm_agent.system import ticks
 
 
 @pytest.mark.parametrize(

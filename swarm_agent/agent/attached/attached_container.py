@@ -24,9 +24,9 @@ from swarm_agent.network.host.engine_networks import (
 from swarm_agent.network.model.gateway_networks import find_endpoint
 from swarm_agent.objects.commands import WantedNetwork
 from swarm_agent.objects.errors import UNDECODABLE
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.stored.records import AttachmentState
 
-Json = dict[str, Any]
 _REQUEST = "swarm.request"
 
 

@@ -18,7 +18,6 @@ import msgspec
 from swarm_agent.agent.attached.attached_container import (
     AttachedContainer,
     EndpointRequest,
-    Json,
     build_dns_endpoint,
     build_endpoint,
     read_address,
@@ -32,9 +31,10 @@ from swarm_agent.network.model.gateway_networks import SHARED, is_gateway
 from swarm_agent.objects.commands import WantedNetwork
 from swarm_agent.objects.errors import SwarmError, Unavailable
 from swarm_agent.objects.ipv6 import ipv6_on
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec.local_networks import id_in, name_in_engine
 from swarm_agent.objects.stored.records import Attachment, ipv6_subnets
-from swarm_agent.process import slowness
+from swarm_agent.system import slowness
 
 log = logging.getLogger(__name__)
 

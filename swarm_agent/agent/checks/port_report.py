@@ -12,7 +12,7 @@ from swarm_agent.network.model.plan import port_plan
 from swarm_agent.objects.examination import PortReport
 from swarm_agent.objects.labels.handover import is_engine
 from swarm_agent.objects.ports import PortKey
-from swarm_agent.process import slowness
+from swarm_agent.system import slowness
 
 CONNECT_S = 2.0
 

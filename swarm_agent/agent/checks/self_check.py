@@ -28,9 +28,9 @@ from swarm_agent.network.model.contract import NodeNetwork
 from swarm_agent.objects.examination import Examination, PortReport, Trouble, abridged
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.spec.defaults import SECOND
-from swarm_agent.process import slowness, ticks
-from swarm_agent.process.supervision import FeatureFailure, Supervisor
 from swarm_agent.rpc.messages import ExaminationWanted
+from swarm_agent.system import slowness, ticks
+from swarm_agent.system.supervision import FeatureFailure, Supervisor
 
 SELF_CHECK = "node checks"  # the name of this feature
 ROUND_S = 10.0
@@ -45,7 +45,7 @@ Check = Callable[[bool], Awaitable[Sequence[Trouble]]]
 
 
 class CheckedHost(Protocol):
-    """The parts of ``host.environment.Environment`` that the checks use."""
+    """The parts of ``environment.Environment`` that the checks use."""
 
     @property
     def now(self) -> Callable[[], int]: ...

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import re
-from typing import Any
 
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec.driver_options import SYSCTLS_OPTION
-
-Json = dict[str, Any]
 
 # Before raising this, check every request and response of the agent against moby's api/docs/CHANGELOG.md.
 NEWEST_KNOWN = (1, 56)

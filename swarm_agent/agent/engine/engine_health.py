@@ -25,8 +25,8 @@ from swarm_agent.objects.stored.conditions import (
     NETWORK_UNAVAILABLE,
 )
 from swarm_agent.objects.stored.records import NODE_FAULT, UNFIT
-from swarm_agent.process import slowness, ticks
-from swarm_agent.process.waiting import wait_for_event
+from swarm_agent.system import slowness, ticks
+from swarm_agent.system.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 

@@ -24,8 +24,8 @@ from swarm_agent.agent.engine.pulled_images import PulledImage, PulledImages, li
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.images import to_pinned_name
 from swarm_agent.objects.spec.defaults import SECOND
-from swarm_agent.process import ticks
-from swarm_agent.process.waiting import wait_for_event
+from swarm_agent.system import ticks
+from swarm_agent.system.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 

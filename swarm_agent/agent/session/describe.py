@@ -24,7 +24,7 @@ from swarm_agent.objects.stored.records import (
 )
 from swarm_agent.objects.volumes import classify
 from swarm_agent.policy.isolation import GUARD_PLUGIN
-from swarm_agent.process import slowness
+from swarm_agent.system import slowness
 from swarm_agent.version import compute_version
 
 log = logging.getLogger(__name__)

@@ -24,9 +24,6 @@ from swarm_agent.objects.leases import RENEW_S
 from swarm_agent.objects.samples import NodeSample
 from swarm_agent.objects.stored.records import Node, NodeDescription, TaskStatus
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
-from swarm_agent.process import slowness, ticks
-from swarm_agent.process.backoff import compute_backoff, generate_backoff
-from swarm_agent.process.waiting import wait_for_event_until
 from swarm_agent.rpc.grpc import Call, Redirect, Rpc, is_connection_refused, is_handshake_timeout
 from swarm_agent.rpc.messages import (
     BEATS_A_PERIOD,
@@ -60,6 +57,9 @@ from swarm_agent.rpc.messages import (
     VolumeSteps,
     Welcome,
 )
+from swarm_agent.system import slowness, ticks
+from swarm_agent.system.backoff import compute_backoff, generate_backoff
+from swarm_agent.system.waiting import wait_for_event_until
 
 log = logging.getLogger(__name__)
 

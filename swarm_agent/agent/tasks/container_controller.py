@@ -37,7 +37,7 @@ from swarm_agent.objects.errors import FailedPrecondition, SwarmError, Unavailab
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.driver_options import get_sysctls
 from swarm_agent.objects.stored.records import ContainerStatus, Revision, Task
-from swarm_agent.process.waiting import wait_for_event
+from swarm_agent.system.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 

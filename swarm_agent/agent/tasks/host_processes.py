@@ -12,7 +12,7 @@ from typing import Protocol
 
 from swarm_agent.agent.tasks import shim_client
 from swarm_agent.objects.stored.records import ContainerStatus
-from swarm_agent.process import syscalls
+from swarm_agent.system import syscalls
 
 
 class ContainerProcesses(Protocol):

@@ -16,8 +16,8 @@ import shutil
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
-from swarm_agent.files.selinux import label_for_containers
 from swarm_agent.objects.errors import Unavailable
+from swarm_agent.system.selinux import label_for_containers
 
 FOLDER = Path("/run/swarm-agent/contents")
 _SAFE = re.compile(r"[A-Za-z0-9_-]{1,128}")

@@ -35,10 +35,10 @@ from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.examination import Repairs, Trouble
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import Node, Task, TaskStatus
-from swarm_agent.process import slowness, ticks
-from swarm_agent.process.supervision import Supervisor
-from swarm_agent.process.waiting import wait_for_event
 from swarm_agent.rpc.messages import Piece
+from swarm_agent.system import slowness, ticks
+from swarm_agent.system.supervision import Supervisor
+from swarm_agent.system.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 

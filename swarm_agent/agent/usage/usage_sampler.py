@@ -17,7 +17,7 @@ from swarm_agent.objects.limits import USAGE_TASKS
 from swarm_agent.objects.samples import OOM_WINDOW_S, SAMPLE_INTERVAL_S, NodeSample, UsageSample
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import ContainerStatus
-from swarm_agent.process import ticks
+from swarm_agent.system import ticks
 
 log = logging.getLogger(__name__)
 

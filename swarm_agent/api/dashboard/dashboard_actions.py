@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections.abc import Mapping
-from typing import Any
 from urllib.parse import parse_qsl, quote
 
 import msgspec
@@ -33,11 +32,11 @@ from swarm_agent.objects.commands import (
     UpdateService,
 )
 from swarm_agent.objects.errors import OutOfSequence, SwarmError, strip_rpc_prefix
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec.specs import Replicated, ServiceMode, ServiceSpec
 from swarm_agent.objects.stored.records import Node, Service
 
 Form = Mapping[str, str]
-Json = dict[str, Any]
 _FORM = 4096  # bytes
 _ON_SERVICES = {
     "restart": "Restart",

@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from swarm_agent.agent.attached.attached_container import AttachedContainer, EndpointRequest, Json
+from swarm_agent.agent.attached.attached_container import AttachedContainer, EndpointRequest
 from swarm_agent.agent.attached.attachment_client import LeaderRefused
 from swarm_agent.agent.attached.attachment_watcher import AttachmentWatcher
 from swarm_agent.agent.engine.engine_client import Answer, EngineError
@@ -28,6 +28,7 @@ from swarm_agent.network.model.gateway_networks import SHARED
 from swarm_agent.network.state_files import RESOLV
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.ipv6 import is_of
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec.local_networks import BRIDGE
 from swarm_agent.objects.spec.normalise import parse_json
 

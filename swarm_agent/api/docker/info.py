@@ -13,7 +13,7 @@ from swarm_agent.http.proxy import pass_to
 from swarm_agent.http.server import HttpError, Request, Response, error_response, json_response
 from swarm_agent.objects.base import Spec
 from swarm_agent.objects.spec.normalise import normalise, parse_json
-from swarm_agent.process.log_format import LOG_LEVELS
+from swarm_agent.system.log_format import LOG_LEVELS
 
 
 class LogLevel(Spec, frozen=True, kw_only=True):

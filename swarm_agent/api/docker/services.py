@@ -15,6 +15,7 @@ from swarm_agent.control.admission import held_everywhere
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.http.server import HttpError, Request, Response, json_list, json_response
 from swarm_agent.objects.commands import CreateService, RemoveService, RollBackService, UpdateService
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.normalise import normalise, parse_json
 from swarm_agent.objects.spec.specs import ServiceSpec
@@ -34,7 +35,7 @@ async def list_(backend: Reader, request: Request) -> Response:
     filters = parse_filters(request.query.get("filters", ""), FILTERS)
     with_status = flag(request, "status") and versions.has(request.api_version, versions.SERVICE_STATUS)
 
-    def show(service: Service) -> views.Json:
+    def show(service: Service) -> Json:
         shown = views.service(
             service, nowhere=held_everywhere(backend.store, service), level=backend.store.feature_level
         )

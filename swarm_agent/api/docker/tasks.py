@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from swarm_agent.api import views
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.filters import Filters, keep, label_matches, one_of, parse_filters
 from swarm_agent.api.resolve import resolve
@@ -14,6 +13,7 @@ from swarm_agent.control.diagnostics.volumes import format_task_warning
 from swarm_agent.control.revisions import up_to_date
 from swarm_agent.http.server import Request, Response, json_list, json_response
 from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.stored.records import Node, Service, Task
 from swarm_agent.store import View
 
@@ -53,7 +53,7 @@ async def inspect(backend: Reader, request: Request, wanted: str) -> Response:  
     return json_response(_view(backend, [task])(task))
 
 
-def _view(backend: Reader, rows: list[Task]) -> Callable[[Task], views.Json]:
+def _view(backend: Reader, rows: list[Task]) -> Callable[[Task], Json]:
     """Shows any of these tasks as Docker's JSON, with the problems of its volumes or published ports."""
     store = backend.store
     not_taken: dict[str, str] = {}
@@ -63,7 +63,7 @@ def _view(backend: Reader, rows: list[Task]) -> Callable[[Task], views.Json]:
             not_taken[service_id] = "; ".join(held_ingress(store, service))
     # they may be removed while a long list is made
     revisions = {id_: store.revisions.get(id_) for id_ in {task.revision_id for task in rows}}
-    cache: views.Json = {}
+    cache: Json = {}
     return lambda task: render_task(
         task,
         revisions[task.revision_id],

@@ -11,9 +11,9 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from swarm_agent.builds.names import format_platform, is_compatible, normalise_platform
 from swarm_agent.compose.builds import ServiceBuild
 from swarm_agent.compose.stack import Project
+from swarm_agent.images.builds.names import format_platform, is_compatible, normalise_platform
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.spec.specs import Placement, Platform

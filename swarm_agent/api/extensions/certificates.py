@@ -8,7 +8,6 @@ import msgspec
 
 from swarm_agent.api import certificate_views
 from swarm_agent.api.backend import Reader
-from swarm_agent.certificates import settings
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.objects import features
 from swarm_agent.objects.commands import ConfigureAcme, RenewCertificate
@@ -16,6 +15,7 @@ from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.labels.http_routes import HOSTS_LABEL
 from swarm_agent.objects.spec.normalise import parse_json
 from swarm_agent.objects.stored.certificate_records import AcmeSettings
+from swarm_agent.reverse_proxy.certificates import settings
 from swarm_agent.rpc.messages import UsageQuery
 
 USAGE_TIMEOUT_S = 3.0

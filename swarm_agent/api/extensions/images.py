@@ -20,7 +20,7 @@ from swarm_agent.images.service import BlobsMissing
 from swarm_agent.objects import features, limits
 from swarm_agent.objects.commands import CommitImage, RemoveImage
 from swarm_agent.objects.errors import UNDECODABLE
-from swarm_agent.process import slowness
+from swarm_agent.system import slowness
 
 T = TypeVar("T")
 

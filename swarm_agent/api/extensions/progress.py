@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -19,13 +19,13 @@ from swarm_agent.control.slot_counts import count_slots, list_current_run, summa
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.manager.overview import task_fact
 from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import IMAGE_LABEL
 from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.store import Store
 
-Json = dict[str, Any]
 MOST_TASKS: Final = 20  # of a service, in an answer: a terminal shows no more
 _STATES: Final = {
     "updating": "updating",

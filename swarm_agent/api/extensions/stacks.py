@@ -22,15 +22,16 @@ from swarm_agent.api.leader.stack_draft import with_ids
 from swarm_agent.compose.export import compose_file
 from swarm_agent.compose.sources import FilesNeeded, Sources
 from swarm_agent.compose.stack import read_stack
+from swarm_agent.control.deployments.history import with_network_names
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.replica_count import keep_live_count
-from swarm_agent.deployments.history import with_network_names
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.objects import features
 from swarm_agent.objects.commands import ApplyStack, RemoveStack, RollBackStack
 from swarm_agent.objects.errors import UNDECODABLE, SwarmError
 from swarm_agent.objects.images import is_uploaded, parse_image
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.registries import find_config_key, header, login_for
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.diff import service_diff
@@ -38,8 +39,6 @@ from swarm_agent.objects.spec.normalise import normalise, parse_json
 from swarm_agent.objects.spec.specs import STACK_LABEL, Placement, Platform, ServiceSpec, StackSpec
 from swarm_agent.objects.stored.records import Config, Network, Secret, Service, Stack
 from swarm_agent.store import Store
-
-Json = dict[str, Any]
 
 
 # --- from files to specs -------------------------------------------------------------------------------------------------

@@ -10,8 +10,8 @@ import re
 from swarm_agent.api.backend import Backend, Reader
 from swarm_agent.api.leader.execute import note
 from swarm_agent.api.resolve import resolve, the_cluster
-from swarm_agent.connections.connection_limiter import open_streams
 from swarm_agent.http.client import MAX_HEAD, EngineConnection, TunnelSocket
+from swarm_agent.http.connection_limiter import open_streams
 from swarm_agent.http.proxy import pass_to
 from swarm_agent.http.server import HttpError, Request
 from swarm_agent.objects.labels.options import EXEC, swarm_label

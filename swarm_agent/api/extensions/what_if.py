@@ -19,8 +19,8 @@ from swarm_agent.dispatcher.session_timing import compute_timing
 from swarm_agent.http.server import HttpError, Request, Response
 from swarm_agent.objects.limits import WHAT_IF_PAIRS, WHAT_IF_S
 from swarm_agent.objects.stored.records import Node
-from swarm_agent.process.programs import run_program
 from swarm_agent.store import Store
+from swarm_agent.system.programs import run_program
 
 __all__ = ["Outcome", "Supposition", "ask", "forecast", "outcomes"]
 PARAMETERS = frozenset(("lose", "add", "each", "drain", "activate"))

@@ -18,11 +18,11 @@ from swarm_agent.access.authentication import get_trust
 from swarm_agent.api.backend import Backend
 from swarm_agent.api.readiness import is_managing
 from swarm_agent.ca.tls import load_pair
-from swarm_agent.connections.connection_limiter import BACKLOG, Gate, Visitor
+from swarm_agent.http.connection_limiter import BACKLOG, Gate, Visitor
 from swarm_agent.http.server import HttpServer
 from swarm_agent.objects.limits import API_SOCKET
 from swarm_agent.objects.stored.identity_records import ClientCredential, Identity
-from swarm_agent.process import ticks
+from swarm_agent.system import ticks
 
 log = logging.getLogger(__name__)
 

@@ -27,8 +27,8 @@ from swarm_agent.objects.errors import (
 from swarm_agent.objects.spec import defaults, local_networks
 from swarm_agent.objects.spec.specs import PortConfig
 from swarm_agent.objects.stored.records import AttachedNetwork, Attachment, Network
-from swarm_agent.process import slowness
 from swarm_agent.store import Delete, Put, View
+from swarm_agent.system import slowness
 
 ALLOCATE_S = 10.0
 # Stopped containers leave most addresses free, so that a released one is not reused at once.

@@ -6,13 +6,13 @@ from msgspec.structs import replace
 
 from swarm_agent.api.backend import Leader
 from swarm_agent.api.certificate_views import AcmeChangedView
-from swarm_agent.certificates import outcomes, settings
-from swarm_agent.certificates.sources import select_source
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects.commands import ConfigureAcme, RenewCertificate
 from swarm_agent.objects.errors import FailedPrecondition, NotFound
 from swarm_agent.objects.labels.http_routes import ANY_HOST
 from swarm_agent.objects.stored.certificate_records import ISSUERS_ID, CertificateIssuers, SiteCertificate
+from swarm_agent.reverse_proxy.certificates import outcomes, settings
+from swarm_agent.reverse_proxy.certificates.sources import select_source
 from swarm_agent.store import Group, Put
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ipaddress
 from collections import Counter
-from typing import Any
 
 import msgspec
 
@@ -20,11 +19,11 @@ from swarm_agent.control.plan import PlanStep, forecast
 from swarm_agent.control.replica_count import keep_live_count, list_scaling_warnings
 from swarm_agent.http.server import HttpError, Response, json_response
 from swarm_agent.objects.commands import Examine, PlanService, TraceRequest
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec import name_servers
 from swarm_agent.objects.spec.diff import service_diff
 from swarm_agent.store import Group, Put
 
-Json = dict[str, Any]
 MOST_PATHS = 10_000  # in one answer; if there are more, only bad ones are listed
 MAX_TASKS = 5000  # a dry run blocks the leader until it is done
 

@@ -11,14 +11,14 @@ from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader import network_writes, registry_auth, service_rows
 from swarm_agent.api.leader.secret_writes import version_of
 from swarm_agent.api.resolve import content_of
+from swarm_agent.control.deployments import history, restoration
+from swarm_agent.control.deployments.restoration import RestoredService, StackRestoration
 from swarm_agent.control.diagnostics import volumes
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.orchestrator import dependencies, update_volumes
 from swarm_agent.control.orchestrator.dependencies import is_paused_at_gate
 from swarm_agent.control.references import dealt_with, references
 from swarm_agent.control.replica_count import keep_live_count
-from swarm_agent.deployments import history, restoration
-from swarm_agent.deployments.restoration import RestoredService, StackRestoration
 from swarm_agent.objects import features
 from swarm_agent.objects.commands import ApplyStack
 from swarm_agent.objects.errors import (
@@ -27,6 +27,7 @@ from swarm_agent.objects.errors import (
     InvalidSpec,
     UserError,
 )
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels.options import PREFIX
 from swarm_agent.objects.spec import contents, defaults, driver_options
 from swarm_agent.objects.spec.diff import service_diff
@@ -52,7 +53,6 @@ from swarm_agent.objects.stored.records import (
 )
 from swarm_agent.store import PendingView, View
 
-Json = dict[str, Any]
 _DONE = {"create": "created", "update": "updated", "remove": "removed"}
 
 

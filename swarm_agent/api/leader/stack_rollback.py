@@ -9,9 +9,9 @@ from swarm_agent.api.leader.questions import MAX_TASKS
 from swarm_agent.api.leader.stack_draft import StackDraft
 from swarm_agent.api.leader.stack_writes import forecast_placements
 from swarm_agent.api.leader.writes import check_policies
-from swarm_agent.deployments import history, restoration
-from swarm_agent.deployments.verdict import judge
-from swarm_agent.deployments.watcher import is_running
+from swarm_agent.control.deployments import history, restoration
+from swarm_agent.control.deployments.verdict import judge
+from swarm_agent.control.deployments.watcher import is_running
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects.commands import FinishDeployment, RollBackStack
 from swarm_agent.objects.errors import FailedPrecondition, NotFound, UserError

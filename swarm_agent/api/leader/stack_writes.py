@@ -20,13 +20,13 @@ from swarm_agent.control.plan import forecast
 from swarm_agent.http.server import HttpError, Response, json_response
 from swarm_agent.objects.commands import ApplyStack, RemoveStack
 from swarm_agent.objects.errors import NotFound, SwarmError, UserError
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec.specs import (
     StackSpec,
 )
 from swarm_agent.objects.stored.records import Config, Network, Secret, Service
 from swarm_agent.store import Delete, Group, PendingView, Put
 
-Json = dict[str, Any]
 MAX_CONTENTS = 512 << 10  # bytes of secrets and configs in one log entry
 
 

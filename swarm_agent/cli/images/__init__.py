@@ -1,1 +1,1 @@
-"""swarmctl image, and the builds of swarmctl stack. ``swarm_agent.builds`` does the work."""
+"""swarmctl image, and the builds of swarmctl stack. ``swarm_agent.images.builds`` does the work."""

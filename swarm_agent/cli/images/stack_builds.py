@@ -6,10 +6,10 @@ import argparse
 from collections.abc import Mapping
 from typing import Any
 
-from swarm_agent.builds.errors import ImageRequestFailed
-from swarm_agent.builds.project import ProjectBuilder, check_permitted
 from swarm_agent.cli.client import Failed
 from swarm_agent.cli.images.transport import find_engine, open_store
+from swarm_agent.images.builds.errors import ImageRequestFailed
+from swarm_agent.images.builds.project import ProjectBuilder, check_permitted
 
 _STDERR = 2  # standard output stays free for the plan
 

@@ -9,12 +9,12 @@ import sys
 import time
 from collections.abc import Iterator, Mapping
 
-from swarm_agent.builds.engine import UserEngine, choose_engine
-from swarm_agent.builds.errors import ImageError, ImageRequestFailed
-from swarm_agent.builds.store_client import ImageStoreClient
-from swarm_agent.builds.upload import format_size
 from swarm_agent.cli.client import CONTEXT, SSH, ApiConnection, Failed
 from swarm_agent.cli.terminal import plain
+from swarm_agent.images.builds.engine import UserEngine, choose_engine
+from swarm_agent.images.builds.errors import ImageError, ImageRequestFailed
+from swarm_agent.images.builds.store_client import ImageStoreClient
+from swarm_agent.images.builds.upload import format_size
 
 _WRITE_BYTES = 256 << 10  # the timeout applies to each write, so that a slow link does not exceed it
 _LINE_INTERVAL_S = 5.0

@@ -13,7 +13,7 @@ from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.options import RESTART_MAX_DELAY, options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import ENFORCED, NODE_FAULT, Service, Task
-from swarm_agent.process.backoff import compute_backoff
+from swarm_agent.system.backoff import compute_backoff
 
 STABLE = 60 * defaults.SECOND  # a task that ran this long is not in a crash loop
 FIRST_DOUBLED = defaults.SECOND // 2  # the delay to double if the policy has none

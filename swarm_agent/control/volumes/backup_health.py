@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from swarm_agent.objects.labels.volume_options import SECOND, BackupPolicy
 from swarm_agent.objects.stored.volume_records import BackupHealth, VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
-from swarm_agent.process.backoff import compute_backoff
+from swarm_agent.system.backoff import compute_backoff
 
 MINUTE = 60 * SECOND
 HOUR = 60 * MINUTE

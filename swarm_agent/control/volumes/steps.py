@@ -6,7 +6,7 @@ from typing import Literal, NamedTuple
 
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.volume_records import VolumeOperation
-from swarm_agent.process.backoff import compute_backoff
+from swarm_agent.system.backoff import compute_backoff
 
 MINUTE = 60 * SECOND
 HOUR = 60 * MINUTE

@@ -21,7 +21,7 @@ from typing import Final, Protocol, cast
 from swarm_agent.network.dns import dnswire
 from swarm_agent.network.dns.resolver import read_engine_servers, upstreams
 from swarm_agent.network.kernel import namespaces
-from swarm_agent.process import slowness
+from swarm_agent.system import slowness
 
 log = logging.getLogger(__name__)
 

@@ -9,7 +9,7 @@ import socket
 from collections.abc import Sequence
 
 from swarm_agent.network.dns import dnswire, resolvconf
-from swarm_agent.process import slowness
+from swarm_agent.system import slowness
 
 TRIES = 3
 TRY_S = 0.8

@@ -23,7 +23,7 @@ from swarm_agent.network.state_files import EngineEntry, EngineNetworkEntry, Sta
 from swarm_agent.objects.errors import SwarmError, Unavailable, UserError
 from swarm_agent.objects.ipv6 import Subnets6, ipv6_on
 from swarm_agent.objects.spec import local_networks
-from swarm_agent.process import slowness
+from swarm_agent.system import slowness
 
 log = logging.getLogger(__name__)
 

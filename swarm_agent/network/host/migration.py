@@ -13,7 +13,7 @@ from swarm_agent.network.kernel.nft import NftError
 from swarm_agent.network.model.contract import NODE_NETNS
 from swarm_agent.network.state_files import EndpointEntry, StateFiles
 from swarm_agent.objects.errors import SwarmError
-from swarm_agent.process import slowness
+from swarm_agent.system import slowness
 
 log = logging.getLogger(__name__)
 

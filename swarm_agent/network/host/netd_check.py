@@ -7,7 +7,7 @@ import contextlib
 from pathlib import Path
 
 from swarm_agent.network.dns import dnsserver
-from swarm_agent.process import slowness
+from swarm_agent.system import slowness
 
 PLUGIN_SOCKET = Path("/run/docker/plugins/swarm.sock")
 TIMEOUT_S = 3.0  # longer than a restart of the process

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Iterable
 from swarm_agent.network.host.probe import Echoes
 from swarm_agent.network.model.contract import NetworkView, Peer
 from swarm_agent.objects.examination import PathReport
-from swarm_agent.process import ticks
+from swarm_agent.system import ticks
 
 log = logging.getLogger(__name__)
 

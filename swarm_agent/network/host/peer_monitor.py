@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from swarm_agent.network.host.avoidance import UnreachablePeers
 from swarm_agent.network.host.probe import Echoes
 from swarm_agent.network.model.contract import NetworkView
-from swarm_agent.process.backoff import generate_backoff
+from swarm_agent.system.backoff import generate_backoff
 
 log = logging.getLogger(__name__)
 

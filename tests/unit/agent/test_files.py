@@ -14,7 +14,7 @@ import pytest
 
 from swarm_agent.agent.tasks import tmpfs_files as files_module
 from swarm_agent.agent.tasks.tmpfs_files import File, Files, FilesError, TmpfsFiles
-from swarm_agent.files import selinux
+from swarm_agent.system import selinux
 from tests.lib.fake_files import FakeFiles
 
 UID, GID = os.getuid(), os.getgid()

@@ -11,8 +11,8 @@ from swarm_agent.agent.engine.engine_client import EngineError
 from swarm_agent.agent.engine.image_cleanup import MIN_IDLE, ImageCleaner, measure_use
 from swarm_agent.agent.engine.images import Images
 from swarm_agent.agent.engine.pulled_images import PulledImages
-from swarm_agent.files.state_writer import StateWriter
 from swarm_agent.objects.errors import Unavailable
+from swarm_agent.system.state_writer import StateWriter
 
 
 def build_disks(used, inodes=0):

@@ -25,8 +25,8 @@ from swarm_agent.api.access import CA, CERT, CHUNK, KEY, TcpAccess, _Tunnel, ser
 from swarm_agent.api.router import Api
 from swarm_agent.api.routes import ROUTES
 from swarm_agent.ca.ca import OU
-from swarm_agent.connections.hijacked_streams import StreamLedger
 from swarm_agent.http import proxy
+from swarm_agent.http.hijacked_streams import StreamLedger
 from swarm_agent.http.server import HANDED_OVER, HttpServer, Request, Streamed
 from swarm_agent.objects.errors import InvalidSpec, Unavailable
 from swarm_agent.objects.labels.options import EXEC

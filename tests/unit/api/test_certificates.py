@@ -7,14 +7,14 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.access.visibility import ReadScope, select_rows
-from swarm_agent.certificates import outcomes
-from swarm_agent.certificates.bundles import read_bundle
-from swarm_agent.certificates.sources import select_source
 from swarm_agent.control.diagnostics import routes
 from swarm_agent.dispatcher.proxy_part import ProxyPart
 from swarm_agent.objects.samples import NodeSample, TrafficSample, UsageSample
 from swarm_agent.objects.stored.certificate_records import SiteCertificate
 from swarm_agent.observe.manager_metrics import collect_certificates
+from swarm_agent.reverse_proxy.certificates import outcomes
+from swarm_agent.reverse_proxy.certificates.bundles import read_bundle
+from swarm_agent.reverse_proxy.certificates.sources import select_source
 from swarm_agent.rpc.messages import UsageResponse
 from swarm_agent.store import Change
 from tests.ansible.in_process import Modules

@@ -6,7 +6,7 @@ import pytest
 
 from swarm_agent.api.resolve import content_of
 from swarm_agent.cli import progress
-from swarm_agent.deployments import history
+from swarm_agent.control.deployments import history
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.stored.records import TaskStatus
 from swarm_agent.store import Delete, Group

@@ -2,9 +2,9 @@
 
 import pytest
 
-from swarm_agent.autoscale.autoscaler import apply_verdict
-from swarm_agent.autoscale.controller import ScalingObservation, ScalingVerdict
-from swarm_agent.autoscale.load import observe
+from swarm_agent.control.autoscale.autoscaler import apply_verdict
+from swarm_agent.control.autoscale.controller import ScalingObservation, ScalingVerdict
+from swarm_agent.control.autoscale.load import observe
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.samples import NodeSample, TrafficSample, UsageSample
 from swarm_agent.objects.spec import defaults

@@ -6,13 +6,13 @@ import msgspec
 import pytest
 
 from swarm_agent.api.extensions.build_platforms import assign_platforms
-from swarm_agent.builds import project as project_module
-from swarm_agent.builds.engine import UserEngine, choose_engine
-from swarm_agent.builds.errors import ImageError
-from swarm_agent.builds.project import ProjectBuilder
-from swarm_agent.builds.store_client import ImageStoreClient
 from swarm_agent.compose.sources import Sources
 from swarm_agent.compose.stack import BadProject, read_stack
+from swarm_agent.images.builds import project as project_module
+from swarm_agent.images.builds.engine import UserEngine, choose_engine
+from swarm_agent.images.builds.errors import ImageError
+from swarm_agent.images.builds.project import ProjectBuilder
+from swarm_agent.images.builds.store_client import ImageStoreClient
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.spec.specs import NodeSpec
 from swarm_agent.objects.stored.records import Node, NodeDescription

@@ -14,13 +14,13 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.builds import blobs
-from swarm_agent.builds.archive import read_archive
-from swarm_agent.builds.blobs import Scratch
-from swarm_agent.builds.errors import ImageError
-from swarm_agent.builds.names import choose_name
-from swarm_agent.builds.store_client import ImageStoreClient
-from swarm_agent.builds.upload import RETRY_DELAYS_S, Uploader, select_platforms
+from swarm_agent.images.builds import blobs
+from swarm_agent.images.builds.archive import read_archive
+from swarm_agent.images.builds.blobs import Scratch
+from swarm_agent.images.builds.errors import ImageError
+from swarm_agent.images.builds.names import choose_name
+from swarm_agent.images.builds.store_client import ImageStoreClient
+from swarm_agent.images.builds.upload import RETRY_DELAYS_S, Uploader, select_platforms
 from tests.lib.saved_images import (
     LAYOUTS,
     MemoryStore,
@@ -260,4 +260,6 @@ def test_invalid_name_is_rejected(image):
 def test_package_needs_only_the_standard_library():
     """An Ansible controller has none of the agent's dependencies."""
     root = Path(blobs.__file__).parents[2]
-    subprocess.run([sys.executable, "-S", "-c", "import swarm_agent.builds.project"], cwd=root, check=True)
+    subprocess.run(
+        [sys.executable, "-S", "-c", "import swarm_agent.images.builds.project"], cwd=root, check=True
+    )

@@ -28,9 +28,9 @@ from swarm_agent.ca.tokens import (
     role_of,
     root_digest,
 )
-from swarm_agent.files.durable_files import write_atomically
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.stored.records import RootCA
+from swarm_agent.system.durable_files import write_atomically
 
 HOUR = 3600 * 10**9
 NODE = Subject("node1", "manager", "cluster1")

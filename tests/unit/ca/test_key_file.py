@@ -30,7 +30,7 @@ from swarm_agent.ca.unlock import (
     parse_unlock_key,
     shown,
 )
-from swarm_agent.files.durable_files import remove_written
+from swarm_agent.system.durable_files import remove_written
 
 FIRST, SECOND = b"1" * 32, b"2" * 32
 ROOT = make_root()
@@ -208,7 +208,7 @@ def test_a_cut_between_any_two_writes_leaves_key_and_certificate_usable(
 ) -> None:
     """The lock changes and the private key with it: whatever was written, what opens the key file opens all of it."""
     from swarm_agent.ca import identity_files, key_file  # noqa: PLC0415
-    from swarm_agent.files import durable_files  # noqa: PLC0415
+    from swarm_agent.system import durable_files  # noqa: PLC0415
 
     real = durable_files.write_atomically
     writes = 0

@@ -14,9 +14,9 @@ from cryptography.x509.verification import PolicyBuilder, Store
 from msgspec.structs import replace
 
 from swarm_agent.ca import ca
-from swarm_agent.certificates import acme_client, bundles, jobs, settings
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.certificate_records import AcmeSettings
+from swarm_agent.reverse_proxy.certificates import acme_client, bundles, jobs, settings
 from tests.lib.pebble import Pebble, QuietServer, find_free_port
 
 pytestmark = pytest.mark.part("https")

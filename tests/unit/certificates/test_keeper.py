@@ -7,12 +7,12 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.api.certificate_views import describe_certificate
-from swarm_agent.certificates import jobs, settings
-from swarm_agent.certificates.keeper import CertificateKeeper
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.spec.specs import ContainerSpec, NodeSpec, ServiceSpec, TaskTemplate
 from swarm_agent.objects.stored.certificate_records import ISSUERS_ID, AcmeSettings, CertificateIssuers
 from swarm_agent.objects.stored.records import NodeStatus, Service
+from swarm_agent.reverse_proxy.certificates import jobs, settings
+from swarm_agent.reverse_proxy.certificates.keeper import CertificateKeeper
 from swarm_agent.store.writes import StoreEntry, encode_entry
 from tests.lib import virtual_loop
 from tests.lib.sim_acme import DIRECTORY, SimAcme

@@ -5,9 +5,9 @@ import threading
 import pytest
 
 from swarm_agent.ca import ca
-from swarm_agent.certificates import private_ca
-from swarm_agent.certificates.jobs import CheckNames
-from swarm_agent.certificates.name_check import check_names
+from swarm_agent.reverse_proxy.certificates import private_ca
+from swarm_agent.reverse_proxy.certificates.jobs import CheckNames
+from swarm_agent.reverse_proxy.certificates.name_check import check_names
 from tests.lib.pebble import QuietServer
 
 HOST = "shop.example.com"

@@ -4,11 +4,6 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.certificates import outcomes
-from swarm_agent.certificates.jobs import JobResult, NameCheck, RenewalWindow
-from swarm_agent.certificates.rules import HOUR, MINUTE, NameState, decide
-from swarm_agent.certificates.rules import CertificateAction as Action
-from swarm_agent.certificates.sources import CertificateSource
 from swarm_agent.objects.stored.certificate_records import (
     AcmeAccount,
     AcmeSettings,
@@ -16,6 +11,11 @@ from swarm_agent.objects.stored.certificate_records import (
     IssuedCertificate,
     SiteCertificate,
 )
+from swarm_agent.reverse_proxy.certificates import outcomes
+from swarm_agent.reverse_proxy.certificates.jobs import JobResult, NameCheck, RenewalWindow
+from swarm_agent.reverse_proxy.certificates.rules import HOUR, MINUTE, NameState, decide
+from swarm_agent.reverse_proxy.certificates.rules import CertificateAction as Action
+from swarm_agent.reverse_proxy.certificates.sources import CertificateSource
 
 DAY = 24 * HOUR
 NOW = 1000 * DAY

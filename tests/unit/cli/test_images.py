@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from swarm_agent import cli
-from swarm_agent.builds import project
 from swarm_agent.cli.images import transport
+from swarm_agent.images.builds import project
 from tests.lib.fake_docker import LAYER, FakeDocker
 from tests.lib.saved_images import list_members, make_config, make_tar
 from tests.unit.api.backend_double import play

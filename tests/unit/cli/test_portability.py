@@ -24,6 +24,7 @@ print(*sys.modules)
 def test_client_imports_only_portable_modules():
     modules = subprocess.check_output([sys.executable, "-c", PROGRAM], cwd=ROOT, text=True).split()
     packages = {name.split(".")[1] for name in modules if name.startswith("swarm_agent.")}
-    assert packages == {"builds", "cli", "compose", "config", "migrations", "objects", "process", "version"}
-    assert [name for name in modules if ".process." in name] == ["swarm_agent.process.log_format"]
+    assert packages == {"cli", "compose", "config", "images", "migrations", "objects", "system", "version"}
+    assert {name.split(".")[2] for name in modules if name.startswith("swarm_agent.images.")} == {"builds"}
+    assert [name for name in modules if ".system." in name] == ["swarm_agent.system.log_format"]
     assert not {"uvloop", "grpc", "ctypes"} & set(modules)

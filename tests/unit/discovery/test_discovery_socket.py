@@ -22,9 +22,9 @@ from swarm_agent.objects.spec.normalise import normalise
 from swarm_agent.objects.spec.specs import NetworkCreate, NodeSpec, ServiceSpec
 from swarm_agent.objects.stored import records
 from swarm_agent.objects.stored.conditions import NodeCondition
-from swarm_agent.process import service_manager
 from swarm_agent.rpc.messages import ManagerHealth
 from swarm_agent.store import Store
+from swarm_agent.system import service_manager
 from tests.lib.inline_writes import write_inline
 
 M = "MARKER"

@@ -165,7 +165,7 @@ def test_slow_session_is_kept_while_messages_arrive(monkeypatch, factor, kept):
         return Trust(b"", b"")
 
     monkeypatch.setattr(Call, "read", read)
-    monkeypatch.setattr("swarm_agent.process.slowness.get_factor", lambda: factor)
+    monkeypatch.setattr("swarm_agent.system.slowness.get_factor", lambda: factor)
     net = Net(lambda addr: None)
     look(net, 30)
     assert (sum(isinstance(message, Hello) for message in net.said) == 1) == kept

@@ -174,7 +174,7 @@ def test_slow_leader_does_not_report_late_heartbeats(monkeypatch):
         return any(silent.nodes for _, silent in sent)
 
     assert is_reported()
-    monkeypatch.setattr("swarm_agent.process.slowness.get_own", lambda: 4)
+    monkeypatch.setattr("swarm_agent.system.slowness.get_own", lambda: 4)
     assert not is_reported()
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from swarm_agent.agent.engine.engine_client import EngineClient
 from swarm_agent.config import AgentConfig
-from swarm_agent.host.environment import Environment
+from swarm_agent.environment import Environment
 from swarm_agent.http.server import HttpError
 from swarm_agent.node.enrollment import Enrollment, EnrollmentPlan
 from swarm_agent.objects.errors import FailedPrecondition

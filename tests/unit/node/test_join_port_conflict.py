@@ -6,7 +6,7 @@ from unittest import mock
 import pytest
 
 from swarm_agent.config import AgentConfig
-from swarm_agent.host.environment import Environment
+from swarm_agent.environment import Environment
 from swarm_agent.manager.certificate_issuer import CertificateIssuer
 from swarm_agent.node import enrollment
 from swarm_agent.objects.errors import UserError

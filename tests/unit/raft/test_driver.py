@@ -511,7 +511,7 @@ def test_slow_read_never_refers_the_leader_to_itself(monkeypatch):
         with pytest.raises(NotLeader, match="the read timed out") as caught:
             await leader.read_barrier()
         assert caught.value.leader is None
-        monkeypatch.setattr("swarm_agent.process.slowness.get_factor", lambda *_: 2)
+        monkeypatch.setattr("swarm_agent.system.slowness.get_factor", lambda *_: 2)
         assert await leader.read_barrier()
 
     run(main())
@@ -521,7 +521,7 @@ def test_slow_members_wait_longer_for_each_other(monkeypatch):
     async def main():
         cluster = RaftCluster(16, 3)
         leader = await cluster.start()
-        monkeypatch.setattr("swarm_agent.process.slowness.get_factor", lambda *_: 4)
+        monkeypatch.setattr("swarm_agent.system.slowness.get_factor", lambda *_: 4)
         await asyncio.sleep(1)
         monkeypatch.setattr(Driver, "send_frame", lambda *_: None)
         await asyncio.sleep(1.8)

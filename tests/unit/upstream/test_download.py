@@ -11,10 +11,10 @@ from swarm_agent.images.copies import ImageContext
 from swarm_agent.images.disk import BlobDisk
 from swarm_agent.images.manifests import OCI_INDEX, OCI_MANIFEST
 from swarm_agent.images.service import ImageService
+from swarm_agent.images.upstream import download, skopeo
 from swarm_agent.objects import limits, registries
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.store import Store
-from swarm_agent.upstream import download, skopeo
 from swarm_agent.volumes import processes
 from tests.cluster import programs
 from tests.lib import upstream_registry

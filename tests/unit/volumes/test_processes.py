@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.process import syscalls
+from swarm_agent.system import syscalls
 from swarm_agent.volumes.processes import VolumeError, lock, run
 
 

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Read a Compose project on the controller, build its images there, and upload them through the task's host.
 
-``swarm_agent.builds`` does the work, as in swarmctl. This module adds the way to the API and the output.
+``swarm_agent.images.builds`` does the work, as in swarmctl. This module adds the API calls and the output.
 """
 
 from __future__ import annotations
@@ -41,11 +41,11 @@ def _load_agent_package() -> None:
 _LOAD_ERROR = ""
 try:
     _load_agent_package()
-    from swarm_agent.builds.engine import choose_engine
-    from swarm_agent.builds.errors import BuildFailed, ImageError, ImageRequestFailed
-    from swarm_agent.builds.project import ProjectBuilder, check_permitted
-    from swarm_agent.builds.store_client import IMAGES, ImageStoreClient
-    from swarm_agent.builds.upload import format_size
+    from swarm_agent.images.builds.engine import choose_engine
+    from swarm_agent.images.builds.errors import BuildFailed, ImageError, ImageRequestFailed
+    from swarm_agent.images.builds.project import ProjectBuilder, check_permitted
+    from swarm_agent.images.builds.store_client import IMAGES, ImageStoreClient
+    from swarm_agent.images.builds.upload import format_size
 except (AnsibleActionFail, ImportError) as error:
     _LOAD_ERROR = str(error)
 

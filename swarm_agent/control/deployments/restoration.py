@@ -1,0 +1,235 @@
+"""Decides what a rollback of a stack restores. Pure; ``api.leader.stack_rollback`` checks and writes it.
+
+The first rule that applies to a service decides:
+
+1. An automatic rollback leaves what the failed deployment did not change, and what was updated since.
+2. A service that later deployments added is removed, except a job that is still in its first attempt.
+3. A job without a schedule stays as it is, or stays removed, because any change would run it. So does a
+   service that has completed, or that another one waits for to complete.
+4. Any other service gets its earlier spec, and is created again if it was removed. It keeps its present
+   volume labels, because other ones could delete copies or backups.
+
+Its secrets and configs return to the versions that it used, unless they were rotated outside a deployment.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import NamedTuple
+
+from msgspec import to_builtins
+from msgspec.structs import replace
+
+from swarm_agent.control.deployments import history
+from swarm_agent.control.orchestrator import dependencies
+from swarm_agent.control.references import Reference, references, versions
+from swarm_agent.control.replica_count import keep_live_count
+from swarm_agent.control.revisions import canonical
+from swarm_agent.control.tasks import at_work
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.errors import FailedPrecondition, NotFound
+from swarm_agent.objects.labels import volume_options
+from swarm_agent.objects.labels.options import options
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.diff import service_diff
+from swarm_agent.objects.spec.specs import ServiceSpec
+from swarm_agent.objects.stored.records import DeployedService, Deployment, Service, Stack
+from swarm_agent.objects.volumes import list_mounts
+from swarm_agent.store import View
+
+
+class RestoredService(NamedTuple):
+    """``versions``: of its secrets and configs, by their ids."""
+
+    spec: ServiceSpec
+    versions: dict[str, int]
+    registry_auth: str
+    held: bool
+
+
+class StackRestoration(NamedTuple):
+    restored: list[RestoredService]
+    removed: set[str]  # names
+    warnings: list[str]
+
+
+def choose_target(stack: Stack, number: int) -> Deployment:
+    """Return the deployment with this number or, for 0, the previous one unless it is known to be bad."""
+    choice = _describe_choice(stack)
+    if not number and len(stack.deployments) < 2:
+        raise FailedPrecondition(f"stack {stack.id} has no earlier deployment")
+    wanted = number or stack.deployments[-2].number
+    target = next((one for one in stack.deployments if one.number == wanted), None)
+    if target is None:
+        raise NotFound(f"stack {stack.id} has no deployment {wanted}: {choice}")
+    if not target.services:
+        raise FailedPrecondition(f"deployment {wanted} of stack {stack.id} is no longer kept: {choice}")
+    if not number and _has_failed(target):
+        raise FailedPrecondition(f"the previous deployment, {wanted}, has failed: {choice}")
+    if not number and (held := sorted(name for name, state in target.services.items() if state.held)):
+        raise FailedPrecondition(f"the previous deployment, {wanted}, never started {held[0]}: {choice}")
+    return target
+
+
+def _has_failed(deployment: Deployment) -> bool:
+    return deployment.state in ("failed", "rolled back")
+
+
+def _describe_choice(stack: Stack) -> str:
+    """Offer the earlier deployments that are kept and not known to be bad; ``--to`` accepts others too."""
+    good = ", ".join(
+        str(one.number)
+        for one in stack.deployments[:-1]
+        if one.services and not _has_failed(one) and not any(state.held for state in one.services.values())
+    )
+    if not good:
+        return f"no good earlier deployment is kept; see swarmctl stack history {stack.id}"
+    return f"choose a deployment with --to (restorable: {good})"
+
+
+def plan_return(view: View, stack: Stack, target: Deployment) -> StackRestoration:
+    """Restore the services as ``target`` left them."""
+    later = [one for one in stack.deployments if one.number > target.number]
+    present = history.capture(view, stack.id)
+    wanted: dict[str, DeployedService | None] = dict(target.services)
+    warnings = []
+    for name in sorted(present.keys() - wanted.keys()):
+        if any(f"service {name} created" in one.changes for one in later):
+            wanted[name] = None
+        else:
+            warnings.append(f"service {name} stays, because no deployment created it")
+    plan = _plan(view, stack, wanted)
+    for restored in plan.restored:
+        name = restored.spec.name or ""
+        now, deployed = present.get(name), stack.deployments[-1].services.get(name)
+        if now and deployed and _differ(now.spec, deployed.spec) and _differ(now.spec, restored.spec):
+            warnings.append(f"service {name} was changed since its last deployment, and loses that change")
+    return plan._replace(warnings=warnings + plan.warnings)
+
+
+def plan_undo(view: View, stack: Stack) -> StackRestoration:
+    """Restore the services that the running deployment changed, as they were before it."""
+    deployment = stack.deployments[-1]
+    wanted, warnings = {}, []
+    present = {service.spec.name: service for service in history.list_services(view, stack.id)}
+    for name, state in deployment.before.items():
+        if was_changed_since(deployment, name, present.get(name)):
+            warnings.append(f"service {name} stays, because it was changed during the deployment")
+        else:
+            wanted[name] = state
+    plan = _plan(view, stack, wanted)
+    return plan._replace(warnings=warnings + plan.warnings)
+
+
+def was_changed_since(deployment: Deployment, name: str, service: Service | None) -> bool:
+    """Return whether a client has since created or removed the service, or changed its containers."""
+    state = deployment.services.get(name)
+    if service is None or state is None:
+        return (service is None) != (state is None)
+    now, deployed = (
+        defaults.container(service.spec.task_template),
+        defaults.container(state.spec.task_template),
+    )
+    return canonical(to_builtins(now)) != canonical(to_builtins(deployed)) and not has_rolled_itself_back(
+        service
+    )
+
+
+def has_rolled_itself_back(service: Service) -> bool:
+    status = service.update_status
+    return status is not None and status.state.startswith("rollback") and service.previous_spec is None
+
+
+def _differ(one: ServiceSpec, other: ServiceSpec) -> bool:
+    forced = replace(one.task_template, force_update=other.task_template.force_update)
+    return bool(service_diff(replace(one, task_template=forced), keep_live_count(other, one)))
+
+
+def _plan(view: View, stack: Stack, wanted: Mapping[str, DeployedService | None]) -> StackRestoration:
+    present = {service.spec.name: service for service in history.list_services(view, stack.id)}
+    specs = [*(s.spec for s in present.values()), *(s.spec for s in wanted.values() if s is not None)]
+    awaited = list_awaited(stack.id, specs)
+    plan = StackRestoration([], set(), [])
+    for name, state in sorted(wanted.items()):
+        service = present.get(name)
+        if state is None:
+            if (
+                service is not None
+                and runs_once(service.spec, awaited)
+                and _is_in_first_attempt(view, service)
+            ):
+                plan.warnings.append(f"job {name} stays, because it is still running")
+            elif service is not None:
+                plan.removed.add(name)
+        elif service is None and runs_once(state.spec, awaited):
+            plan.warnings.append(f"job {name} stays removed, because creating it would run it")
+        elif service is not None and (runs_once(state.spec, awaited) or _has_completed(view, service)):
+            if _differ(history.with_network_names(view, service.spec), state.spec):
+                plan.warnings.append(f"job {name} stays as it is, and what it did is not undone")
+        else:
+            spec = _keep_volume_labels(state.spec, service, plan.warnings)
+            numbers = _choose_versions(view, stack, state, plan.warnings)
+            auth = state.registry_auth if service is None else ""
+            plan.restored.append(RestoredService(spec, numbers, auth, state.held))
+    return plan
+
+
+def list_awaited(stack: str, specs: Iterable[ServiceSpec]) -> set[str]:
+    """Return the names, in lower case, of the services that others wait for to complete."""
+    found = (one for spec in specs for one in options(spec.labels).depends_on if one.condition == "completed")
+    return {name.lower() for one in found for name in (one.service, f"{stack}_{one.service}")}
+
+
+def runs_once(spec: ServiceSpec, awaited: set[str]) -> bool:
+    if defaults.is_job(spec):
+        return options(spec.labels).schedule is None
+    return (spec.name or "").lower() in awaited
+
+
+def _has_completed(view: View, service: Service) -> bool:
+    """Whether a service that is not declared as a job has behaved like one."""
+    if service.job is not None or defaults.restart(service.spec.task_template).condition == "any":
+        return False
+    return dependencies.completed(view, service)
+
+
+def _is_in_first_attempt(view: View, service: Service) -> bool:
+    tasks = view.tasks.by("service", service.id)
+    return any(at_work(t) and t.status.state == TaskState.RUNNING and not t.failures for t in tasks)
+
+
+def _keep_volume_labels(spec: ServiceSpec, service: Service | None, warnings: list[str]) -> ServiceSpec:
+    if service is None or _list_volumes(spec) != _list_volumes(service.spec):
+        return spec
+    prefix = volume_options.PREFIX
+    labels = {key: value for key, value in spec.labels.items() if not key.startswith(prefix)}
+    labels |= {key: value for key, value in service.spec.labels.items() if key.startswith(prefix)}
+    if labels != spec.labels:
+        warnings.append(f"service {spec.name} keeps its labels {prefix}*, so that its volumes do not change")
+    return replace(spec, labels=labels)
+
+
+def _list_volumes(spec: ServiceSpec) -> set[str | None]:
+    return {mount.source for mount in list_mounts(spec.task_template) if not mount.read_only}
+
+
+def _choose_versions(view: View, stack: Stack, state: DeployedService, warnings: list[str]) -> dict[str, int]:
+    used = {ref.owner: ref.number for ref in state.contents}
+    known = {ref.owner: ref.number for ref in state.tracked}
+    deployed = {(ref.owner, ref.number) for one in stack.deployments for ref in one.contents}
+    chosen = {}
+    for ref in references(defaults.container(state.spec.task_template)):
+        if _was_removed(view, ref):
+            warnings.append(f"{ref.kind} {ref.name} was removed and created again, so its data may differ")
+            continue
+        chosen[ref.owner] = used[ref.owner]
+        if ref.owner in known:
+            newer = (one.number for one in versions(view, ref.owner) if one.number > known[ref.owner])
+            if rotated := max((n for n in newer if (ref.owner, n) not in deployed), default=0):
+                warnings.append(f"{ref.kind} {ref.name} was rotated since, so version {rotated} is used")
+                chosen[ref.owner] = rotated
+    return chosen
+
+
+def _was_removed(view: View, ref: Reference) -> bool:
+    return (view.secrets if ref.kind == "secret" else view.configs).get(ref.owner) is None

@@ -1,0 +1,135 @@
+"""The daemon's interfaces to the outside world, except the host's engine and network; a simulation replaces them.
+
+``docs/design/simulation.md`` lists the replacements. Randomness is passed separately, as a ``random.Random``.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from swarm_agent.agent.checks.port_report import Connect, connect
+from swarm_agent.agent.disk_room import Room
+from swarm_agent.agent.engine.engine_client import Engine
+from swarm_agent.agent.engine.engine_disks import EngineDiskReader
+from swarm_agent.agent.engine.engine_health import ReadDisks
+from swarm_agent.agent.tasks.draining import LookAt, connections_of
+from swarm_agent.agent.tasks.host_ports import IsFree, nobody_listens
+from swarm_agent.agent.tasks.host_processes import ContainerProcesses, KernelProcesses
+from swarm_agent.agent.tasks.lease import LeaseFolder, LeaseGuard
+from swarm_agent.agent.tasks.tmpfs_files import Files, TmpfsFiles
+from swarm_agent.agent.usage.usage_sampler import KernelUsageReader, UsageReader
+from swarm_agent.agent.volume_steps import StepExecutor
+from swarm_agent.agent.volume_support import list_tools
+from swarm_agent.ca import ca
+from swarm_agent.ca.join_server import Https, JoinTransport
+from swarm_agent.images.disk import BlobDisk
+from swarm_agent.images.relay import Listen, listen_on_loopback
+from swarm_agent.netd.lease_watchdog import boottime
+from swarm_agent.network.dns.upstream_check import check_host_servers
+from swarm_agent.network.host.peer_monitor import TrafficReports
+from swarm_agent.network.host.probe import Echoes, EchoSocket
+from swarm_agent.network.kernel.address_events import AddressSource, KernelAddresses
+from swarm_agent.network.kernel.bound_sockets import ReadSockets, read_sockets
+from swarm_agent.network.kernel.unanswered import watch_unanswered
+from swarm_agent.rpc.grpc import Grpc, Rpc
+from swarm_agent.system.addresses import own_address, read_boot_id
+from swarm_agent.system.state_writer import StateWriter
+
+if TYPE_CHECKING:
+    from swarm_agent.notifications.sender import Transmit
+    from swarm_agent.raft import Disk, LoopHost
+    from swarm_agent.reverse_proxy.certificates.jobs import RunJob
+    from swarm_agent.rpc.raft_links import RaftLinks
+
+
+@dataclass(frozen=True)
+class Environment:
+    """The defaults are the real implementations; None stands for those that only a manager imports."""
+
+    now: Callable[[], int] = time.time_ns
+    """Wall clock, in nanoseconds since the epoch. Durations are measured with the event loop's clock instead."""
+
+    boottime: Callable[[], float] = boottime
+    """The clock for leases, in seconds: it cannot be set, and includes the time the host was suspended."""
+
+    guard: Callable[[str], LeaseGuard] = LeaseFolder
+    """Kills containers whose lease ended while the daemon was dead or stuck; takes the engine's socket."""
+
+    rpc: Rpc = field(default_factory=Grpc)
+    join_transport: JoinTransport = field(default_factory=Https)
+    links: RaftLinks | None = None
+    """Raft's connections to other managers."""
+
+    home: Callable[[], LoopHost] | None = None
+    """The event loop Raft runs on."""
+
+    disk: Callable[[Path], Disk] | None = None
+    """Raft's disk; takes its directory."""
+
+    image_disk: Callable[[Path], BlobDisk] = BlobDisk
+    """Holds the blobs of a manager's images; takes their directory."""
+
+    listen_on_loopback: Listen = listen_on_loopback
+    """Serves an image to the engine."""
+
+    transmit: Transmit | None = None
+    """Sends a notification."""
+
+    run_certificate_job: RunJob | None = None
+    """Checks host names, and talks to the ACME directory."""
+
+    write_state: StateWriter = field(default_factory=StateWriter)
+    """Runs a function that writes membership, certificates or keys."""
+
+    files: Files = field(default_factory=TmpfsFiles)
+    """Holds the secrets and configs of this host's tasks."""
+
+    echoes: Callable[[], Echoes] = EchoSocket
+    """Probes whether other hosts answer."""
+
+    unanswered: TrafficReports = watch_unanswered
+    """Yields the addresses of hosts that leave traffic unanswered."""
+
+    room: Callable[[Path], Room] = Room
+    """Checks whether this host can write its state; takes the state directory."""
+
+    engine_disks: Callable[[], ReadDisks] = lambda: EngineDiskReader().read
+    """Reads the free space of the engine's disks."""
+
+    processes: ContainerProcesses = field(default_factory=KernelProcesses)
+    """Watches and signals containers without the engine."""
+
+    usage: Callable[[Engine], UsageReader] = KernelUsageReader
+    """Reads the resource usage of this host and its containers."""
+
+    volume_tools: Callable[[int, str], tuple[str, ...]] = list_tools
+    volume_executor: Callable[[], StepExecutor] | None = None
+    """Replaces the executor of volume steps."""
+
+    proxy_directory: Path = Path("/run/swarm-agent-proxy")
+    """Has the files and the socket of the reverse proxy."""
+
+    port_is_free: IsFree = nobody_listens
+    connections: LookAt = connections_of
+    """Counts the connections of a container."""
+
+    connect: Connect = connect
+    """Finds out whether a task accepts TCP connections; takes its address and port."""
+
+    sockets: ReadSockets = read_sockets
+    """Lists where containers listen."""
+
+    check_resolver: Callable[[], Awaitable[str]] = check_host_servers
+    """Returns why the host's DNS servers are unavailable, or ""."""
+
+    addresses: Callable[[], AddressSource] = KernelAddresses
+    boot_id: Callable[[], str] = read_boot_id
+    """Tells this host from a copy of its disk."""
+
+    certificates: ca.Source = ca.SYSTEM
+    address: Callable[[str, str], Awaitable[str]] = own_address
+    """Chooses an address of this host; takes the requested address or interface, and the option's name for errors."""

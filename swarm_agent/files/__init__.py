@@ -1,1 +1,0 @@
-"""Writes the host's own files durably, off the event loop and with their SELinux labels."""

@@ -1,0 +1,47 @@
+"""Names of uploaded images and of platforms."""
+
+from __future__ import annotations
+
+import re
+
+from swarm_agent.images.builds.errors import ImageError
+from swarm_agent.objects.images import UPLOAD_DOMAIN, is_image_id, parse_image
+
+# What engines report as their architecture, by the kernel's name.
+_ARCHITECTURES = {
+    "x86_64": "amd64",
+    "aarch64": "arm64",
+    "armv6l": "arm/v6",
+    "armv7l": "arm/v7",
+    "i386": "386",
+    "i686": "386",
+}
+
+
+def choose_name(image: str) -> str:
+    """Return ``swarm.internal/PATH:TAG`` for an image's name, which loses its registry. Raises ImageError."""
+    found = None if is_image_id(image) else parse_image(image)
+    if found is None or (found.digest and not found.tag):
+        raise ImageError(f"{image!r} cannot be an image's name in the swarm: pass one like --name shop/web:1")
+    first, _, rest = found.name.partition("/")
+    has_registry = bool(rest) and bool(re.search(r"[.:A-Z]", first) or first == "localhost")
+    path = rest if has_registry else found.name
+    if first != UPLOAD_DOMAIN:
+        path = path.removeprefix("library/")
+    return f"{UPLOAD_DOMAIN}/{path}:{found.tag or 'latest'}"
+
+
+def format_platform(system: str, architecture: str, variant: str = "") -> str:
+    """Return a platform as ``docker build --platform`` takes it, such as ``linux/arm/v7``."""
+    parts = (system, _ARCHITECTURES.get(architecture, architecture), variant)
+    return "/".join(filter(None, parts))
+
+
+def normalise_platform(platform: str) -> str:
+    system, architecture, variant, *_ = (*platform.lower().split("/"), "", "")
+    return format_platform(system, architecture, variant)
+
+
+def is_compatible(platform: str, other: str) -> bool:
+    """Whether system and architecture are equal. As in the scheduler, variants are not compared."""
+    return platform.split("/")[:2] == other.split("/")[:2]

@@ -1,0 +1,143 @@
+"""Builds and uploads the images of a Compose project, and pins its services to them.
+
+1. Everything is built before anything is uploaded, so a failed build changes nothing.
+2. Services with equal ``build:`` sections share one build.
+3. If an image has the layers and settings of the one that bears its name in the swarm, that one stays. New
+   timestamps therefore restart nothing, and the image is not even saved.
+4. A dry run builds and computes the digests, but uploads nothing.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import secrets
+from collections.abc import Mapping
+from http import HTTPStatus
+from typing import IO, NamedTuple
+from urllib.parse import quote
+
+from swarm_agent.images.builds.archive import read_archive
+from swarm_agent.images.builds.blobs import Scratch
+from swarm_agent.images.builds.docker_build import ImageBuilder
+from swarm_agent.images.builds.engine import UserEngine
+from swarm_agent.images.builds.errors import ImageError, ImageIncomplete, ImageRequestFailed
+from swarm_agent.images.builds.manifests import summarise_inspected
+from swarm_agent.images.builds.names import format_platform, is_compatible
+from swarm_agent.images.builds.store_client import ImageStoreClient
+from swarm_agent.images.builds.upload import Uploader, UploadProgress
+from swarm_agent.objects.json_types import Json
+
+
+def check_permitted(store: ImageStoreClient, project: Json, *, prune: bool) -> None:
+    """Raise ImageRequestFailed if a policy would refuse the deployment, before an upload moves any tag.
+
+    Other refusals are left to the deployment, because a plan has limits that a deployment does not have.
+    """
+    body = {"Spec": project["Spec"], "RegistryAuth": project["RegistryAuth"], "Prune": prune}
+    try:
+        store.call("POST", f"/swarm-agent/stacks/{quote(project['Name'], safe='')}/plan", body)
+    except ImageRequestFailed as err:
+        if not err.status or err.status == HTTPStatus.FORBIDDEN:
+            raise
+
+
+class _Built(NamedTuple):
+    """``tag``: on the user's engine, unique so that a concurrent build cannot move it."""
+
+    tag: str
+    summary: str
+
+
+class ProjectBuilder:
+    """``variables``: the project's. ``output``: receives what ``docker build`` prints."""
+
+    def __init__(
+        self,
+        store: ImageStoreClient,
+        engine: UserEngine,
+        progress: UploadProgress,
+        variables: Mapping[str, str],
+        output: IO[bytes] | int,
+    ) -> None:
+        self._store = store
+        self._engine = engine
+        self._progress = progress
+        self._builder = ImageBuilder(engine, variables, output)
+        self._built: dict[str, _Built] = {}  # by options and platform
+        self._tags: list[str] = []
+
+    def run(self, project: Json, *, dry_run: bool) -> None:
+        """Add digests to the services in a response of ``POST /swarm-agent/compose``. Raises ImageError."""
+        try:
+            images = {
+                build["Service"]: (build["Image"], [self._build(build, each) for each in build["Platforms"]])
+                for build in project["Builds"]
+            }
+            known = self._store.list_digests()
+            digests, changed = {}, {}
+            for service, (name, built) in images.items():
+                if name in known and self._keep(name, known[name], built, dry_run=dry_run):
+                    digests[service] = known[name]
+                else:
+                    changed[service] = name, built
+            if changed:
+                digests |= self._upload(changed, dry_run=dry_run)
+        finally:
+            if self._tags:
+                with contextlib.suppress(ImageError):
+                    self._engine.run(["rmi", "--no-prune", "--", *self._tags])
+        for spec in project["Spec"]["Services"]:
+            if spec["Name"] in digests:
+                spec["TaskTemplate"]["ContainerSpec"]["Image"] += f"@{digests[spec['Name']]}"
+
+    def _build(self, build: Json, platform: str) -> _Built:
+        key = json.dumps([build["Options"], platform], sort_keys=True)
+        if key not in self._built:
+            service, repository = build["Service"], build["Image"].rpartition(":")[0]
+            self._progress.note(f"building {service} for {platform}")
+            tag = f"{repository}:build-{secrets.token_hex(8)}"
+            self._tags.append(tag)
+            lasting = f"{repository}:{platform.replace('/', '-')}"  # keeps the layers for the next build
+            self._builder.build(service, build["Options"], platform, (tag, lasting))
+            image = self._engine.inspect(tag)
+            actual = format_platform(image["Os"], image["Architecture"])
+            if not is_compatible(actual, platform):
+                raise ImageError(
+                    f"the build of {service} is for {actual} instead of {platform}: install Docker's buildx, "
+                    "and remove --platform from the Dockerfile's last FROM"
+                )
+            self._built[key] = _Built(tag, summarise_inspected(image))
+        return self._built[key]
+
+    def _keep(self, name: str, digest: str, built: list[_Built], *, dry_run: bool) -> bool:
+        """Return whether the swarm has all of the image with this digest, and it equals the build."""
+        if self._store.summarise(digest) != sorted(each.summary for each in built):
+            return False
+        if not dry_run:
+            try:
+                self._store.commit(name, digest)
+            except ImageIncomplete:
+                return False
+        self._progress.note(f"{name}: unchanged")
+        return True
+
+    def _upload(self, images: Mapping[str, tuple[str, list[_Built]]], *, dry_run: bool) -> dict[str, str]:
+        tags = sorted({each.tag for _, built in images.values() for each in built})
+        with Scratch() as scratch:
+            archive = self._engine.save(tags, scratch.create())
+            saved = {
+                tag: image
+                for image in read_archive(archive, "the saved build", scratch)
+                for tag in image.names
+            }
+            if absent := set(tags) - saved.keys():
+                raise ImageError(f"the saved build is incomplete: docker save left out {min(absent)}")
+            uploader = Uploader(self._store, scratch, self._progress)
+            digests = {}
+            for service, (name, built) in images.items():
+                prepared = uploader.prepare(name, [saved[each.tag] for each in built])
+                if not dry_run:
+                    uploader.upload(name, prepared)
+                digests[service] = prepared.digest
+        return digests

@@ -1,1 +1,0 @@
-"""What every process of ours needs from Python and Linux: timers, threads, memory, logs and systemd."""

@@ -1,0 +1,190 @@
+"""Decides what to do next for one host name. Pure. The first rule that applies gives the step.
+
+1. A name without a route loses its record, once that has no valid ACME certificate, order or back-off.
+2. A source that cannot be used is recorded as an error. The old certificate stays, as with every failure.
+3. A certificate from the wanted source serves until its renewal time. Meanwhile, an ACME name is checked
+   hourly, and its renewal information is fetched when that is due.
+4. After a failure, the name waits for its back-off and for the CA's Retry-After.
+5. A secret is read, and the private CA signs, without the network.
+6. An order that exists is finished.
+7. A new order needs a proxy host that is up, and a recent check of the name. If the check fails at a
+   redirect to HTTPS, a name without a certificate gets an interim one, so that the handshake succeeds.
+8. While the check fails, an order is placed only after ten minutes and then at most hourly, because the
+   leader may see another DNS or network than the CA does.
+9. No request goes to the CA while the account is paused.
+
+Times that only a leader with a fast clock can have stored are ignored, because they may be years ahead.
+"""
+
+from __future__ import annotations
+
+import enum
+from typing import Final, NamedTuple
+
+from swarm_agent.objects.labels.http_routes import ACME, PRIVATE, SECRET
+from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.stored.certificate_records import AcmeAccount, Issuance, SiteCertificate
+from swarm_agent.reverse_proxy.certificates.jobs import NameCheck
+from swarm_agent.reverse_proxy.certificates.sources import CertificateSource, get_kind
+
+MINUTE: Final = 60 * SECOND
+HOUR: Final = 60 * MINUTE
+BACKOFF: Final = tuple(minutes * MINUTE for minutes in (1, 5, 15, 45, 120, 360))
+"""At most four attempts in an hour: Let's Encrypt allows five failed validations."""
+CHECK_VALID: Final = 10 * MINUTE
+CHECK_PERIOD: Final = HOUR
+RECHECK: Final = (2 * SECOND, MINUTE)  # of a failing name: the shortest and the longest pause
+FIRST_UNCHECKED_ORDER: Final = 10 * MINUTE
+UNCHECKED_ORDER_PERIOD: Final = HOUR
+MAX_RETRY_AFTER: Final = 8 * 24 * HOUR
+CLOCK_SKEW: Final = HOUR
+
+
+class CertificateAction(enum.Enum):
+    WAIT = enum.auto()
+    DELETE = enum.auto()
+    RECORD_ERROR = enum.auto()
+    CLEAR_ERRORS = enum.auto()
+    READ_SECRET = enum.auto()
+    SIGN = enum.auto()
+    SIGN_INTERIM = enum.auto()
+    CHECK = enum.auto()
+    FINISH_ORDER = enum.auto()
+    PLACE_ORDER = enum.auto()
+    FETCH_RENEWAL_INFO = enum.auto()
+
+
+class CertificateStep(NamedTuple):
+    action: CertificateAction
+    until: int = 0  # of WAIT; 0: until something changes
+    reason: str = ""  # of WAIT
+
+
+class NameState(NamedTuple):
+    """The last three fields are the leader's memory, so that polling writes nothing to the log."""
+
+    record: SiteCertificate  # version 0 if none is stored
+    source: CertificateSource | None  # None without a route
+    account: AcmeAccount | None = None
+    has_proxy: bool = True
+    check: NameCheck | None = None
+    checked_at: int = 0
+    renewal_info_at: int = 0  # when it is due
+
+
+def decide(state: NameState, now: int) -> CertificateStep:
+    record, source = state.record, state.source
+    if source is None:
+        if not record.version:
+            return _wait(0, "no route has the name")
+        until = _compute_retention(record)
+        return (
+            _wait(until, "its route may return") if now < until else CertificateStep(CertificateAction.DELETE)
+        )
+    if source.error:
+        if (record.issuance.source, record.issuance.error) != (source.id, source.error):
+            return CertificateStep(CertificateAction.RECORD_ERROR)
+        expiry = record.current.not_after if record.current is not None else 0
+        return _wait(expiry if now < expiry else 0, source.error)
+    if _is_current(record, source, now):
+        if record.issuance != Issuance():
+            return CertificateStep(CertificateAction.CLEAR_ERRORS)
+        return _monitor(state, now) if source.kind == ACME else _wait(record.renew_at, "it is current")
+    if source.kind == ACME:
+        return _obtain(state, source, now)
+    retry_at = compute_attempt_time(record, source, None, now)
+    if now < retry_at:
+        return _wait(retry_at, "the last attempt failed")
+    return CertificateStep(
+        {SECRET: CertificateAction.READ_SECRET, PRIVATE: CertificateAction.SIGN}[source.kind]
+    )
+
+
+def get_issuance(record: SiteCertificate, source: CertificateSource) -> Issuance:
+    return record.issuance if record.issuance.source == source.id else Issuance(source=source.id)
+
+
+def compute_attempt_time(
+    record: SiteCertificate, source: CertificateSource, account: AcmeAccount | None, now: int
+) -> int:
+    """Return the earliest time of an attempt. New settings end the back-off, but not the CA's Retry-After."""
+    issuance, start = get_issuance(record, source), _get_pause(account, now)
+    if issuance.failed_at > now + CLOCK_SKEW:
+        return start
+    is_reconfigured = account is not None and issuance.failed_at < account.configured_at <= now + CLOCK_SKEW
+    if issuance.failures and not is_reconfigured:
+        start = max(start, issuance.failed_at + BACKOFF[min(issuance.failures, len(BACKOFF)) - 1])
+    return max(start, issuance.retry_after)
+
+
+def _get_pause(account: AcmeAccount | None, now: int) -> int:
+    until = account.paused_until if account is not None else 0
+    return until if until <= now + MAX_RETRY_AFTER + CLOCK_SKEW else 0
+
+
+def _is_current(record: SiteCertificate, source: CertificateSource, now: int) -> bool:
+    current = record.current
+    if current is None or current.source != source.id or 0 < record.renew_at <= now:
+        return False
+    return source.kind != PRIVATE or current.not_before <= now
+
+
+def _wait(until: int, reason: str) -> CertificateStep:
+    return CertificateStep(CertificateAction.WAIT, until, reason)
+
+
+def _compute_retention(record: SiteCertificate) -> int:
+    current, issuance = record.current, record.issuance
+    until = current.not_after if current is not None and get_kind(current.source) == ACME else 0
+    if get_kind(issuance.source) == ACME:
+        until = max(until, record.updated_at + BACKOFF[-1], issuance.retry_after)
+    return until
+
+
+def _monitor(state: NameState, now: int) -> CertificateStep:
+    due = [state.record.renew_at, max(state.renewal_info_at, _get_pause(state.account, now))]
+    if due[1] <= now:
+        return CertificateStep(CertificateAction.FETCH_RENEWAL_INFO)
+    if state.has_proxy and not state.record.check_unreliable:
+        due.append(_compute_check_time(state, CHECK_PERIOD))
+        if due[-1] <= now:
+            return CertificateStep(CertificateAction.CHECK)
+    return _wait(min(due), "it is current")
+
+
+def _obtain(state: NameState, source: CertificateSource, now: int) -> CertificateStep:
+    record, issuance = state.record, get_issuance(state.record, source)
+    start = compute_attempt_time(record, source, state.account, now)
+    if issuance.order_url and start <= now:
+        return CertificateStep(CertificateAction.FINISH_ORDER)
+    if not state.has_proxy:
+        return _wait(start if now < start else 0, "no proxy host is up")
+    if now < start and not record.check_error:
+        return _wait(start, "the last attempt failed, or the account is paused")
+    check_at = _compute_check_time(state, CHECK_VALID)
+    if state.check is None or check_at <= now:
+        return CertificateStep(CertificateAction.CHECK)
+    if state.check.needs_tls and record.current is None:
+        return CertificateStep(CertificateAction.SIGN_INTERIM)
+    if state.check.verdict == "failed" and not record.check_unreliable:
+        if record.check_failing_since <= now + CLOCK_SKEW:
+            start = max(start, record.check_failing_since + FIRST_UNCHECKED_ORDER)
+        if issuance.failures and issuance.failed_at <= now + CLOCK_SKEW:
+            start = max(start, issuance.failed_at + UNCHECKED_ORDER_PERIOD)
+    if now < start:
+        return _wait(min(start, check_at), record.check_error)
+    return CertificateStep(CertificateAction.PLACE_ORDER)
+
+
+def _compute_check_time(state: NameState, period: int) -> int:
+    """Periodic checks are due at multiples of their period, so that many names share one process."""
+    if state.check is None:
+        return 0
+    if state.record.check_error:
+        failing_for = state.checked_at - state.record.check_failing_since
+        if 0 <= failing_for < RECHECK[1]:
+            return state.checked_at + max(failing_for, RECHECK[0])
+        period = RECHECK[1]
+    elif period == CHECK_VALID:
+        return state.checked_at + period
+    return (state.checked_at // period + 1) * period

@@ -9,6 +9,7 @@ from swarm_agent.agent.volume_support import POOL_LABEL
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.labels import handover, http_routes, options, volume_options
 from swarm_agent.objects.labels.declarations import OPTIONS, VERSIONS
+from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.volumes import MAINTENANCE_LABEL
 
 OWN = {
@@ -23,7 +24,7 @@ OWN = {
 def _show_default(label: str) -> str:
     value = options.get_default(label)
     if isinstance(value, str | int) and value:
-        is_duration = isinstance(value, int) and value >= options.SECOND  # counts are far smaller
+        is_duration = isinstance(value, int) and value >= SECOND  # counts are far smaller
         return f"`{duration_text(int(value)) if is_duration else value}`"
     return ""
 

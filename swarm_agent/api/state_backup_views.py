@@ -6,10 +6,10 @@ from swarm_agent.api.answers import ApiAnswer
 from swarm_agent.api.views import time_text
 from swarm_agent.api.volume_views import VolumeBackupView, show_backup
 from swarm_agent.control.volumes import state_backups
-from swarm_agent.control.volumes.backups import MINUTE
 from swarm_agent.objects.backup_credentials import locate_repository
 from swarm_agent.objects.durations import duration_text
-from swarm_agent.objects.labels.volume_options import SECOND, STATE_REPOSITORY
+from swarm_agent.objects.labels.volume_options import STATE_REPOSITORY
+from swarm_agent.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.objects.stored.volume_records import StateBackup
 from swarm_agent.store import View
 

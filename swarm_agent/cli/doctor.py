@@ -11,11 +11,11 @@ from urllib.parse import quote, urlencode
 from swarm_agent.cli.client import Failed, Run, add_command, call
 from swarm_agent.cli.terminal import escape_controls, print_table
 from swarm_agent.objects.durations import parse_duration
+from swarm_agent.objects.spec.defaults import DAY
 
 EXIT_FINDINGS = 3
 _TIMEOUT_S = 120.0  # the leader waits for slow nodes
 _MUTES = "/swarm-agent/mutes"
-_DAY = 24 * 3600 * 10**9
 
 
 def doctor(path: str, arguments: argparse.Namespace) -> None:
@@ -107,7 +107,7 @@ def parse_length(text: str) -> int:
     """Nanoseconds; also of days, which Go's notation does not have."""
     days, has_days, rest = text.rpartition("d")
     try:
-        return (int(days) * _DAY if has_days else 0) + (parse_duration(rest) if rest or not has_days else 0)
+        return (int(days) * DAY if has_days else 0) + (parse_duration(rest) if rest or not has_days else 0)
     except ValueError as err:
         raise argparse.ArgumentTypeError(f"{text!r} is not a duration such as 7d, 12h or 1d12h") from err
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple
 
@@ -10,7 +9,7 @@ from swarm_agent.control.orchestrator import jobs
 from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.retry import has_given_up
 from swarm_agent.control.orchestrator.slot import completed as has_completed
-from swarm_agent.control.tasks import live, lost_node
+from swarm_agent.control.tasks import group_by_slot, live, lost_node
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import Service, Task
@@ -40,7 +39,7 @@ def count_slots(view: View, service: Service) -> SlotCounts:
 
     Unlike in Docker, a node counts for a global service while its task waits for a restart or was given up.
     """
-    slots = _group_by_slot(view.tasks.by("service", service.id))
+    slots = group_by_slot(view.tasks.by("service", service.id))
     running = sum(any(live(t) and _is_running(view, t) for t in tasks) for tasks in slots.values())
     waiting = (t for tasks in slots.values() for t in tasks if t.desired_state == TaskState.READY)
     idle = sum(not task.status.err and is_on_timer(view, task) for task in waiting)
@@ -64,7 +63,7 @@ def is_on_timer(view: View, task: Task) -> bool:
 def summarize_run(service: Service, tasks: Iterable[Task]) -> RunSummary:
     """``tasks``: all tasks of the job."""
     current = list_current_run(service, tasks)
-    slots = _group_by_slot(current).values()
+    slots = group_by_slot(current).values()
     incomplete = [slot for slot in slots if all(t.status.state != TaskState.COMPLETE for t in slot)]
     completed = len(slots) - len(incomplete)
     if defaults.is_global(service.spec):  # a node that was lost or drained no longer counts
@@ -82,13 +81,6 @@ def summarize_run(service: Service, tasks: Iterable[Task]) -> RunSummary:
 def list_current_run(service: Service, tasks: Iterable[Task]) -> list[Task]:
     """Leave out the tasks of a job's earlier runs."""
     return [task for task in tasks if service.job is None or task.iteration == service.job.iteration]
-
-
-def _group_by_slot(tasks: Iterable[Task]) -> dict[int | str, list[Task]]:
-    slots: defaultdict[int | str, list[Task]] = defaultdict(list)
-    for task in tasks:
-        slots[task.slot_key].append(task)
-    return slots
 
 
 def _is_running(view: View, task: Task) -> bool:

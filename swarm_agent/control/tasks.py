@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
+from collections.abc import Iterable
+
 import msgspec
 
 from swarm_agent.control.transaction import Transaction
@@ -12,8 +15,6 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import Node, Service, Task, TaskStatus
 from swarm_agent.policy.admission import may_start
 from swarm_agent.store import Change, View
-
-MINUTE = 60 * defaults.SECOND
 
 
 def goal(service: Service) -> TaskState:
@@ -173,3 +174,10 @@ def stopped(view: View, task: Task) -> bool:
         return node is None
     revision = view.revisions.get(task.revision_id)
     return revision is None or not revision.singleton or node.status.fenced
+
+
+def group_by_slot(tasks: Iterable[Task]) -> dict[int | str, list[Task]]:
+    slots: defaultdict[int | str, list[Task]] = defaultdict(list)
+    for task in tasks:
+        slots[task.slot_key].append(task)
+    return slots

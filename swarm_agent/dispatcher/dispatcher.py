@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 
 import msgspec
 
+from swarm_agent.control.loop import Propose
 from swarm_agent.dispatcher import assignments, claims
 from swarm_agent.dispatcher.fencing import Fence
 from swarm_agent.dispatcher.heartbeat_monitor import NEW_LEADER_GRACE, HeartbeatMonitor
@@ -22,7 +23,7 @@ from swarm_agent.dispatcher.liveness import Liveness
 from swarm_agent.dispatcher.network_feed import NetworkFeeds
 from swarm_agent.dispatcher.node_session import NodeSession
 from swarm_agent.dispatcher.node_status import mark_left, with_description, with_pause
-from swarm_agent.dispatcher.node_writer import NodeWriter, Propose
+from swarm_agent.dispatcher.node_writer import NodeWriter
 from swarm_agent.dispatcher.send_pacer import SendPacer
 from swarm_agent.dispatcher.session_timing import compute_timing
 from swarm_agent.dispatcher.status_writer import StatusWriter

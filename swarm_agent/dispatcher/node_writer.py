@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 
+from swarm_agent.control.loop import Propose
 from swarm_agent.objects.errors import NotFound
 from swarm_agent.objects.stored.records import Node
-from swarm_agent.store import ApplyResult, Group, Put, Store
-
-Propose = Callable[[tuple[Group, ...]], Awaitable[ApplyResult]]
+from swarm_agent.store import Group, Put, Store
 
 
 class NodeWriter:

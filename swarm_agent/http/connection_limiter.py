@@ -29,6 +29,7 @@ from collections.abc import Awaitable, Callable
 
 from swarm_agent.objects.limits import GateLimits
 from swarm_agent.system import slowness
+from swarm_agent.system.waiting import cancel_tasks
 
 log = logging.getLogger(__name__)
 
@@ -140,9 +141,7 @@ class Gate:
         self.shut()
         if self._tasks and patience_s:
             await asyncio.wait(self._tasks, timeout=patience_s)
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_tasks(self._tasks)
 
     @property
     def waiting(self) -> int:

@@ -25,6 +25,7 @@ from swarm_agent.objects.stored.image_records import ImagePlatform, StoredImage
 from swarm_agent.rpc.grpc import Method
 from swarm_agent.rpc.messages import BlobPiece, BlobRange, CopyBlobs, ImageQuery
 from swarm_agent.system.supervision import Supervisor, guard
+from swarm_agent.system.waiting import cancel_tasks
 
 log = logging.getLogger(__name__)
 
@@ -77,9 +78,7 @@ class ImageService:
     async def stop(self) -> None:
         self._unwatch()
         tasks = list(self._tasks.values())
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_tasks(tasks)
         self.disk.close()
 
     # --- calls of other nodes ------------------------------------------------------------------------------

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from swarm_agent.manager.role_manager import Propose
+from swarm_agent.control.loop import Propose
 from swarm_agent.migrations import records as migration
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import SwarmError

@@ -22,6 +22,7 @@ from swarm_agent.raft import Disk, RaftNode
 from swarm_agent.raft.log import DataKey, DataKeys, SealedCodec, new_data_key
 from swarm_agent.raft.rotation import finish, rotate
 from swarm_agent.store import Change, Store
+from swarm_agent.system.waiting import cancel_tasks
 
 log = logging.getLogger(__name__)
 
@@ -59,9 +60,7 @@ class KeyManager:
         """An interrupted change of keys is completed after the next start."""
         if self._end_watch is not None:
             self._end_watch()
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_tasks(self._tasks)
         self._tasks = ()
 
     def _on_entry(self, index: int, changes: Sequence[Change]) -> None:  # noqa: ARG002

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from swarm_agent.manager.leadership import Leadership
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.raft import RaftNode
+from swarm_agent.system.waiting import cancel_tasks
 
 log = logging.getLogger(__name__)
 
@@ -41,9 +42,7 @@ class LeaderRole:
 
     async def stop(self) -> None:
         tasks = [task for task in (self._following, self._resigning) if task is not None]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_tasks(tasks)
         if self.leadership is not None:
             await self.leadership.stop()
             self.leadership = None

@@ -18,6 +18,7 @@ from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.rpc.messages import LogPiece, TaskLog
 from swarm_agent.store import Change, Store
 from swarm_agent.system.supervision import guard_request
+from swarm_agent.system.waiting import cancel_tasks
 
 AHEAD = 16  # pieces that nodes may be ahead of the client, up to 64 KiB each
 PATIENCE_S = (
@@ -195,9 +196,7 @@ class LogReading:
             self._broker.readers.discard(self.end)
             if timer is not None:
                 timer.cancel()
-            for asking in self._asking:
-                asking.cancel()
-            await asyncio.gather(*self._asking, return_exceptions=True)
+            await cancel_tasks(self._asking)
 
     # --- which tasks ---------------------------------------------------------------------------------------------
     def _selected(self) -> list[Task]:

@@ -6,10 +6,10 @@ from itertools import islice
 
 from msgspec.structs import replace
 
+from swarm_agent.control.loop import Propose
 from swarm_agent.control.volumes.claims import mark_restored
 from swarm_agent.control.volumes.operations import reset_restored
 from swarm_agent.manager.backup import Recovery
-from swarm_agent.manager.role_manager import Propose
 from swarm_agent.raft import Member
 from swarm_agent.raft.force_new_cluster import begin_from, stand_alone
 from swarm_agent.raft.node import Begin

@@ -85,7 +85,7 @@ class Replica:
         self.transport.hints = settings.hints
         self.role = LeaderRole(settings.node_id, begin_leadership, self.notify)
         self._listeners: list[Callable[[], None]] = []
-        self._waiting: set[asyncio.Event] = set()
+        self._waiting: dict[asyncio.Event, None] = {}  # ordered, so that a simulation is repeatable
 
     @property
     def status(self) -> RaftStatus:
@@ -134,7 +134,7 @@ class Replica:
     async def holds(self, condition: Callable[[], bool], seconds: float) -> bool:
         """Return whether ``condition`` held in time. It has to depend on what ``on_change`` reports."""
         changed = asyncio.Event()
-        self._waiting.add(changed)
+        self._waiting[changed] = None
         try:
             async with slowness.timeout(seconds):
                 while not condition():
@@ -143,7 +143,7 @@ class Replica:
         except TimeoutError:
             return condition()
         finally:
-            self._waiting.discard(changed)
+            del self._waiting[changed]
         return True
 
     def now(self) -> int:

@@ -7,21 +7,21 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 
 import msgspec
 
+from swarm_agent.control.loop import Propose
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import FailedPrecondition, ReleaseTooOld, SwarmError
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.raft import Member, RaftNode
 from swarm_agent.rpc.messages import JoinRaft
-from swarm_agent.store import ApplyResult, Change, Group, Put, Store
+from swarm_agent.store import Change, Group, Put, Store
 from swarm_agent.system.waiting import wait_for_event
 
 log = logging.getLogger(__name__)
 
-Propose = Callable[[tuple[Group, ...]], Awaitable[ApplyResult]]
 RETRY_S = 2.0
 
 

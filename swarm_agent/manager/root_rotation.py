@@ -15,7 +15,7 @@ import msgspec
 
 from swarm_agent.ca.ca import as_issuer
 from swarm_agent.ca.tokens import new_tokens
-from swarm_agent.manager.role_manager import Propose
+from swarm_agent.control.loop import Propose
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.records import Cluster, Node, RootCA

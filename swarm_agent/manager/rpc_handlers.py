@@ -50,6 +50,7 @@ from swarm_agent.rpc.messages import (
     UsageResponse,
 )
 from swarm_agent.store import Group, Put
+from swarm_agent.system.waiting import cancel_tasks
 
 LET_GO_S = 10.0
 
@@ -141,9 +142,7 @@ class RpcHandlers:
         finally:
             del self._open[revoked]
             ending = [future for future in (over, coming) if future is not None]
-            for future in ending:
-                future.cancel()
-            await asyncio.gather(*ending, return_exceptions=True)
+            await cancel_tasks(ending)
 
     async def _logs(self, caller: Subject, pieces: AsyncIterator[LogPiece]) -> Nothing:
         method = Method("Logs", True, False, True, self._logs)

@@ -10,12 +10,13 @@ from collections.abc import Callable, Iterator, Sequence
 from msgspec.structs import replace
 
 from swarm_agent.control.diagnostics.findings import Finding, finding
+from swarm_agent.control.loop import Propose
 from swarm_agent.control.volumes import backups, state_backups, state_changes, state_health
 from swarm_agent.control.volumes.backup_schedule import FailedBackup
 from swarm_agent.dispatcher.volume_steps import VolumeDispatcher, add_credentials
-from swarm_agent.manager.role_manager import Propose
 from swarm_agent.objects.errors import SwarmError
-from swarm_agent.objects.labels.volume_options import SECOND, BackupPolicy
+from swarm_agent.objects.labels.volume_options import BackupPolicy
+from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import Cluster, Secret
 from swarm_agent.objects.stored.volume_records import StateBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep

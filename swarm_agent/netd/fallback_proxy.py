@@ -30,7 +30,7 @@ import h11
 from swarm_agent.http.hijacked_streams import INTERRUPTED, StreamLedger, detach_socket, splice
 from swarm_agent.http.http_connection import ServerConnection
 from swarm_agent.system import service_manager
-from swarm_agent.system.waiting import wait_for_event
+from swarm_agent.system.waiting import cancel_tasks, wait_for_event
 
 log = logging.getLogger(__name__)
 
@@ -164,9 +164,7 @@ class StandIn:
             if sock is not None:
                 loop.remove_reader(sock)
                 sock.close()
-        for task in self._serving:
-            task.cancel()
-        await asyncio.gather(*self._serving, return_exceptions=True)
+        await cancel_tasks(self._serving)
 
     # --- the agent ----------------------------------------------------------------------------------------------------------
     def _meet(self) -> None:
@@ -312,9 +310,7 @@ class StandIn:
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel_tasks(tasks)
 
     async def _carry(
         self, connection: ServerConnection, path: str, head: bytes, request: h11.Request

@@ -21,6 +21,7 @@ from swarm_agent.netd.fallback_proxy import identity
 from swarm_agent.objects.limits import DISCOVERY_CONNECTIONS
 from swarm_agent.objects.stored.identity_records import ClientCredential
 from swarm_agent.system import service_manager
+from swarm_agent.system.waiting import cancel_tasks
 
 log = logging.getLogger(__name__)
 
@@ -78,9 +79,7 @@ class DiscoverySocket:
 
     async def stop(self) -> None:
         """Stop serving, and leave the socket and the snapshot for the next process."""
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_tasks(self._tasks)
 
     def _get_name(self) -> str:
         return f"discovery-{identity(self.path)}"

@@ -12,6 +12,7 @@ from swarm_agent.environment import Environment
 from swarm_agent.node.membership import MembershipRecord
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.system.durable_files import remove_written, write_atomically
+from swarm_agent.system.waiting import cancel_tasks
 
 log = logging.getLogger(__name__)
 
@@ -41,9 +42,7 @@ class Leftovers:
         self._start(path)
 
     async def stop(self) -> None:
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_tasks(self._tasks)
 
     def _start(self, path: Path) -> None:
         self._tasks.append(asyncio.create_task(self._remove(path), name="leftover containers"))

@@ -77,7 +77,7 @@ class LifecycleRunner:
         self._serving: _Request | None = None  # the request whose change is in progress
         self._error: Exception | None = None  # error of that change
         self._pause: asyncio.TimerHandle | None = None
-        self._watchers: set[asyncio.Event] = set()
+        self._watchers: dict[asyncio.Event, None] = {}  # ordered, so that a simulation is repeatable
 
     # --- interface -------------------------------------------------------------------------------------------------
     def start(self) -> None:
@@ -122,7 +122,7 @@ class LifecycleRunner:
     async def until(self, holds: Callable[[], bool], seconds: float) -> bool:
         """Wait until ``holds()`` is true; returns whether it was within ``seconds``. Evaluated after each transition and ``wake``."""
         changed = asyncio.Event()
-        self._watchers.add(changed)
+        self._watchers[changed] = None
         try:
             async with asyncio.timeout(seconds):
                 while not holds():
@@ -131,7 +131,7 @@ class LifecycleRunner:
         except TimeoutError:
             return holds()
         finally:
-            self._watchers.discard(changed)
+            del self._watchers[changed]
         return True
 
     # --- transitions -------------------------------------------------------------------------------------------------

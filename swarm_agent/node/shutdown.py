@@ -22,6 +22,7 @@ from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.conditions import SHUTTING_DOWN
 from swarm_agent.system.durable_files import write_atomically
 from swarm_agent.system.state_writer import StateWriter
+from swarm_agent.system.waiting import cancel_tasks
 
 log = logging.getLogger(__name__)
 
@@ -58,9 +59,7 @@ class HostShutdown:
             containers = await self._list_running() or {}
             await asyncio.gather(*(self._signal(id_, "kill", ENGINE_S) for id_ in containers))
         finally:
-            for stop in self._stops.values():
-                stop.cancel()
-            await asyncio.gather(*self._stops.values(), return_exceptions=True)
+            await cancel_tasks(self._stops.values())
         if self._member is not None and self._member.in_session():
             await asyncio.sleep(REPORT_S)
             await self._member.hand_over()  # it may have been elected again

@@ -18,6 +18,7 @@ from typing import NamedTuple
 from cronsim import CronSim, CronSimError
 
 from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.objects.spec.defaults import MINUTE, SECOND
 
 # Excludes cronsim's extensions (L, LW, #), which managers of older releases cannot run.
 _TERM = re.compile(r"(\*|([0-9]+|[a-z]{3})(-([0-9]+|[a-z]{3}))?)(/[0-9]+)?")
@@ -37,8 +38,6 @@ _WORDS = {
     "@yearly": "0 0 1 1 *",
     "@annually": "0 0 1 1 *",
 }
-_SECOND = 1_000_000_000
-_MINUTE = 60 * _SECOND
 _MAX_CLOCK_CHANGE_S = 3 * 3600
 # Fixed, so that all managers accept the same schedules. 29 February occurs in any nine years.
 _CHECK_FROM = dt.datetime(2023, 12, 31, 23, 59, tzinfo=dt.UTC)
@@ -80,7 +79,7 @@ class Timetable(NamedTuple):
 
     def after(self, now: int) -> int:
         """When it is next due after ``now`` (both nanoseconds since the epoch)."""
-        now_s = now // _SECOND
+        now_s = now // SECOND
         # Near a clock change, local times before the present one may still be due.
         start = min(
             dt.datetime.fromtimestamp(now_s + shift, self.zone).replace(tzinfo=None)
@@ -94,7 +93,7 @@ class Timetable(NamedTuple):
             due += [at for at in times if at > now_s]
             if due and min(due) <= min(first, second):  # no later local time can come earlier
                 break
-        return min(due) * _SECOND
+        return min(due) * SECOND
 
     def latest(self, since: int, now: int) -> int:
         """When it was last due in ``since`` < time <= ``now``; 0 if never. A binary search: the length of the interval hardly matters."""
@@ -102,7 +101,7 @@ class Timetable(NamedTuple):
         if first > now:
             return 0
         low, high = since, now  # invariant: due after ``low`` and up to ``now``, not after ``high``
-        while high - low > _MINUTE:
+        while high - low > MINUTE:
             middle = (low + high) // 2
             if self.after(middle) <= now:
                 low = middle

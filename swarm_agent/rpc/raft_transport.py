@@ -15,6 +15,7 @@ from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.limits import RAFT_QUEUED
 from swarm_agent.raft import Member
 from swarm_agent.rpc.raft_links import Admit, LinkListener, RaftLink, RaftLinks
+from swarm_agent.system.waiting import cancel_tasks
 
 log = logging.getLogger(__name__)
 
@@ -156,9 +157,7 @@ class PeerTransport:
 
     async def stop(self) -> None:
         tasks = [p.task for p in self._peers.values()]
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_tasks(tasks)
         self._peers.clear()
         if self._listener is not None:
             await self._listener.close()

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-from collections.abc import AsyncIterator, Awaitable, Coroutine
-from typing import TypeVar
+from collections.abc import AsyncIterator, Awaitable, Collection, Coroutine
+from typing import Any, TypeVar
 
 from swarm_agent.system import syscalls
 
@@ -44,6 +44,13 @@ async def wait_for_exit(pid: int) -> None:
         await wait_until_ready(descriptor)
     finally:
         os.close(descriptor)
+
+
+async def cancel_tasks(tasks: Collection[asyncio.Future[Any]]) -> None:
+    """Cancel the tasks and wait until they have ended. Their errors are dropped."""
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
 
 
 async def defer_cancellation(work: Awaitable[T]) -> T:

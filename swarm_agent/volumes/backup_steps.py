@@ -21,7 +21,8 @@ from swarm_agent.config import IMAGE_FOLDER
 from swarm_agent.objects.backup_credentials import parse_password, parse_variables
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import SwarmError
-from swarm_agent.objects.labels.volume_options import PREFIX, SECOND, BackupPolicy
+from swarm_agent.objects.labels.volume_options import PREFIX, BackupPolicy
+from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.system.waiting import defer_cancellation, supervise
@@ -36,11 +37,11 @@ from swarm_agent.volumes.restic import (
     WrongPassword,
 )
 from swarm_agent.volumes.storage import VolumeStorage
+from swarm_agent.volumes.transfers import Progress
 
 RESTORE_MOUNT = "/volume"
 ALTERNATIVES = 5  # earlier backups that a failed restore names
 _EXEC_WHILE_FROZEN = b"cannot exec in a paused container"  # runc's error; docker exec prints it to stdout
-Progress = Callable[[int, int], None]
 
 
 async def run(

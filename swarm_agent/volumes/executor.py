@@ -15,6 +15,7 @@ from swarm_agent.config import AgentConfig
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.system.backoff import generate_backoff
+from swarm_agent.system.waiting import cancel_tasks
 from swarm_agent.volumes import files, inspection, snapshot_sets, transfers
 from swarm_agent.volumes.processes import VolumeError, require
 from swarm_agent.volumes.storage import VolumeStorage, check_plain
@@ -112,9 +113,7 @@ class VolumeExecutor:
             await self._storage.attach(name)
 
     async def close(self) -> None:
-        for task in self._cleanups:
-            task.cancel()
-        await asyncio.gather(*self._cleanups, return_exceptions=True)
+        await cancel_tasks(self._cleanups)
 
     async def _check(self, step: VolumeStep) -> None:
         storage = self._storage

@@ -20,7 +20,8 @@ from swarm_agent.system.waiting import defer_cancellation
 from swarm_agent.volumes import damage, files, pack_headers
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import FROM_STORAGE, RepositoryDamaged, ResticRepository
-from swarm_agent.volumes.verification import Progress, watch_progress
+from swarm_agent.volumes.transfers import Progress
+from swarm_agent.volumes.verification import watch_progress
 
 SALVAGES = (0, 17)
 PACKS_AT_ONCE = 16  # restic saves a copy of each

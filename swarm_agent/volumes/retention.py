@@ -20,14 +20,14 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import datetime
 from zoneinfo import ZoneInfo
 
-from swarm_agent.objects.labels.volume_options import SECOND, BackupPolicy
+from swarm_agent.objects.labels.volume_options import BackupPolicy
+from swarm_agent.objects.spec.defaults import DAY, SECOND
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.volumes.restic import ResticRepository, ResticSnapshot
 
 log = logging.getLogger(__name__)
 
-DAY = 24 * 3600 * SECOND
 RECENT = 2 * DAY
 MAX_DELETED = 5000  # at once, because their ids are restic's arguments
 _UNSCHEDULED = "unscheduled"

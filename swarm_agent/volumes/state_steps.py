@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from swarm_agent.agent.engine.engine_client import EngineClient
 from swarm_agent.objects.durations import duration_text
-from swarm_agent.objects.labels.volume_options import SECOND
+from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.volumes import image_backup, image_snapshots, retention, state_archive

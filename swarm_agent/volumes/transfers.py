@@ -18,7 +18,7 @@ from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.limits import GateLimits
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.system.backoff import generate_backoff
-from swarm_agent.system.waiting import supervise
+from swarm_agent.system.waiting import cancel_tasks, supervise
 from swarm_agent.volumes import btrfs, files, rsync
 from swarm_agent.volumes.channel import TransferChannel
 from swarm_agent.volumes.processes import VolumeError, require
@@ -86,9 +86,7 @@ class TransferServer:
             if not self._grants:
                 self._gate.shut()
                 self._gate = None
-            for connection in grant.connections:
-                connection.cancel()
-            await asyncio.gather(*grant.connections, return_exceptions=True)
+            await cancel_tasks(grant.connections)
 
     async def _accept(self, sock: socket.socket, visitor: Visitor) -> None:
         try:

@@ -22,9 +22,9 @@ from swarm_agent.volumes.restic import (
     ResticRepository,
     ResticSnapshot,
 )
+from swarm_agent.volumes.transfers import Progress
 
 STALL_TIMEOUT_S = 600.0
-Progress = Callable[[int, int], None]
 
 
 async def verify(repository: ResticRepository, step: VolumeStep, progress: Progress) -> VolumeReport:

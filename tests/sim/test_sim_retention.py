@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from swarm_agent.objects.labels.volume_options import SECOND
+from swarm_agent.objects.spec.defaults import SECOND
 from tests.sim.test_sim_backups import back_up, record_steps
 from tests.sim.test_sim_volumes import BACKED_UP, PREFIX, simulate
 

@@ -12,6 +12,7 @@ from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.rpc.grpc import Call
 from swarm_agent.rpc.messages import LogPiece, LogsWanted, TaskLog
+from swarm_agent.system.waiting import cancel_tasks
 
 log = logging.getLogger(__name__)
 
@@ -46,9 +47,7 @@ class LogSender:
                 left -= piece.done
             await call.reply()
         finally:
-            for reader in readers:
-                reader.cancel()
-            await asyncio.gather(*readers, return_exceptions=True)
+            await cancel_tasks(readers)
 
     async def _read(self, request_id: str, wanted: TaskLog, queue: asyncio.Queue[LogPiece]) -> None:
         try:

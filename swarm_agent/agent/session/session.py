@@ -59,7 +59,7 @@ from swarm_agent.rpc.messages import (
 )
 from swarm_agent.system import slowness, ticks
 from swarm_agent.system.backoff import compute_backoff, generate_backoff
-from swarm_agent.system.waiting import wait_for_event_until
+from swarm_agent.system.waiting import cancel_tasks, wait_for_event_until
 
 log = logging.getLogger(__name__)
 
@@ -573,8 +573,6 @@ async def first_to_end(*works: Coroutine[Any, Any, None]) -> None:
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
     finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_tasks(tasks)
     for task in done:
         task.result()

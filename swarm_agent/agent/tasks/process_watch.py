@@ -13,6 +13,7 @@ from swarm_agent.agent.engine.engine_health import EngineHealth
 from swarm_agent.agent.tasks.host_processes import ContainerProcesses
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.objects.stored.records import ContainerStatus
+from swarm_agent.system.waiting import cancel_tasks
 
 log = logging.getLogger(__name__)
 
@@ -132,6 +133,4 @@ async def _race(
             work.result()
         return work.done()
     finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_tasks(tasks)

@@ -38,7 +38,7 @@ from swarm_agent.objects.stored.records import Node, Task, TaskStatus
 from swarm_agent.rpc.messages import Piece
 from swarm_agent.system import slowness, ticks
 from swarm_agent.system.supervision import Supervisor
-from swarm_agent.system.waiting import wait_for_event
+from swarm_agent.system.waiting import cancel_tasks, wait_for_event
 
 log = logging.getLogger(__name__)
 
@@ -134,9 +134,7 @@ class Worker:
             await asyncio.gather(task, return_exceptions=True)
         self._again.clear()
         ending = list(self._closing.values())
-        for task in ending:
-            task.cancel()
-        await asyncio.gather(*ending, return_exceptions=True)
+        await cancel_tasks(ending)
         await asyncio.gather(*(r.detach() for r in self.runners.values()))
         self.runners.clear()
 

@@ -32,6 +32,7 @@ from swarm_agent.objects.findings import FindingSet
 from swarm_agent.objects.limits import DASHBOARD_VIEWERS
 from swarm_agent.rpc.messages import UsageQuery, UsageResponse
 from swarm_agent.store import Store
+from swarm_agent.system.waiting import wait_for_event
 
 PAUSE_S: Final = 0.25  # between two messages of the stream
 FRESH_S: Final = 0.5
@@ -238,10 +239,7 @@ async def _changes(backend: Reader) -> AsyncGenerator[str, None]:
         led = True
         yield str(store.index)
         while backend.is_manager and backend.store is store:
-            try:
-                async with asyncio.timeout(LOOK_S):
-                    await changed.wait()
-            except TimeoutError:
+            if not await wait_for_event(changed, LOOK_S):
                 leads = backend.leaderless_s() < 1
                 yield str(store.index) if not leads or leads != led else ""
                 led = leads

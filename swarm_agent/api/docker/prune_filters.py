@@ -13,10 +13,10 @@ from swarm_agent.http.server import HttpError, Request
 from swarm_agent.network.host.engine_networks import OPTION
 from swarm_agent.objects.commands import PruneNetworks
 from swarm_agent.objects.durations import parse_duration
+from swarm_agent.objects.spec.defaults import SECOND
 
 _KEYS = ("label", "label!", "until")
 _SECONDS = re.compile(r"\d{1,12}(?:\.\d{1,9})?")
-_SECOND = 1_000_000_000
 
 
 def parse(request: Request, now: int) -> PruneNetworks:
@@ -51,7 +51,7 @@ def _until(filters: Filters, now: int) -> int | None:
         raise HttpError(400, "more than one until filter specified")
     text = given[0]
     if _SECONDS.fullmatch(text):
-        return round(float(text) * _SECOND)
+        return round(float(text) * SECOND)
     try:
         return now - parse_duration(text)
     except ValueError:
@@ -64,4 +64,4 @@ def _until(filters: Filters, now: int) -> int | None:
         ) from err
     if moment.tzinfo is None:
         moment = moment.replace(tzinfo=dt.UTC)
-    return round(moment.timestamp() * _SECOND)
+    return round(moment.timestamp() * SECOND)

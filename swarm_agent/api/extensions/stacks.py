@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping
-from typing import Annotated, Any
+from typing import Annotated
 from urllib.parse import quote
 
 import msgspec
@@ -18,7 +18,7 @@ from swarm_agent.api.extensions.images import resolve as resolve_uploaded
 from swarm_agent.api.extensions.progress import progress_of
 from swarm_agent.api.identities.scoped_backend import open_for_image
 from swarm_agent.api.leader import service_rows
-from swarm_agent.api.leader.stack_draft import with_ids
+from swarm_agent.api.leader.stack_draft import list_of_stack, with_ids
 from swarm_agent.compose.export import compose_file
 from swarm_agent.compose.sources import FilesNeeded, Sources
 from swarm_agent.compose.stack import read_stack
@@ -253,14 +253,14 @@ async def inspect(backend: Reader, request: Request, wanted: str) -> Response:  
 def described(store: Store, wanted: str) -> Json:
     """A stack's services with their progress, its deployments, and what was changed since by other means."""
     stack = store.stacks.get(wanted)
-    services = sorted(_of(store, Service, wanted), key=lambda service: service.spec.name or "")
+    services = sorted(list_of_stack(store, Service, wanted), key=lambda service: service.spec.name or "")
     if stack is None and not services:
         raise HttpError(404, f"stack {wanted} not found")
     return {
         "Name": wanted,
         "Services": [progress_of(store, service) for service in services],
         **{
-            f"{kind.__name__}s": sorted(row.spec.name for row in _of(store, kind, wanted))
+            f"{kind.__name__}s": sorted(row.spec.name for row in list_of_stack(store, kind, wanted))
             for kind in (Network, Secret, Config)
         },
         "Deployments": [
@@ -281,7 +281,7 @@ def described(store: Store, wanted: str) -> Json:
 async def export(backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG001
     """A stack as it runs, as a Compose file. Its secrets and configs are named in it."""
     store = backend.store
-    services = sorted(_of(store, Service, wanted), key=lambda service: service.spec.name or "")
+    services = sorted(list_of_stack(store, Service, wanted), key=lambda service: service.spec.name or "")
     if not services:
         raise HttpError(404, f"stack {wanted} not found")
     specs = [with_network_names(store, service.spec) for service in services]
@@ -289,10 +289,6 @@ async def export(backend: Reader, request: Request, wanted: str) -> Response:  #
         compose_file, wanted, specs, [network.spec for network in store.networks.all()]
     )
     return Response(200, text.encode(), (("Content-Type", "application/yaml"),))
-
-
-def _of(store: Store, kind: type[Any], name: str) -> list[Any]:
-    return [row for row in store.tables[kind].all() if (row.spec.labels or {}).get(STACK_LABEL) == name]
 
 
 def _drift(store: Store, stack: Stack, services: list[Service]) -> list[Json]:

@@ -15,6 +15,7 @@ from swarm_agent.api.leader.writes import must_be_free, write_until
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.scheduler.usage import bare
 from swarm_agent.http.server import HttpError, Response, json_response
+from swarm_agent.network.model.plan import is_ipv4
 from swarm_agent.objects import features
 from swarm_agent.objects.commands import AttachContainer, DetachContainer, WantedNetwork
 from swarm_agent.objects.errors import (
@@ -157,7 +158,7 @@ def _attachable(backend: Leader, wanted: WantedNetwork) -> AttachedNetwork:
     network = resolve(backend.store, Network, wanted.network)
     if not network.spec.attachable:
         raise PermissionDenied(f"network {network.spec.name} not manually attachable")
-    if wanted.address and not _is_ipv4(wanted.address):
+    if wanted.address and not is_ipv4(wanted.address):
         raise InvalidSpec(f"invalid address {wanted.address}", "IPAMConfig.IPv4Address")
     return AttachedNetwork(
         network_id=network.id,
@@ -165,14 +166,6 @@ def _attachable(backend: Leader, wanted: WantedNetwork) -> AttachedNetwork:
         aliases=wanted.aliases,
         local=local_networks.is_local(network.spec),
     )
-
-
-def _is_ipv4(text: str) -> bool:
-    try:
-        ipaddress.IPv4Address(text)
-    except ValueError:
-        return False
-    return True
 
 
 def _ports_are_free(backend: Leader, node_id: str, ports: tuple[PortConfig, ...]) -> None:

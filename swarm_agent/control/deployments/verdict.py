@@ -32,7 +32,7 @@ from swarm_agent.control.orchestrator.update_placement import UNPLACED
 from swarm_agent.control.orchestrator.update_progress import PAUSED
 from swarm_agent.control.revisions import up_to_date
 from swarm_agent.control.slot_counts import TIMER_DELAY, list_current_run
-from swarm_agent.control.tasks import at_work, live
+from swarm_agent.control.tasks import at_work, group_by_slot, live
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.options import options
@@ -93,7 +93,7 @@ def _judge_tasks(view: View, service: Service, since: int, now: int, *, once: bo
         return DeploymentVerdict(failure=failure)
     tasks = list_current_run(service, view.tasks.by("service", service.id))
     tasks = [task for task in tasks if task.desired_state != TaskState.REMOVE]
-    by_slot = slots.group(tasks).values()
+    by_slot = group_by_slot(tasks).values()
     verdicts = [_judge_slot(view, service, slot, since, now, once=once) for slot in by_slot]
     failures = [verdict.failure for verdict in verdicts if verdict.failure]
     tolerated = 0 if once else defaults.update(service.spec.update_config).max_failure_ratio

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from swarm_agent.control import impairment
 from swarm_agent.control.admission import held_ingress
 from swarm_agent.control.diagnostics import autoscaling, managed_volumes, volumes
+from swarm_agent.control.diagnostics.slots import has_failed
 from swarm_agent.control.diagnostics.update_forecast import describe_obstacle
 from swarm_agent.control.orchestrator import dependencies, global_, jobs
 from swarm_agent.control.orchestrator.restart import ended_at, ran_long
@@ -31,7 +32,7 @@ from swarm_agent.objects.findings import Finding
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.conditions import NodeCondition, get_effect
-from swarm_agent.objects.stored.records import ENFORCED, Node, Reason, Service, Task
+from swarm_agent.objects.stored.records import Node, Reason, Service, Task
 from swarm_agent.objects.timetable import Timetable
 from swarm_agent.objects.volumes import MAINTENANCE_LABEL
 from swarm_agent.store import View
@@ -139,7 +140,7 @@ def find_crash(view: View, service: Service, now: int) -> Task | None:
             return False
         if task.status.state == TaskState.COMPLETE:  # a server that exits with 0 again and again
             return service.job is None and task.slot_key in restarted
-        if task.status.state != TaskState.FAILED or not _failed(task):
+        if task.status.state != TaskState.FAILED or not has_failed(task):
             return False
         if task.revision_id != service.revision_id:
             return update.startswith("rollback")
@@ -175,7 +176,7 @@ def _explained(
 
 def _service(view: View, service: Service, tasks: list[Task], now: int) -> list[str]:
     out = []
-    failed = [t for t in list_current_run(service, tasks) if _failed(t)]
+    failed = [t for t in list_current_run(service, tasks) if has_failed(t)]
     last: Task | None = None  # whose failure explains what follows
     status = service.update_status
     if status is not None and status.state == "rollback_completed":
@@ -222,11 +223,6 @@ def _service(view: View, service: Service, tasks: list[Task], now: int) -> list[
     if service.rebalancing:
         out.append(f"it is being rebalanced, {service.rebalancing} tasks at a time")
     return out
-
-
-def _failed(task: Task) -> bool:
-    """Whether a task failed by itself, and not because its node changed."""
-    return task.status.state in (TaskState.FAILED, TaskState.REJECTED) and task.status.message != ENFORCED
 
 
 def _newest(ended: list[Task]) -> Task | None:
@@ -288,7 +284,7 @@ def _task(view: View, task: Task, now: int) -> list[str]:
         for t in view.tasks.by("service", task.service_id)
         if t.slot_key == task.slot_key and t.id != task.id
     ]
-    before = _newest([t for t in others if t.status.state == TaskState.COMPLETE or _failed(t)])
+    before = _newest([t for t in others if t.status.state == TaskState.COMPLETE or has_failed(t)])
     if before is not None and task.failures:
         word = "ended" if before.status.state == TaskState.COMPLETE else "failed"
         often = f"{task.failures} times in a row, last" if task.failures > 1 else "once,"

@@ -19,7 +19,7 @@ from swarm_agent.control.diagnostics.services import summarize
 from swarm_agent.control.diagnostics.slots import CRASH_LOOP, GRACE, SlotFault
 from swarm_agent.control.orchestrator import dependencies, jobs
 from swarm_agent.control.orchestrator.restart import ended_at
-from swarm_agent.control.tasks import at_work
+from swarm_agent.control.tasks import at_work, group_by_slot
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.findings import INFO
 from swarm_agent.objects.labels.options import options
@@ -83,7 +83,7 @@ def _judge_run(
 
 
 def _list_incomplete(run: list[Task]) -> list[list[Task]]:
-    by_slot = slots.group(run).values()
+    by_slot = group_by_slot(run).values()
     return [slot for slot in by_slot if all(task.status.state != TaskState.COMPLETE for task in slot)]
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from swarm_agent.control.diagnostics.findings import Finding, finding
-from swarm_agent.control.tasks import MINUTE, lost_node
+from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import (
     backup_schedule,
     backups,
@@ -20,7 +20,7 @@ from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.findings import INFO
 from swarm_agent.objects.labels.volume_options import VolumePolicy
-from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import has_copy, list_mounts

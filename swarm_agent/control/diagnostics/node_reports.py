@@ -68,9 +68,6 @@ class NodeReports:
         self._silent = {n: at for n, at in self._silent.items() if now - at < SILENT_S}
         self.changed |= sizes != (len(self._entries), len(self._returned), len(self._silent))
 
-    def has_report(self, node_id: str) -> bool:
-        return node_id in self._entries
-
     def has_code(self, code: str) -> bool:
         return any(one.code == code for entry in self._entries.values() for one in entry.report.troubles)
 

@@ -10,14 +10,14 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from swarm_agent.control.diagnostics.findings import Finding, finding
-from swarm_agent.control.tasks import MINUTE, live, lost_node
+from swarm_agent.control.tasks import live, lost_node
 from swarm_agent.objects.findings import CRITICAL, WARNING
 from swarm_agent.objects.labels import http_routes
+from swarm_agent.objects.spec.defaults import DAY, MINUTE
 from swarm_agent.objects.stored.certificate_records import SiteCertificate
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.store import View
 
-DAY = 24 * 60 * MINUTE
 CHECK_GRACE = MINUTE  # proxy hosts get a new route within seconds
 EXPIRY_SHARE = 6  # the last sixth of a lifetime, in which a renewal is overdue, ...
 EXPIRY_NOTICE = 21 * DAY  # ... and at most

@@ -12,10 +12,11 @@ from swarm_agent.control.orchestrator.retry import has_given_up
 from swarm_agent.control.orchestrator.slot import completed, decisive
 from swarm_agent.control.orchestrator.update import ROLLED_BACK_BECAUSE, going
 from swarm_agent.control.orchestrator.update_placement import UNPLACED
-from swarm_agent.control.tasks import MINUTE, live
+from swarm_agent.control.tasks import group_by_slot, live
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.findings import CRITICAL, INFO
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.store import View
 
@@ -23,7 +24,7 @@ ROLLBACK_REMEMBERED = 60 * MINUTE
 
 
 def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
-    by_slot = slots.group(
+    by_slot = group_by_slot(
         t for t in view.tasks.by("service", service.id) if t.desired_state != TaskState.REMOVE
     )
     yield from _find_missing(view, service, by_slot, now)

@@ -12,18 +12,17 @@ All times come from the tasks, so an unchanged deployment or a new leader hides 
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterable
 from typing import NamedTuple
 
 from swarm_agent.control.diagnostics.redaction import redact
 from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.orchestrator.restart import ended_at, ran_long
 from swarm_agent.control.slot_counts import TIMER_DELAY
-from swarm_agent.control.tasks import MINUTE, live, lost_node
+from swarm_agent.control.tasks import live, lost_node
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.examination import PULL_STALLED
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.stored.records import ENFORCED, Service, Task
 from swarm_agent.store import View
 
@@ -45,13 +44,6 @@ class SlotFault(NamedTuple):
 
     def is_due(self, now: int) -> bool:
         return now - self.since >= self.grace
-
-
-def group(tasks: Iterable[Task]) -> Slots:
-    slots: defaultdict[int | str, list[Task]] = defaultdict(list)
-    for task in tasks:
-        slots[task.slot_key].append(task)
-    return slots
 
 
 def has_failed(task: Task) -> bool:

@@ -8,6 +8,7 @@ from pathlib import PurePosixPath
 from msgspec.structs import replace
 
 from swarm_agent.control.diagnostics.findings import Finding, finding
+from swarm_agent.control.diagnostics.managed_volumes import list_written
 from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.volumes import backups, lookups, managed, outside_data
 from swarm_agent.objects.findings import INFO
@@ -16,13 +17,6 @@ from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import is_shared, list_mounts
 from swarm_agent.store import View
-
-
-def _list_written(view: View, service: Service) -> list[ManagedVolume]:
-    if not len(view.volumes) or not list_mounts(service.spec.task_template):
-        return []
-    names = dict.fromkeys(name for user in managed.list_slots(view, service) for name in user.written)
-    return list(filter(None, map(view.volumes.get, names)))
 
 
 def find_in_volume(view: View, volume: ManagedVolume, service: str = "") -> Iterator[Finding]:
@@ -40,13 +34,13 @@ def find_in_volume(view: View, volume: ManagedVolume, service: str = "") -> Iter
 
 
 def find_problems(view: View, service: Service) -> Iterator[Finding]:
-    for volume in _list_written(view, service):
+    for volume in list_written(view, service):
         yield from find_in_volume(view, volume, service.spec.name or "")
 
 
 def describe_decision(view: View, service: Service) -> str:
     """The decision that a task of the service waits for; "" if there is none."""
-    waiting = (v for v in _list_written(view, service) if lookups.is_waiting(v) and not v.operation)
+    waiting = (v for v in list_written(view, service) if lookups.is_waiting(v) and not v.operation)
     return next(filter(None, map(lookups.describe, waiting)), "")
 
 
@@ -56,7 +50,7 @@ def list_warnings(view: View, service: Service) -> list[str]:
         return []
     mounted = {str(PurePosixPath(mount.target or "")) for mount in list_mounts(service.spec.task_template)}
     found = []
-    for volume in _list_written(view, service):
+    for volume in list_written(view, service):
         # the spec may be about to fix what the last task's inspection has shown
         outside = tuple(p for p in volume.outside if p.kind != "anonymous" or p.path not in mounted)
         found += [one.what for one in find_in_volume(view, replace(volume, outside=outside))]
@@ -71,7 +65,7 @@ def list_warnings(view: View, service: Service) -> list[str]:
 def _list_anonymous(view: View, service: Service) -> Iterator[str]:
     """The spec's own anonymous volumes inside a named one, until a task has been inspected."""
     template = service.spec.task_template
-    known = {place.path for volume in _list_written(view, service) for place in volume.outside}
+    known = {place.path for volume in list_written(view, service) for place in volume.outside}
     for mount in defaults.container(template).mounts or ():
         path = PurePosixPath(mount.target or "")
         if mount.type != "volume" or mount.source or mount.read_only or str(path) in known:

@@ -19,7 +19,6 @@ from swarm_agent.control.revisions import same_but_placement
 from swarm_agent.control.scheduler.capacity import fits_only_without
 from swarm_agent.control.scheduler.rejections import ADDRESS
 from swarm_agent.control.tasks import (
-    MINUTE,
     aim,
     at_work,
     draining,
@@ -37,6 +36,7 @@ from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
+from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.stored.records import ENFORCED, Node, Reason, Service, Task
 
 KILL_MARGIN = 30 * defaults.SECOND  # after a grace period, for the kill and its report

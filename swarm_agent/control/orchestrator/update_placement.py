@@ -22,10 +22,10 @@ from swarm_agent.control.scheduler.capacity import CapacityForecast, list_candid
 from swarm_agent.control.scheduler.feasibility import static_refusal
 from swarm_agent.control.scheduler.rejections import ADDRESS
 from swarm_agent.control.scheduler.usage import takes_tasks
-from swarm_agent.control.tasks import MINUTE, at_work, live
+from swarm_agent.control.tasks import at_work, live
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.objects.enums import NodeState, TaskState
-from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.objects.stored.records import Node, Service, Task
 from swarm_agent.objects.volumes import MAINTENANCE_LABEL
 

@@ -10,13 +10,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from swarm_agent.objects.labels.volume_options import SECOND, BackupPolicy
+from swarm_agent.objects.labels.volume_options import BackupPolicy
+from swarm_agent.objects.spec.defaults import HOUR, MINUTE
 from swarm_agent.objects.stored.volume_records import BackupHealth, VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.system.backoff import compute_backoff
 
-MINUTE = 60 * SECOND
-HOUR = 60 * MINUTE
 FIRST_DELAY = 10 * MINUTE
 RETRY = (HOUR, 32 * HOUR)  # first and longest delay; a retry may download the whole backup again
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from swarm_agent.control.volumes.backups import HOUR, MINUTE, get_error
+from swarm_agent.control.volumes.backups import get_error
 from swarm_agent.objects.labels.volume_options import BackupPolicy
+from swarm_agent.objects.spec.defaults import HOUR, MINUTE
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.timetable import Timetable
 

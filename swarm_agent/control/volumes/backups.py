@@ -12,13 +12,13 @@ from swarm_agent.objects.errors import InvalidSpec, Unimplemented
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.labels.volume_options import (
     PREFIX,
-    SECOND,
     STATE_SECRET,
     TARGET_LABEL,
     BackupPolicy,
     list_targets,
 )
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.defaults import HOUR, MINUTE
 from swarm_agent.objects.spec.specs import Mount
 from swarm_agent.objects.stored.records import Content, Service
 from swarm_agent.objects.stored.volume_records import (
@@ -31,8 +31,6 @@ from swarm_agent.objects.timetable import Timetable
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.store import View
 
-MINUTE = 60 * SECOND
-HOUR = 60 * MINUTE
 CHECK_INTERVAL = 7 * 24 * HOUR - HOUR  # a weekly backup does not start on the second
 REKEY_RETRY = 10 * MINUTE
 FORMER_PASSWORDS = 20

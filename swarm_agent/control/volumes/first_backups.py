@@ -11,10 +11,11 @@
 from __future__ import annotations
 
 from swarm_agent.control.orchestrator.update import going
-from swarm_agent.control.tasks import MINUTE, at_work
+from swarm_agent.control.tasks import at_work
 from swarm_agent.control.volumes import backups, managed
 from swarm_agent.objects.labels.volume_options import BackupPolicy
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.objects.stored.volume_records import ManagedVolume

@@ -11,7 +11,7 @@ from swarm_agent.control.controller import Controller, Wanted
 from swarm_agent.control.memory import Memory
 from swarm_agent.control.orchestrator.slot import is_current
 from swarm_agent.control.scheduler.feasibility import demand_of, options_of, static_refusal
-from swarm_agent.control.tasks import MINUTE, aim, at_work, lost_node, make, same_for_tasks, shifted
+from swarm_agent.control.tasks import aim, at_work, lost_node, make, same_for_tasks, shifted
 from swarm_agent.control.transaction import RESCHEDULE, Key, KeyKind, Transaction
 from swarm_agent.control.volumes import (
     arrival,
@@ -26,6 +26,7 @@ from swarm_agent.control.volumes.policies import VolumePolicyPass
 from swarm_agent.control.volumes.steps import RETRY, compute_deadline
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels import volume_options
+from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.stored.records import Cluster, Node, Secret, Service, Task, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.objects.volumes import has_copy, list_mounts

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from swarm_agent.control.tasks import MINUTE, live, lost_node
+from swarm_agent.control.tasks import live, lost_node
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes import (
     backup_schedule,
@@ -23,6 +23,7 @@ from swarm_agent.control.volumes.replication import ReplicationPass
 from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
 from swarm_agent.objects.errors import UserError
 from swarm_agent.objects.labels.volume_options import BackupPolicy, VolumePolicy
+from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.objects.volumes import is_shared
 

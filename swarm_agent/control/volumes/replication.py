@@ -14,12 +14,13 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from swarm_agent.control.scheduler.feasibility import demand_of, static_refusal
-from swarm_agent.control.tasks import MINUTE, lost_node
+from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes import managed, operations
 from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.control.volumes.steps import RETRY, compute_retry_delay
 from swarm_agent.objects.labels.volume_options import VolumePolicy
+from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.stored.conditions import VOLUME_POOL
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation, VolumeStandby
 

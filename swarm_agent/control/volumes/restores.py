@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from swarm_agent.control.tasks import MINUTE
 from swarm_agent.control.volumes import managed
 from swarm_agent.objects.errors import FailedPrecondition
+from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.store import View
 

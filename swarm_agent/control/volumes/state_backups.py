@@ -36,17 +36,18 @@ from swarm_agent.objects.labels.volume_options import (
     list_targets,
 )
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.defaults import HOUR, MINUTE
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.stored.volume_records import StateBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.store import View
 
-CHANGE_DELAY = backups.MINUTE  # combines a burst of changes
-CHANGE_INTERVAL = 3 * backups.MINUTE
-MAX_LAG = 5 * backups.MINUTE
+CHANGE_DELAY = MINUTE  # combines a burst of changes
+CHANGE_INTERVAL = 3 * MINUTE
+MAX_LAG = 5 * MINUTE
 UNSCHEDULED = "-changes"  # ends the history of the backups outside the schedule
 UNSCHEDULED_KEEP = (("daily", 7),)  # and, as with every calendar count, all of the last two days
-PRUNE_INTERVAL = 24 * backups.HOUR
+PRUNE_INTERVAL = 24 * HOUR
 
 
 def _find_target(view: View, swarm_labels: Mapping[str, str] | None = None) -> dict[str, str]:

@@ -10,12 +10,13 @@ from msgspec.structs import replace
 
 from swarm_agent.control.volumes import backup_health, backups
 from swarm_agent.objects.labels.volume_options import STATE_REPOSITORY, BackupPolicy
+from swarm_agent.objects.spec.defaults import HOUR, MINUTE
 from swarm_agent.objects.stored.volume_records import BackupHealth, StateBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 
-REPAIR_DELAY = backups.MINUTE
-REPAIR_RETRY = backups.HOUR  # after a repair or its verification could not finish
-REPAIR_INTERVAL = 6 * backups.HOUR  # a repair downloads the whole repository
+REPAIR_DELAY = MINUTE
+REPAIR_RETRY = HOUR  # after a repair or its verification could not finish
+REPAIR_INTERVAL = 6 * HOUR  # a repair downloads the whole repository
 
 
 def _is_repaired(health: BackupHealth) -> bool:

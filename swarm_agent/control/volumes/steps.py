@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from typing import Literal, NamedTuple
 
-from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.spec.defaults import HOUR, MINUTE, SECOND
 from swarm_agent.objects.stored.volume_records import VolumeOperation
 from swarm_agent.system.backoff import compute_backoff
 
-MINUTE = 60 * SECOND
-HOUR = 60 * MINUTE
 RETRY = 15 * SECOND  # after the first failure
 MAX_DOUBLINGS = 3
 SLOWEST_RATE = 5_000_000  # bytes per second

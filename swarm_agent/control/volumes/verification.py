@@ -13,10 +13,11 @@ from msgspec.structs import replace
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes import backup_health, backups, managed
-from swarm_agent.control.volumes.steps import HOUR, MINUTE, compute_deadline
+from swarm_agent.control.volumes.steps import compute_deadline
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.labels.volume_options import BackupPolicy
+from swarm_agent.objects.spec.defaults import HOUR, MINUTE
 from swarm_agent.objects.stored.volume_records import (
     BackupHealth,
     BackupRepository,

@@ -27,7 +27,7 @@ from swarm_agent.rpc.messages import CommandReply, CopyStatus, Order
 from swarm_agent.store import Change, Store
 from swarm_agent.system import slowness, supervision
 from swarm_agent.system.backoff import compute_backoff
-from swarm_agent.system.waiting import wait_for_event_until
+from swarm_agent.system.waiting import cancel_tasks, wait_for_event_until
 
 log = logging.getLogger(__name__)
 
@@ -90,9 +90,7 @@ class UpstreamCopier:
                 await asyncio.sleep(BATCH_S)
         finally:
             unwatch()
-            for task in self._tasks:
-                task.cancel()
-            await asyncio.gather(*self._tasks, return_exceptions=True)
+            await cancel_tasks(self._tasks)
 
     def _on_commit(self, index: int, changes: Sequence[Change]) -> None:  # noqa: ARG002 - a watcher
         if self._copies or self._unpinned or catalog.keeps_upstream(self._store):

@@ -14,6 +14,7 @@ from typing import Any
 
 from swarm_agent.images import manifests
 from swarm_agent.images.blobs import PIECE
+from swarm_agent.images.builds.manifests import compute_digest
 from swarm_agent.images.service import ImageService
 from swarm_agent.images.upstream import selection, skopeo
 from swarm_agent.objects import limits
@@ -103,7 +104,7 @@ class ImageDownload:
     async def _read_manifest(self, program: skopeo.Skopeo, digest: str) -> bytes:
         data = await program.read_manifest(digest)
         manifests.check_document_size(digest, len(data))
-        if _compute_digest(data) != digest:
+        if compute_digest(data) != digest:
             raise Unavailable(f"the registry sent another manifest than {digest}")
         await self._images.receive(digest, len(data), 0, _yield(data))
         self._proven.add(digest)
@@ -117,7 +118,7 @@ class ImageDownload:
         await self._disk.run(_make_empty, self._folder)
         await program.download(digest, self._folder)
         data = await self._disk.run((self._folder / "manifest.json").read_bytes)
-        if _compute_digest(data) != digest:
+        if compute_digest(data) != digest:
             raise Unavailable(f"skopeo changed the manifest {digest} while it copied the image")
         blobs = {one.digest: one.size for one in manifests.parse_manifest(digest, data).descriptors}
         self._images.copies.lease([digest, *blobs])
@@ -144,10 +145,6 @@ class ImageDownload:
             offset += len(data)
             self._advance()
             yield data
-
-
-def _compute_digest(data: bytes) -> str:
-    return f"sha256:{hashlib.sha256(data).hexdigest()}"
 
 
 async def _yield(data: bytes) -> AsyncIterator[bytes]:

@@ -22,6 +22,7 @@ from swarm_agent.network.dns import dnswire
 from swarm_agent.network.dns.resolver import read_engine_servers, upstreams
 from swarm_agent.network.kernel import namespaces
 from swarm_agent.system import slowness
+from swarm_agent.system.waiting import cancel_tasks
 
 log = logging.getLogger(__name__)
 
@@ -219,9 +220,7 @@ class NameServer:
         for _, close in self._open.values():
             close()
         self._open.clear()
-        for task in list(self._tasks):
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_tasks(self._tasks)
 
     async def _listen(self, netns: str, address: str) -> None:
         identity = _identity(netns)

@@ -417,7 +417,7 @@ def plan_task(
 
 def _guards(view: NetworkView, bridges: Iterable[str], ports: Iterable[int], kernel: Kernel) -> Guards:
     addresses = {view.data_addr, *(peer.data_addr for peer in view.peers), *view.members}
-    members = in_order({address for address in addresses if _is_ipv4(address)})
+    members = in_order({address for address in addresses if is_ipv4(address)})
     return Guards(
         inner=tuple(sorted({HOST_LINK, *bridges})),
         members=members,
@@ -429,7 +429,7 @@ def _guards(view: NetworkView, bridges: Iterable[str], ports: Iterable[int], ker
     )
 
 
-def _is_ipv4(address: str) -> bool:
+def is_ipv4(address: str) -> bool:
     try:
         ipaddress.IPv4Address(address)
     except ValueError:

@@ -20,6 +20,7 @@ from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.labels import autoscale_options, http_routes, volume_options
 from swarm_agent.objects.labels.declarations import OPTIONS, VERSIONS, Affinity, Dependency, MinHealthy
 from swarm_agent.objects.labels.label_types import LabelLevel, LabelRule, ServiceLabel, one_of
+from swarm_agent.objects.spec.defaults import SECOND
 
 PREFIX = "swarm-agent."
 SERVICE_LABELS = tuple(PREFIX + key for key in OPTIONS)
@@ -45,7 +46,6 @@ SOCKET = ServiceLabel(
     "Chooses where a mount of [the Docker socket](../services.md#the-docker-socket) leads.",
 )
 
-SECOND = 1_000_000_000
 PROGRESS_DEADLINE = 600 * SECOND
 RESTART_MAX_DELAY = 300 * SECOND
 PRE_START_TIMEOUT = 600 * SECOND

@@ -11,6 +11,7 @@ import msgspec
 from swarm_agent.objects.durations import duration_text, parse_duration
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.leases import LEASE_S
+from swarm_agent.objects.spec.defaults import SECOND
 
 PREFIX = "swarm-agent.volume."
 TARGET_LABEL = f"{PREFIX}backup.target"
@@ -28,7 +29,6 @@ TARGET_SETTINGS = (
     "verify",
     STATE_SECRET,
 )
-SECOND = 1_000_000_000
 MAX_STANDBYS = 4
 CONSISTENCIES = ("snapshot", "stop", "dump")
 _BACKENDS = ("sftp:", "rest:", "s3:", "b2:", "azure:", "gs:", "swift:", "rclone:")

@@ -29,6 +29,9 @@ from swarm_agent.objects.spec.specs import (
 )
 
 SECOND = 1_000_000_000
+MINUTE = 60 * SECOND
+HOUR = 60 * MINUTE
+DAY = 24 * HOUR
 STOP_GRACE = 10 * SECOND
 HEARTBEAT_PERIOD = 5 * SECOND
 SHORTEST_HEARTBEAT_PERIOD = SECOND  # with a shorter one, busy nodes would be taken for lost

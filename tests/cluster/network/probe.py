@@ -31,6 +31,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[3]))  # it runs by its path, and nothing is installed
 
 from swarm_agent.network.dns import dnswire
+from tests.lib.dns_replies import read_reply
 
 TIMEOUT = float(os.environ.get("PROBE_TIMEOUT", "3"))
 VXLAN_PORT = int(os.environ.get("PROBE_VXLAN_PORT", "4789"))
@@ -109,7 +110,7 @@ def dns(server: str, name: str, kind: int, stream: bool) -> None:
         sock.connect((server, 53))
         sock.sendall(struct.pack("!H", len(query)) + query if stream else query)
         data = sock.recv(65535)
-    reply = dnswire.read_reply(data[2:] if stream else data)
+    reply = read_reply(data[2:] if stream else data)
     show(
         {"code": reply.code, "truncated": reply.truncated, "answers": [answer[3] for answer in reply.answers]}
     )

@@ -14,6 +14,7 @@ from swarm_agent.network.dns import dnswire
 from swarm_agent.network.kernel import namespaces
 from swarm_agent.network.model.contract import VirtualIP
 from tests.cluster.network.lab import CLIENT, IMAGE, Listener, lab, probe, run, until
+from tests.lib.dns_replies import read_reply
 
 pytestmark = pytest.mark.engine
 
@@ -149,7 +150,7 @@ def ask(client, name):
     query = dnswire.query(7, name, dnswire.A)
     stream = client.type == socket.SOCK_STREAM
     client.send(len(query).to_bytes(2) + query if stream else query)
-    return [answer[3] for answer in dnswire.read_reply(client.recv(4096)[2 * stream :]).answers]
+    return [answer[3] for answer in read_reply(client.recv(4096)[2 * stream :]).answers]
 
 
 def resolve_all(cluster, questions, kind=socket.SOCK_DGRAM):

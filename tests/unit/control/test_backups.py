@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.control.volumes import backup_schedule, backups
-from swarm_agent.control.volumes.backups import HOUR, MINUTE
 from swarm_agent.objects.labels.volume_options import BackupPolicy
+from swarm_agent.objects.spec.defaults import HOUR, MINUTE
 from swarm_agent.objects.stored.volume_records import (
     BackupRepository,
     ManagedVolume,

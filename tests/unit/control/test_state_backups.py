@@ -8,10 +8,10 @@ from msgspec.structs import replace
 
 from swarm_agent.control.volumes import backups, state_backups, state_changes
 from swarm_agent.control.volumes.backup_schedule import FailedBackup
-from swarm_agent.control.volumes.backups import HOUR, MINUTE
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.labels.volume_options import BackupPolicy
+from swarm_agent.objects.spec.defaults import HOUR, MINUTE
 from swarm_agent.objects.spec.specs import ClusterSpec, NodeSpec, SecretSpec, ServiceSpec
 from swarm_agent.objects.stored import certificate_records as certificates
 from swarm_agent.objects.stored import records, volume_records

@@ -12,6 +12,7 @@ from swarm_agent.network.dns import dnswire
 from swarm_agent.network.dns.dnswire import NotAQuestion, Question
 from swarm_agent.network.dns.resolver import TTL, Zone, upstreams
 from swarm_agent.network.state_files import NamesEntry, StateFiles, TaskEntry
+from tests.lib.dns_replies import Reply, read_reply
 
 labels = st.text("abcdefghijklmnopqrstuvwxyz0123456789-_", min_size=1, max_size=63)
 hostnames = st.lists(labels, min_size=1, max_size=3).map(".".join).filter(lambda name: len(name) < 250)
@@ -36,7 +37,7 @@ def test_a_question_is_read_as_it_was_packed(identifier: int, name: str, kind: i
 def test_an_answer_is_read_as_it_was_packed(identifier: int, name: str, found: list[str], ttl: int) -> None:
     question = dnswire.read_question(dnswire.query(identifier, name, 1))
     records = [(dnswire.A, dnswire.pack_address(address)) for address in found]
-    reply = dnswire.read_reply(dnswire.answer(question, records, ttl=ttl, limit=dnswire.LARGEST_TCP))
+    reply = read_reply(dnswire.answer(question, records, ttl=ttl, limit=dnswire.LARGEST_TCP))
     assert reply.id == identifier
     assert reply.answers == tuple((name, 1, ttl, address) for address in found)
     assert not reply.truncated
@@ -46,7 +47,7 @@ def test_what_does_not_fit_is_left_out_and_said() -> None:
     question = dnswire.read_question(dnswire.query(7, "tasks.web", 1))
     records = [(dnswire.A, bytes([10, 0, 0, n])) for n in range(100)]
     packed = dnswire.answer(question, records, limit=question.size)
-    reply = dnswire.read_reply(packed)
+    reply = read_reply(packed)
     assert len(packed) <= 512
     assert reply.truncated
     assert 25 < len(reply.answers) < 100
@@ -67,7 +68,7 @@ def test_any_bytes_are_a_question_or_refused(data: bytes) -> None:
         answer, codes = error.reply, {dnswire.FORMERR, dnswire.NOTIMP}
     if answer:
         assert answer[:2] == data[:2]
-        assert dnswire.read_reply(answer).code in codes
+        assert read_reply(answer).code in codes
 
 
 @given(st.binary(max_size=300), st.integers(0, 40), st.binary(min_size=1, max_size=4))
@@ -79,14 +80,14 @@ def test_a_broken_question_harms_nobody(tail: bytes, at: int, noise: bytes) -> N
         question = dnswire.read_question(bytes(data))
     except NotAQuestion:
         return
-    dnswire.read_reply(dnswire.answer(question, [(1, b"\1\2\3\4")], limit=512))
+    read_reply(dnswire.answer(question, [(1, b"\1\2\3\4")], limit=512))
 
 
 @given(st.binary(max_size=300))
 @settings(max_examples=1000, deadline=None)
 def test_any_bytes_are_a_reply_or_refused(data: bytes) -> None:
     try:
-        dnswire.read_reply(data)
+        read_reply(data)
     except ValueError:
         return
 
@@ -137,12 +138,12 @@ def zone(tmp_path: Path) -> Zone:
 APP_ONLY, BOTH, STRANGER = "10.240.4.11", "10.240.4.12", "10.240.4.99"
 
 
-def ask(zone: Zone, name: str, asker: str, kind: int = dnswire.A, limit: int = 512) -> dnswire.Reply | None:
+def ask(zone: Zone, name: str, asker: str, kind: int = dnswire.A, limit: int = 512) -> Reply | None:
     data = zone.answer(dnswire.read_question(dnswire.query(1, name, kind)), asker, limit)
-    return dnswire.read_reply(data) if data is not None else None
+    return read_reply(data) if data is not None else None
 
 
-def texts(reply: dnswire.Reply | None) -> list[str]:
+def texts(reply: Reply | None) -> list[str]:
     assert reply is not None
     assert reply.code == dnswire.NOERROR
     assert reply.authoritative
@@ -231,7 +232,7 @@ def test_other_classes_are_refused(zone: Zone) -> None:
     chaos = Question(question.id, question.flags, question.name, 16, 3, question.section)
     answer = zone.answer(chaos, APP_ONLY, 512)
     assert answer is not None
-    assert dnswire.read_reply(answer).code == dnswire.REFUSED
+    assert read_reply(answer).code == dnswire.REFUSED
 
 
 def test_upstreams(tmp_path: Path) -> None:

@@ -17,6 +17,7 @@ from swarm_agent.network.dns import dnsserver, dnswire
 from swarm_agent.network.dns.dnsserver import Forwarder, NameServer
 from swarm_agent.network.dns.resolver import Zone
 from swarm_agent.network.state_files import NamesEntry, StateFiles, TaskEntry
+from tests.lib.dns_replies import Reply, read_reply
 
 HOME = "127.0.0.1"
 
@@ -84,7 +85,7 @@ class Bench:
         )
         return transport
 
-    async def ask(self, name: str, *, stream: bool = False, kind: int = dnswire.A) -> dnswire.Reply:
+    async def ask(self, name: str, *, stream: bool = False, kind: int = dnswire.A) -> Reply:
         data = dnswire.query(99, name, kind)
         if stream:
             reader, writer = await asyncio.open_connection(HOME, self.port)
@@ -92,12 +93,12 @@ class Bench:
             got = await reader.readexactly(struct.unpack("!H", await reader.readexactly(2))[0])
             writer.close()
             await writer.wait_closed()
-            return dnswire.read_reply(got)
+            return read_reply(got)
         loop = asyncio.get_running_loop()
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as sock:
             sock.connect((HOME, self.port))
             await loop.sock_sendall(sock, data)
-            return dnswire.read_reply(await asyncio.wait_for(loop.sock_recv(sock, 4096), 5))
+            return read_reply(await asyncio.wait_for(loop.sock_recv(sock, 4096), 5))
 
 
 def run(bench: Bench, work: Callable[[], Awaitable[None]]) -> None:
@@ -111,7 +112,7 @@ def run(bench: Bench, work: Callable[[], Awaitable[None]]) -> None:
     asyncio.run(all_of_it())
 
 
-def addresses(reply: dnswire.Reply) -> list[str]:
+def addresses(reply: Reply) -> list[str]:
     return [text for _, _, _, text in reply.answers]
 
 

@@ -12,7 +12,8 @@ from msgspec.structs import replace
 from swarm_agent.cli import backups
 from swarm_agent.cli.client import Failed
 from swarm_agent.control.volumes.backups import DAMAGED
-from swarm_agent.objects.labels.volume_options import SECOND, BackupPolicy
+from swarm_agent.objects.labels.volume_options import BackupPolicy
+from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.volumes import backup_steps, restic
 from swarm_agent.volumes.processes import VolumeError

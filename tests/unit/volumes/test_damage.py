@@ -10,7 +10,7 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.objects.labels.volume_options import SECOND
+from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.volumes import verification
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import RepositoryDamaged

@@ -18,7 +18,8 @@ from swarm_agent.images import keeper
 from swarm_agent.images.copies import ImageContext
 from swarm_agent.images.disk import BlobDisk
 from swarm_agent.images.service import ImageService
-from swarm_agent.objects.labels.volume_options import SECOND, BackupPolicy
+from swarm_agent.objects.labels.volume_options import BackupPolicy
+from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.volumes import backup_steps, image_backup, restic

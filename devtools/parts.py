@@ -107,7 +107,7 @@ _WITHOUT_HOSTS = (
     Part(
         "sim-long",
         "long",
-        10,
+        20,
         env="SWARM_SIM_SEEDS=6 SWARM_VOLUME_SEEDS=4",
         aliases=("sim-scripted", "sim-raft", "sim-cluster"),
         covers=_SIMULATION + _CONTROL + _AGENT + _MEMBER + _FINDINGS + _daemon("reverse_proxy/certificates/"),
@@ -116,7 +116,7 @@ _WITHOUT_HOSTS = (
     Part(
         "sanity",
         "long",
-        3,
+        5,
         setup="devtools.sanity --prime-venvs",
         command="devtools.sanity",
         aliases=("ansible-test sanity",),
@@ -126,7 +126,7 @@ _WITHOUT_HOSTS = (
 _FEATURES = (
     _cluster(
         "api",
-        12,
+        9,
         HOSTS,
         "compose",
         "identities",
@@ -138,7 +138,7 @@ _FEATURES = (
     ),
     _cluster(
         "services",
-        15,
+        11,
         f"{HOSTS} skopeo",
         "builds",
         "image-copies",
@@ -148,7 +148,7 @@ _FEATURES = (
     ),
     _cluster(
         "faults",
-        18,
+        9,
         ENGINE,
         "cluster-random",
         env="SWARM_KILL_ALL=10 SWARM_REAL_SEEDS=2",
@@ -156,7 +156,7 @@ _FEATURES = (
     ),
     _cluster(
         "network",
-        20,
+        18,
         HOSTS,
         "applications",
         setup=f"{UNPACK}, devtools.hosts.images.applications",
@@ -164,14 +164,14 @@ _FEATURES = (
     ),
     _cluster(
         "parity",
-        8,
+        6,
         env="SWARM_PARITY_SEQUENCES=10",
         split="",
         covers="tests/parity/ " + _daemon("api/docker/ agent/attached/ network/dns"),
     ),
     _cluster(
         "volumes",
-        24,
+        18,
         f"{HOSTS} rsync btrfs restic",
         "volume-backups",
         setup=f"{UNPACK}, {_RESTIC}",
@@ -181,7 +181,7 @@ _FEATURES = (
     Part(
         "restic",
         "long",
-        7,
+        9,
         "root ssh docker",
         _RESTIC,
         split="worksteal",
@@ -192,7 +192,7 @@ _FEATURES = (
     Part(
         "https",
         "long",
-        10,
+        6,
         f"{HOSTS} rsync",
         UNPACK,
         split="loadfile",
@@ -208,7 +208,7 @@ _FAULTS = (
     Part(
         "host-faults",
         "long",
-        30,
+        20,
         HOSTS,
         PREPARE,
         timeout=1800,
@@ -220,7 +220,7 @@ _FAULTS = (
         + _FINDINGS
         + _daemon("environment.py system/addresses.py"),
     ),
-    Part("load", "long", 7, ENGINE, timeout=1200, split="loadgroup", covers=_AGENT + _NETWORK + _LOOP),
+    Part("load", "long", 5, ENGINE, timeout=1200, split="loadgroup", covers=_AGENT + _NETWORK + _LOOP),
     Part(
         "soak",
         "optional",
@@ -237,7 +237,7 @@ _RELEASES = (
     Part(
         "platforms",
         "long",
-        25,
+        15,
         HOSTS,
         f"{PACKAGES}, tests.platforms.portable_python, {PREPARE} rocky9",
         timeout=1800,
@@ -248,7 +248,7 @@ _RELEASES = (
     Part(
         "upgrade",
         "long",
-        20,
+        16,
         HOSTS,
         PREPARE,
         timeout=3600,
@@ -261,7 +261,7 @@ _RELEASES = (
     Part(
         "takeover",
         "long",
-        20,
+        30,
         HOSTS,
         PREPARE,
         timeout=3600,
@@ -272,17 +272,17 @@ _RELEASES = (
 _MOLECULE = (
     _molecule(
         "default",
-        20,
+        25,
         "molecule-inventory",
         "molecule inventory",
         setup=f"{PREPARE} trixie",
         env="SWARM_RUNS=0",
         covers="molecule/default/ molecule/inventory/ " + _ROLES + _collection("plugins/"),
     ),
-    _molecule("edges", 20, setup=PACKAGES, covers="molecule/edges/ " + _ROLES),
+    _molecule("edges", 30, setup=PACKAGES, covers="molecule/edges/ " + _ROLES),
     _molecule(
         "maintenance",
-        13,
+        18,
         "molecule-tasks",
         "molecule-reset",
         "molecule reset",
@@ -291,7 +291,7 @@ _MOLECULE = (
         + _ROLES
         + _daemon("api/docker/ agent/attached/ network/dns"),
     ),
-    _molecule("bare", 12, setup=_BARE, covers="molecule/bare/ " + _ROLES + _PLATFORMS + _PACKAGING),
+    _molecule("bare", 18, setup=_BARE, covers="molecule/bare/ " + _ROLES + _PLATFORMS + _PACKAGING),
     _molecule(
         "cuts",
         60,

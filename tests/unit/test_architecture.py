@@ -13,8 +13,11 @@ PAGE = (ROOT / "docs/design/architecture.md").read_text()
 
 def test_table_of_packages_is_the_import_contract():
     contract = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"][0]
-    rows = PAGE.split("| Packages | Responsibility |\n|---|---|\n")[1].split("\n\n")[0].splitlines()
-    assert [" | ".join(re.findall(r"`(\w+)`", row.split("|")[1])) for row in rows] == contract["layers"]
+    rows = re.findall(r"^\| (\d+) \| `(\w+)` \|", PAGE, re.MULTILINE)
+    layers = contract["layers"]
+    assert rows == [
+        (str(len(layers) - at), name) for at, layer in enumerate(layers) for name in layer.split(" | ")
+    ]
     assert contract["exhaustive"]
     assert contract["ignore_imports"] == ["swarm_agent.network.netd -> swarm_agent.netd.process"]
 

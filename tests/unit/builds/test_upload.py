@@ -259,7 +259,7 @@ def test_invalid_name_is_rejected(image):
 
 def test_package_needs_only_the_standard_library():
     """An Ansible controller has none of the agent's dependencies."""
-    root = Path(blobs.__file__).parents[2]
+    root = Path(blobs.__file__).parents[3]
     subprocess.run(
         [sys.executable, "-S", "-c", "import swarm_agent.images.builds.project"], cwd=root, check=True
     )

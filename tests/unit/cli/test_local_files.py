@@ -2,7 +2,8 @@
 
 import argparse
 
-from swarm_agent.cli import contexts, stacks
+from swarm_agent.cli import contexts
+from swarm_agent.cli.stacks import files
 
 
 def test_empty_docker_config_is_accepted(tmp_path, monkeypatch):
@@ -14,4 +15,4 @@ def test_empty_docker_config_is_accepted(tmp_path, monkeypatch):
 def test_directory_named_env_is_ignored(tmp_path, monkeypatch):
     monkeypatch.setenv("TAG", "1")
     (tmp_path / ".env").mkdir()
-    assert stacks._environment(argparse.Namespace(env_file=None), tmp_path, [])["TAG"] == "1"
+    assert files._environment(argparse.Namespace(env_file=None), tmp_path, [])["TAG"] == "1"

@@ -1,0 +1,125 @@
+"""The commands of ``swarmctl stack`` and their options."""
+
+from __future__ import annotations
+
+import argparse
+from typing import Any
+
+from swarm_agent.cli.client import add_command
+from swarm_agent.cli.images.stack_builds import add_build_options
+from swarm_agent.cli.services import add_show_values
+from swarm_agent.cli.stacks.deployment import deploy, plan, remove, rollback
+from swarm_agent.cli.stacks.drift import diff, export
+from swarm_agent.cli.stacks.history import list_deployments
+from swarm_agent.cli.watching import TIMEOUT_S
+
+
+def register(commands: Any) -> None:
+    stack = add_command(commands, "stack", "plan, deploy and remove stacks from Compose files")
+    verbs = stack.add_subparsers(dest="verb", required=True, metavar="COMMAND", title="commands")
+    for name, text, run in (
+        ("plan", "preview changes and task placement (dry run)", plan),
+        ("deploy", "deploy a stack atomically and wait for it to converge", deploy),
+    ):
+        _files(add_command(verbs, name, text, run), waits=run is deploy)
+    _add_rollback(add_command(verbs, "rollback", "return a stack to an earlier deployment", rollback))
+    for name, text, run in (
+        ("diff", "show drift since the last deployment", diff),
+        ("history", "list the latest deployments and what each changed", list_deployments),
+        ("export", "export a running stack as a Compose file", export),
+        ("rm", "remove a stack with its services, networks, secrets and configs; volumes stay", remove),
+    ):
+        command = add_command(verbs, name, text, run)
+        command.add_argument("stack", metavar="STACK", help="name of the stack")
+        if run is diff:
+            add_show_values(command)
+
+
+def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
+    command.add_argument(
+        "stack", metavar="STACK", nargs="?", help="name of the stack (default: name: in the files)"
+    )
+    command.add_argument(
+        "-c",
+        "--compose-file",
+        action="append",
+        metavar="FILE",
+        help="a Compose file, - for stdin; later files override earlier ones "
+        "(default: compose.yaml or docker-compose.yml, and its override file)",
+    )
+    command.add_argument(
+        "--env-file",
+        action="append",
+        metavar="FILE",
+        help="a file with variables (default: .env beside the first Compose file)",
+    )
+    command.add_argument(
+        "--profile",
+        action="append",
+        default=[],
+        metavar="NAME",
+        help="include the services of a profile; may be repeated",
+    )
+    command.add_argument(
+        "--prune", action="store_true", help="remove services that are no longer in the files"
+    )
+    command.add_argument(
+        "--strict",
+        action="store_true",
+        help="treat warnings about the files as errors",
+    )
+    command.add_argument(
+        "--resolve-image",
+        choices=("always", "never"),
+        default="always",
+        help="resolve image tags to digests at the registry (default %(default)s)",
+    )
+    command.add_argument(
+        "--with-registry-auth", action="store_true", help="send registry credentials to the nodes"
+    )
+    add_build_options(command)
+    add_show_values(command)
+    if waits:
+        command.add_argument(
+            "--rollback-on-failure",
+            action="store_true",
+            help="have the swarm undo the whole deployment if one of its services or jobs fails",
+        )
+        _add_waiting(command)
+    else:
+        command.add_argument("--json", action="store_true", help="print JSON")
+
+
+def _add_rollback(command: argparse.ArgumentParser) -> None:
+    command.add_argument("stack", metavar="STACK", help="name of the stack")
+    command.add_argument(
+        "--to",
+        type=_parse_number,
+        metavar="NUMBER",
+        help="the deployment to restore (default: the previous one)",
+    )
+    command.add_argument("--dry-run", action="store_true", help="show the plan, and change nothing")
+    add_show_values(command)
+    command.add_argument(
+        "-y", "--yes", action="store_true", help="on a terminal, do not ask for confirmation"
+    )
+    _add_waiting(command)
+
+
+def _add_waiting(command: argparse.ArgumentParser) -> None:
+    command.add_argument("-d", "--detach", action="store_true", help="do not wait for the result")
+    command.add_argument(
+        "--timeout",
+        type=float,
+        default=TIMEOUT_S,
+        metavar="SECONDS",
+        help="how long to wait for the result (default %(default)g)",
+    )
+
+
+def _parse_number(text: str) -> int:
+    if not (text.isascii() and text.isdigit() and int(text)):
+        raise argparse.ArgumentTypeError(
+            "must be the number of a deployment, as swarmctl stack history shows it"
+        )
+    return int(text)

@@ -1,0 +1,27 @@
+"""Prints the changes of a plan or a deployment."""
+
+from __future__ import annotations
+
+import sys
+
+from swarm_agent.cli.services import print_fields
+from swarm_agent.objects.json_types import Json
+
+
+def print_changes(answer: Json, *, would: bool, show_values: bool = False) -> None:
+    for warning in answer["Warnings"]:
+        print(f"warning: {warning}", file=sys.stderr)
+    if not answer["Changes"]:
+        print("nothing would change" if would else "nothing has changed")
+    done = {"create": "created", "update": "updated", "remove": "removed"}
+    for change in answer["Changes"]:
+        said = f"would be {done[change['Action']]}" if would else done[change["Action"]]
+        tasks = ", ".join(f"{n} {action}" for action, n in sorted((change.get("Tasks") or {}).items()))
+        print(f"{change['Kind']} {change['Name']} {said}{': ' if tasks else ''}{tasks}")
+        print_fields(change, show_values=show_values)
+        for step in change.get("Placement") or ():
+            if step["Action"] != "keep":
+                where = " -> ".join(filter(None, (step.get("From"), step.get("To")))) or "-"
+                print(f"  .{step.get('Slot', step.get('Node'))}  {step['Action']}  {where}")
+                for reason in step.get("Reasons") or ():
+                    print(f"    {reason['Code']}: {reason['Text']}")

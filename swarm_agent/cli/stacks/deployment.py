@@ -1,0 +1,94 @@
+"""Plans, deploys, rolls back and removes a stack."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+
+from swarm_agent.cli.client import Failed, call
+from swarm_agent.cli.progress import wait_for_deployment, wait_for_rollback, wait_for_services
+from swarm_agent.cli.services import hide_in_change
+from swarm_agent.cli.stacks.changes import print_changes
+from swarm_agent.cli.stacks.files import load_project
+from swarm_agent.cli.stacks.paths import to_stack_path
+from swarm_agent.objects.json_types import Json
+
+
+def plan(path: str, arguments: argparse.Namespace) -> None:
+    """Show what deploying the files would change, and where tasks would run, without changing anything."""
+    project = load_project(path, arguments)
+    answer = call(path, "POST", to_stack_path(project["Name"], "plan"), _body(project, arguments))
+    if arguments.json:
+        if not arguments.show_values:
+            answer["Changes"] = [hide_in_change(change) for change in answer["Changes"]]
+        print(json.dumps(answer, indent=2))
+        return
+    print_changes(answer, would=True, show_values=arguments.show_values)
+
+
+def deploy(path: str, arguments: argparse.Namespace) -> None:
+    """Create or change a stack at once, and wait for the result."""
+    project = load_project(path, arguments)
+    name = project["Name"]
+    body = {**_body(project, arguments), "RollbackOnFailure": arguments.rollback_on_failure}
+    # An older agent would ignore the option.
+    if arguments.rollback_on_failure and call(path, "GET", "/info")["Swarm"].get("FeatureLevel", 1) < 8:
+        raise Failed("--rollback-on-failure needs feature level 8: upgrade all managers")
+    answer = call(path, "POST", to_stack_path(name, "deploy"), body)
+    print_changes(answer, would=False, show_values=arguments.show_values)
+    if not arguments.detach and arguments.rollback_on_failure and answer["Deployment"]:
+        wait_for_deployment(
+            lambda: call(path, "GET", to_stack_path(name)), answer["Deployment"], arguments.timeout
+        )
+    elif not arguments.detach:
+        changed = {change["Name"] for change in answer["Changes"] if change["Kind"] == "service"}
+        wait_for_services(
+            lambda: call(path, "GET", to_stack_path(name))["Services"],
+            done=f"stack {name} is as declared",
+            timeout=arguments.timeout,
+            changed=changed,
+        )
+
+
+def rollback(path: str, arguments: argparse.Namespace) -> None:
+    """Return all services of a stack to an earlier deployment at once.
+
+    Jobs do not run again, and volumes stay as they are.
+    """
+    name, target = arguments.stack, to_stack_path(arguments.stack, "rollback")
+    planned = call(path, "POST", target, {"To": arguments.to or 0, "DryRun": True})
+    print(f"rollback of stack {name} to deployment {planned['To']}:")
+    print_changes(planned, would=True, show_values=arguments.show_values)
+    if arguments.dry_run or not planned["Changes"]:
+        return
+    if not arguments.yes and sys.stdin.isatty() and not _confirm("roll back? [y/N] "):
+        raise Failed("nothing was changed")
+    answer = call(path, "POST", target, {"To": planned["To"]})
+    print_changes(
+        {**answer, "Changes": [{**c, "Changes": ()} for c in answer["Changes"]], "Warnings": ()}, would=False
+    )
+    if not arguments.detach:
+        changed = {change["Name"] for change in answer["Changes"]}
+        done = f"stack {name} is back at deployment {planned['To']}"
+        wait_for_rollback(lambda: call(path, "GET", to_stack_path(name)), changed, done, arguments.timeout)
+
+
+def _confirm(question: str) -> bool:
+    try:
+        return input(question).strip().lower() in ("y", "yes")
+    except (EOFError, KeyboardInterrupt):
+        return False
+
+
+def _body(project: Json, arguments: argparse.Namespace) -> Json:
+    return {"Spec": project["Spec"], "RegistryAuth": project["RegistryAuth"], "Prune": arguments.prune}
+
+
+def remove(path: str, arguments: argparse.Namespace) -> None:
+    """Remove a stack with its services, networks, secrets and configs; volumes stay."""
+    answer = call(path, "DELETE", to_stack_path(arguments.stack))
+    for line in answer["Removed"]:
+        print(f"{line} removed")
+    for warning in answer["Warnings"]:
+        print(f"warning: {warning}", file=sys.stderr)

@@ -1,0 +1,119 @@
+"""Reads a project's files, and has the agent convert them to specs."""
+
+from __future__ import annotations
+
+import argparse
+import base64
+import os
+import sys
+from pathlib import Path
+
+from swarm_agent.cli.client import Failed, call
+from swarm_agent.cli.docker_logins import find_logins
+from swarm_agent.cli.images.stack_builds import build_images
+from swarm_agent.compose.budget import ExpansionBudget, ProjectTooLarge
+from swarm_agent.compose.env_file import parse_env_file
+from swarm_agent.compose.nodes import ComposeError
+from swarm_agent.objects.json_types import Json
+from swarm_agent.objects.text_files import decode_text
+
+DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+OVERRIDES = {"compose": "compose.override", "docker-compose": "docker-compose.override"}
+
+
+def load_project(path: str, arguments: argparse.Namespace) -> Json:
+    """The stack's specs, as the agent reads them from the files, with the images that they build."""
+    files = [
+        _standard_input() if name == "-" else Path(name).absolute()
+        for name in arguments.compose_file or _default_files()
+    ]
+    warnings: list[str] = []
+    body: Json = {
+        "Files": [os.path.normpath(file) for file in files],
+        "Contents": {os.path.normpath(file): _content(file) for file in files},
+        "Environment": _environment(arguments, files[0].parent, warnings),
+        "Profiles": arguments.profile,
+        "Name": arguments.stack or "",
+        "Digests": arguments.resolve_image == "always",
+    }
+    target = f"/swarm-agent/compose?build={'all' if arguments.build else 'missing'}"
+    if (
+        arguments.with_registry_auth
+    ):  # a credential store cannot list its registries, so the images come first
+        services = _read_files(path, target, {**body, "Digests": False})["Spec"].get("Services", ())
+        images = [service["TaskTemplate"]["ContainerSpec"]["Image"] for service in services]
+        body["Registries"] = find_logins(images, warnings, Failed)
+    answer = _read_files(path, target, body)
+    warnings += answer["Warnings"]
+    for warning in warnings:
+        print(f"warning: {_relative(warning)}", file=sys.stderr)
+    if warnings and arguments.strict:
+        raise Failed("nothing was changed, because there are warnings and --strict was given")
+    build_images(path, arguments, answer, body["Environment"])
+    return answer
+
+
+def _read_files(path: str, target: str, body: Json) -> Json:
+    """Send the files to the agent, adding those that it needs to the body's ``Contents``."""
+    while needed := (answer := call(path, "POST", target, body)).get("Needed"):
+        body["Contents"].update({name: _content(Path(name)) for name in needed})
+    found: Json = answer
+    return found
+
+
+def _default_files() -> list[str]:
+    for name in DEFAULT_FILES:
+        if Path(name).exists():
+            stem, _, suffix = name.partition(".")
+            override = f"{OVERRIDES[stem]}.{suffix}"
+            return [name, *([override] if Path(override).exists() else [])]
+    raise Failed(f"there is none of {', '.join(DEFAULT_FILES)} here: name a file with -c")
+
+
+def _standard_input() -> Path:
+    return Path("-").absolute()
+
+
+def _content(file: Path) -> str | None:
+    """In base64; None if there is no such file."""
+    try:
+        data = sys.stdin.buffer.read() if file == _standard_input() else file.read_bytes()
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    except OSError as err:
+        raise Failed(f"cannot read {file}: {err.strerror}") from err
+    return base64.b64encode(data).decode()
+
+
+def _environment(arguments: argparse.Namespace, folder: Path, warnings: list[str]) -> dict[str, str]:
+    """The variables of this process and, where it has none, of the file .env beside the first Compose file.
+
+    ``warnings``: receives those about that file.
+    """
+    found: dict[str, str] = {}
+    # As UTF-8 in any locale; one variable that is no text must not fail the request.
+    own = {k.decode(errors="replace"): v.decode(errors="replace") for k, v in os.environb.items()}
+    for name in arguments.env_file or [folder / ".env"]:
+        try:
+            text = decode_text(Path(name).read_bytes())
+            values = parse_env_file(
+                text,
+                str(name),
+                {**found, **own},
+                lambda place, said: warnings.append(f"{place}: {said}"),
+                ExpansionBudget(),
+            )
+        except (FileNotFoundError, IsADirectoryError) as err:  # .env may be a virtual environment
+            if arguments.env_file:
+                raise Failed(f"there is no file {name}") from err
+            continue
+        except ProjectTooLarge as err:
+            raise Failed(": ".join(map(str, err.args))) from err
+        except (OSError, ComposeError, UnicodeError) as err:
+            raise Failed(f"cannot read {name}: {err}") from err
+        found |= {key: value for key, value in values.items() if value is not None}
+    return {**found, **own}
+
+
+def _relative(text: str) -> str:
+    return text.replace(f"{Path.cwd()}/", "")

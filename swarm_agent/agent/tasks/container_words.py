@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from swarm_agent.objects.stored.records import CHECK_FAILS
+
 LONGEST = 300  # characters of a health check's output; its end says most
 
 
@@ -26,4 +28,4 @@ def health_of(state: dict[str, Any]) -> str:
     if len(output) > LONGEST:
         output = f"...{output[-LONGEST:]}"
     exited = "" if code < 0 else f" (exit code {code})"  # below 0: it could not run, or took too long
-    return f"the health check fails{exited}{output and ': ' + output}"
+    return f"{CHECK_FAILS}{exited}{output and ': ' + output}"

@@ -18,7 +18,7 @@ from swarm_agent.objects.commands import PauseUpdate, Rebalance, RollBackToRevis
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.objects.labels.options import PREFIX, SOCKET_LABEL, options, wants_discovery
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.stored.records import Revision, Service
+from swarm_agent.objects.stored.records import PAUSED_ON_REQUEST, Revision, Service
 from swarm_agent.store import Delete, Put
 
 
@@ -75,7 +75,7 @@ async def pause(backend: Leader, command: PauseUpdate) -> Response:
         if status is None or not going(now):
             raise FailedPrecondition(f"service {now.spec.name} is not being updated")
         state = "rollback_paused" if status.state.startswith("rollback") else "paused"
-        status = msgspec.structs.replace(status, state=state, message="paused on request")
+        status = msgspec.structs.replace(status, state=state, message=PAUSED_ON_REQUEST)
         return [Put(msgspec.structs.replace(now, update_status=status), now.version)]
 
     await write_spec(backend, Service, service.id, service.version, service.id, change)

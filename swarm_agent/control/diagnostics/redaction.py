@@ -8,10 +8,11 @@ from __future__ import annotations
 import re
 
 from swarm_agent.objects.spec.hidden_values import hide_in_error
+from swarm_agent.objects.stored.records import CHECK_FAILS
 
 MAX_LENGTH = 1000
 _BEFORE_OUTPUT = re.compile(
-    r"(?:the health check fails(?: \(exit code \d+\))?"
+    rf"(?:{CHECK_FAILS}(?: \(exit code \d+\))?"
     r"|pre-start step: (?:non-zero exit \(-?\d+\)|not done within \S+ s)"
     r"|command failed with exit code -?\d+)(?=: )"
 )

@@ -54,6 +54,13 @@ def unmet(view: View, service: Service, revision_id: str = "") -> str:
     return ""
 
 
+def awaits_missing(view: View, service: Service) -> bool:
+    """Return whether the first condition that the current revision waits for names no service."""
+    depends_on = options(service.spec.labels).depends_on
+    missing = (one for one in depends_on if named_service(view, service, one.service) is None)
+    return unmet(view, service) in (_unmet(view, service, one) for one in missing)
+
+
 def _unmet(view: View, service: Service, wanted: Dependency) -> str:
     other = named_service(view, service, wanted.service)
     if other is None:

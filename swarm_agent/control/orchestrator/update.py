@@ -39,7 +39,7 @@ from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.stored.records import Revision, Service, Task, UpdateStatus
+from swarm_agent.objects.stored.records import TASK_ENDED, Revision, Service, Task, UpdateStatus
 from swarm_agent.policy import quota
 
 GOING = ("updating", "rollback_started")
@@ -191,7 +191,7 @@ def _stopped(
     if len(touched.failed) / max(1, total) <= config.max_failure_ratio:
         return False
     task = touched.failed[-1]
-    cause = f"due to failure or early termination of task {task.id}"
+    cause = f"{TASK_ENDED} {task.id}"
     if task.status.state == TaskState.PENDING:
         cause = f"because {describe_unplaced(p, service, task)}"
         if update_volumes.waits_for_volume(p.view, service, task) and (

@@ -33,7 +33,7 @@ from swarm_agent.control.volumes import claims, location, lookups, managed
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
-from swarm_agent.objects.stored.records import Node, Reason, Service, Task, VolumeClaim
+from swarm_agent.objects.stored.records import VOLUME_HELD, Node, Reason, Service, Task, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import MAINTENANCE_LABEL, classify_mount, has_copy
 from swarm_agent.store import PendingView, View
@@ -132,7 +132,7 @@ def _choose_owner(
 def _find_obstacle(view: View, service: Service, task: Task, volume: ManagedVolume) -> str:
     name, operation = volume.id, volume.operation
     if operation is not None and (operation.holds or operation.kind == "remove" or not volume.epoch):
-        return f'volume "{name}" is held for an operation ({operation.kind})'
+        return f'volume "{name}" {VOLUME_HELD} ({operation.kind})'
     if not volume.epoch:
         errors = (f": {result.error}" for result in volume.results.values() if result.error)
         return f'volume "{name}" has not been created{next(errors, " yet")}'

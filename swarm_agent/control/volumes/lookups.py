@@ -28,7 +28,7 @@ from swarm_agent.control.volumes import claims, managed
 from swarm_agent.objects import features
 from swarm_agent.objects.backup_credentials import locate_repository
 from swarm_agent.objects.labels.volume_options import PREFIX
-from swarm_agent.objects.stored.records import Node, Service, Task
+from swarm_agent.objects.stored.records import VOLUME_HELD, Node, Service, Task
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.objects.volume_steps import VolumeReport
 from swarm_agent.objects.volumes import is_shared
@@ -97,7 +97,7 @@ def find_obstacle(view: View, committed: View, usage: ClusterUsage, service: Ser
                 return _describe_due(name)
         elif is_waiting(volume):
             if volume.operation is not None and managed.is_busy(volume):
-                return f'volume "{name}" is held for an operation ({volume.operation.kind})'
+                return f'volume "{name}" {VOLUME_HELD} ({volume.operation.kind})'
             return describe(volume) or _describe_due(name)
     return ""
 

@@ -287,6 +287,13 @@ class ServiceEndpoint(Part, frozen=True, kw_only=True):
     virtual_ips: tuple[VirtualAddress, ...] = ()
 
 
+PAUSED_ON_REQUEST = "paused on request"
+"""Message of an update that a user has paused."""
+
+TASK_ENDED = "due to failure or early termination of task"
+"""In the message of an update that a task's end has stopped, before that task's id. Docker's words."""
+
+
 class UpdateStatus(Part, frozen=True, kw_only=True):
     state: str
     message: str
@@ -336,6 +343,13 @@ NODE_FAULT = "the node cannot run tasks"
 
 UNFIT = "the node lacks what the task needs"
 """Status message of a task that its node rejected for a reason that lasts. One such end is enough for the scheduler to prefer other nodes."""
+
+
+CHECK_FAILS = "the health check fails"
+"""Begins the error of a task whose last health check failed."""
+
+VOLUME_HELD = "is held for an operation"
+"""In the reason of a task that waits for an operation on its volume."""
 
 
 class NetworkAddress(Part, frozen=True, kw_only=True):

@@ -11,6 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from swarm_agent.control.deployments.history import LEADER
 from swarm_agent.control.diagnostics.redaction import redact
 from swarm_agent.objects.findings import Finding
 from swarm_agent.objects.labels.options import PREFIX
@@ -24,7 +25,7 @@ from swarm_agent.objects.spec.specs import (
     ServiceSpec,
     TaskTemplate,
 )
-from swarm_agent.objects.stored.records import Deployment, Revision, Service, Stack, Task
+from swarm_agent.objects.stored.records import Deployment, DeploymentAuthor, Revision, Service, Stack, Task
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 
 HIDDEN: Final = "***"
@@ -89,6 +90,18 @@ def _hide_in_deployment(deployment: Deployment) -> Deployment:
         for name, one in deployment.services.items()
     }
     return replace(deployment, services=services, before={}, message=hide_in_text(deployment.message))
+
+
+def hide_clients(stack: Stack) -> Stack:
+    """Name only the stack's deployers, and no client's address, for those who may not read the audit log."""
+    deployments = (replace(one, author=one.author and _hide_client(one.author)) for one in stack.deployments)
+    return replace(stack, deployments=tuple(deployments))
+
+
+def _hide_client(author: DeploymentAuthor) -> DeploymentAuthor:
+    if author.deployer:
+        return replace(author, client=f"identity {author.deployer}")
+    return author if author.client == LEADER else replace(author, client="an admin")
 
 
 def hide_in_secret(spec: SecretSpec) -> SecretSpec:

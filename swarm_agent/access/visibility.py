@@ -11,7 +11,8 @@ Rules:
 6. A viewer's rows lack what ``redaction`` hides, and all data of secrets and configs.
 7. The certificates of a visible service's host names and their issuers are visible without keys.
 8. An uploaded image is visible if it is below ``swarm.internal/STACK``, or if the stack's policy lists it.
-9. Every other kind of row is invisible.
+9. The deployments of named stacks lack the addresses of their clients, and the names of admins.
+10. Every other kind of row is invisible.
 """
 
 from __future__ import annotations
@@ -102,6 +103,8 @@ def redact_row(row: Record, scope: ReadScope) -> Record:
     """Remove secrets from a selected row. The result depends on nothing else, so it can be cached."""
     if isinstance(row, Service):
         row = replace(row, registry_auth="", former_logins={})
+    if isinstance(row, Stack) and ALL_STACKS not in scope.stacks:
+        row = redaction.hide_clients(row)
     if not scope.is_viewer:
         return row
     match row:

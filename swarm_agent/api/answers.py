@@ -203,6 +203,9 @@ class DeploymentView(ApiAnswer, frozen=True, kw_only=True):
     state: str
     message: str
     restorable: bool
+    by: str
+    images: list[str]
+    omitted_images: int
 
 
 class DriftedView(ApiAnswer, frozen=True, kw_only=True):
@@ -218,6 +221,7 @@ class StackView(ApiAnswer, frozen=True, kw_only=True):
     secrets: list[str]
     configs: list[str]
     deployments: list[DeploymentView]
+    urls: dict[str, list[str]] = msgspec.field(name="URLs")
     drift: list[DriftedView]
 
 
@@ -240,6 +244,7 @@ class StackAppliedView(ApiAnswer, frozen=True, kw_only=True):
     warnings: list[str]
     deployment: int
     to: Maybe[int] = UNSET
+    fingerprint: Maybe[str] = UNSET  # only in the plan of a rollback
 
 
 class StackRemovedView(ApiAnswer, frozen=True, kw_only=True):

@@ -171,6 +171,7 @@ class RollBackStack(Command, frozen=True):
     name: str
     to: int = 0
     dry_run: bool = False
+    fingerprint: str = ""  # of a dry run: refuse if the stack has changed since (feature level 10)
 
 
 class FinishDeployment(Command, frozen=True):

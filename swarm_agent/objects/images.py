@@ -41,6 +41,11 @@ def to_local_name(text: str) -> str:
     return f"{found.name}:{found.digest.replace(':', '-')}" if found and found.digest else text
 
 
+def shorten_digest(text: str) -> str:
+    """Keep twelve digits of an image's digest, which is enough to tell two builds of a tag apart."""
+    return re.sub(r"(@\w+:[0-9a-fA-F]{12})[0-9a-fA-F]+$", r"\1", text)
+
+
 def to_pinned_name(local_name: str) -> str:
     """Reverse ``to_local_name``."""
     return re.sub(r":sha256-([0-9a-f]{64})$", r"@sha256:\1", local_name)

@@ -32,6 +32,7 @@ from swarm_agent.objects.commands import ApplyStack, RemoveStack, RollBackStack
 from swarm_agent.objects.errors import UNDECODABLE, SwarmError
 from swarm_agent.objects.images import is_uploaded, parse_image
 from swarm_agent.objects.json_types import Json
+from swarm_agent.objects.labels.http_routes import list_urls
 from swarm_agent.objects.registries import find_config_key, header, login_for
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.diff import service_diff
@@ -207,10 +208,14 @@ def _decode(body: bytes, name: str) -> ApplyStack:
 
 
 class StackRollbackRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
-    """To is the number of a deployment, or 0 for the previous one. With DryRun, the response is only a plan."""
+    """To is the number of a deployment, or 0 for the previous one. With DryRun, the response is only a plan.
+
+    With the Fingerprint of that plan, the rollback is refused if the stack has changed since.
+    """
 
     to: Annotated[int, msgspec.Meta(ge=0, lt=1 << 31)] = 0
     dry_run: bool = False
+    fingerprint: Annotated[str, msgspec.Meta(max_length=64)] = ""
 
 
 async def parse_rollback(backend: Reader, request: Request, wanted: str) -> RollBackStack:
@@ -219,7 +224,19 @@ async def parse_rollback(backend: Reader, request: Request, wanted: str) -> Roll
     except UNDECODABLE as err:
         raise HttpError(400, f"not a request for a rollback: {err}") from err
     _require_rollbacks(backend)
-    return RollBackStack(wanted, given.to, given.dry_run)
+    if given.fingerprint:
+        require_fingerprints(backend)
+    return RollBackStack(wanted, given.to, given.dry_run, given.fingerprint)
+
+
+def require_fingerprints(backend: Reader) -> None:
+    """Raise below feature level 10, where the leader might ignore the fingerprint."""
+    if backend.store.feature_level < features.LEVEL_10:
+        raise HttpError(
+            501,
+            "a rollback that is bound to its preview needs feature level 10: "
+            "upgrade all managers, or use swarmctl stack rollback",
+        )
 
 
 def _require_rollbacks(backend: Reader) -> None:
@@ -271,9 +288,13 @@ def described(store: Store, wanted: str) -> Json:
                 "State": d.state,
                 "Message": d.message,
                 "Restorable": bool(d.services),
+                "By": d.author.client if d.author is not None else "",
+                "Images": d.images,
+                "OmittedImages": d.omitted_images,
             }
             for d in (stack.deployments if stack is not None else ())
         ],
+        "URLs": {one.spec.name: urls for one in services if (urls := list_urls(one.spec.labels))},
         "Drift": _drift(store, stack, services) if stack is not None else [],
     }
 

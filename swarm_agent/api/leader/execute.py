@@ -41,7 +41,7 @@ from swarm_agent.objects import commands
 from swarm_agent.objects.commands import AnyCommand
 from swarm_agent.objects.errors import NotLeading, SwarmError
 from swarm_agent.objects.stored.identity_records import ClientCredential, Identity
-from swarm_agent.objects.stored.records import Config, Secret
+from swarm_agent.objects.stored.records import Config, DeploymentAuthor, Secret
 from swarm_agent.policy.admission import admit
 from swarm_agent.rpc.messages import CommandReply, Order
 from swarm_agent.store import ApplyResult, Group
@@ -127,6 +127,7 @@ class _Acting:
         self.identity = identity
         self._backend = backend
         self._by = by
+        self.author = DeploymentAuthor(client=by, deployer="" if identity is None else identity.id)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._backend, name)

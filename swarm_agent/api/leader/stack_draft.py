@@ -10,6 +10,7 @@ import msgspec
 from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader import network_writes, registry_auth, service_rows
 from swarm_agent.api.leader.secret_writes import version_of
+from swarm_agent.api.leader.writes import get_author
 from swarm_agent.api.resolve import content_of
 from swarm_agent.control.deployments import history, restoration
 from swarm_agent.control.deployments.restoration import RestoredService, StackRestoration
@@ -335,6 +336,9 @@ class StackDraft:
             message=message,
             before=before,
         )
+        if store.feature_level >= features.LEVEL_10:
+            changed = (service for service, _ in self.services)
+            deployment = history.add_origin(deployment, get_author(self._backend), changed)
         return history.append(store, stack, deployment, self.before)
 
     def _list_new_versions(self) -> Iterator[ContentRef]:

@@ -12,7 +12,8 @@ from swarm_agent.api.leader.writes import check_policies
 from swarm_agent.control.deployments import history, restoration
 from swarm_agent.control.deployments.verdict import judge
 from swarm_agent.control.deployments.watcher import is_running
-from swarm_agent.http.server import Response, json_response
+from swarm_agent.http.server import HttpError, Response, json_response
+from swarm_agent.objects import features
 from swarm_agent.objects.commands import FinishDeployment, RollBackStack
 from swarm_agent.objects.errors import FailedPrecondition, NotFound, UserError
 from swarm_agent.objects.stored.records import Stack
@@ -31,6 +32,11 @@ async def roll_back(backend: Leader, command: RollBackStack) -> Response:
             )
         if stack is None:
             raise NotFound(f"stack {command.name} not found")
+        fingerprint = history.compute_fingerprint(backend.store, stack)
+        if command.fingerprint not in ("", fingerprint):
+            raise HttpError(
+                409, f"stack {command.name} has changed since the preview: review the rollback again"
+            )
         target = restoration.choose_target(stack, command.to)
         draft = StackDraft(backend, command.name)
         plan = restoration.plan_return(backend.store, stack, target)
@@ -38,7 +44,10 @@ async def roll_back(backend: Leader, command: RollBackStack) -> Response:
         if command.dry_run:
             check_policies(backend, draft.view.groups())
             placements = forecast_placements(backend, draft) if draft.count_tasks() <= MAX_TASKS else {}
-            return json_response({**draft.describe(placements), "To": target.number})
+            preview = {**draft.describe(placements), "To": target.number}
+            if backend.store.feature_level >= features.LEVEL_10:
+                preview["Fingerprint"] = fingerprint
+            return json_response(preview)
         if await draft.commit():
             return json_response({**draft.describe({}), "To": target.number})
 

@@ -8,6 +8,7 @@ from typing import Protocol, TypeVar, cast
 from swarm_agent.api.backend import Leader
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.errors import AlreadyExists, OutOfSequence
+from swarm_agent.objects.stored.records import DeploymentAuthor
 from swarm_agent.store import Delete, Group, Put, View
 
 R = TypeVar("R", bound=Record)
@@ -25,13 +26,20 @@ async def write_until(backend: Leader, key: str, decide: Callable[[], Sequence[P
             return
 
 
-class _Admitting(Protocol):
+class _ActingLeader(Protocol):
+    author: DeploymentAuthor
+
     def admit(self, groups: tuple[Group, ...]) -> tuple[Group, ...]: ...
 
 
 def check_policies(backend: Leader, groups: tuple[Group, ...]) -> None:
     """Raise what proposing the writes would raise for a stack policy. For plans, which propose nothing."""
-    cast("_Admitting", backend).admit(groups)
+    cast("_ActingLeader", backend).admit(groups)
+
+
+def get_author(backend: Leader) -> DeploymentAuthor:
+    """Return the client on whose behalf the command runs."""
+    return cast("_ActingLeader", backend).author
 
 
 def must_be_free(view: View, id_: str) -> None:

@@ -3,19 +3,41 @@
 from __future__ import annotations
 
 import argparse
+import sys
 
 from swarm_agent.cli.client import call
 from swarm_agent.cli.stacks.paths import to_stack_path
-from swarm_agent.cli.terminal import print_table
+from swarm_agent.cli.terminal import is_terminal, plain, print_table
+from swarm_agent.objects.images import shorten_digest
+from swarm_agent.objects.json_types import Json
 
 
 def list_deployments(path: str, arguments: argparse.Namespace) -> None:
-    """List the latest deployments, oldest first, and what each changed."""
-    rows = []
-    for deployment in call(path, "GET", to_stack_path(arguments.stack))["Deployments"]:
-        changes = ", ".join(deployment["Changes"]) or "nothing had to be changed"
-        state, message = deployment.get("State"), deployment.get("Message")
-        if result := message if state == "rollback" else ": ".join(filter(None, (state, message))):
-            changes += f" ({result})"
-        rows.append((deployment["Number"], deployment["At"][:19], changes))
-    print_table(("NUMBER", "DEPLOYED", "CHANGES"), rows, "{:>4}  {}  {}")
+    """List the latest deployments, oldest first: who made each, what it changed, and its images."""
+    stack = call(path, "GET", to_stack_path(arguments.stack))
+    rows = [
+        (one["Number"], one["At"][:19], _describe_changes(one), one.get("By", ""), _describe_images(one))
+        for one in stack["Deployments"]
+    ]
+    if is_terminal():
+        print_table(("NUMBER", "DEPLOYED", "CHANGES", "BY", "IMAGES"), rows)
+    else:
+        for number, at, changes, by, images in rows:
+            cells = (f"{number:>4}", at, changes, by and f"by {plain(by)}", images and f"images: {images}")
+            print("  ".join(filter(None, cells)))
+    sys.stdout.flush()
+    for service, urls in stack.get("URLs", {}).items():  # stdout has one line for each deployment
+        print(f"{service}: {' '.join(urls)}", file=sys.stderr)
+
+
+def _describe_changes(deployment: Json) -> str:
+    changes = ", ".join(deployment["Changes"]) or "nothing had to be changed"
+    state, message = deployment.get("State"), deployment.get("Message")
+    result = message if state == "rollback" else ": ".join(filter(None, (state, message)))
+    return f"{changes} ({result})" if result else changes
+
+
+def _describe_images(deployment: Json) -> str:
+    images = ", ".join(map(shorten_digest, deployment.get("Images", ())))
+    omitted = deployment.get("OmittedImages")
+    return f"{images} and {omitted} more" if omitted else images

@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterable, Iterator
 
 import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.control.orchestrator import dependencies
+from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
-from swarm_agent.objects.stored.records import DeployedService, Deployment, Service, Stack
+from swarm_agent.objects.stored.records import DeployedService, Deployment, DeploymentAuthor, Service, Stack
 from swarm_agent.store import View
 
 KEPT_DEPLOYMENTS = 20
 RESTORABLE = 6  # the current deployment and five earlier ones
 MAX_STACK_BYTES = 1 << 20  # the record shares a log entry with all services of its stack
+MAX_IMAGES = 10  # recorded for one deployment
+LEADER = "the leader"  # the client of an automatic rollback
 
 States = dict[str, DeployedService]
 
@@ -60,6 +64,32 @@ def _is_held(view: View, name: str, state: DeployedService) -> bool:
     return service is not None and dependencies.is_held(
         view, replace(service, spec=state.spec), state.revision_id
     )
+
+
+def add_origin(deployment: Deployment, author: DeploymentAuthor, changed: Iterable[Service]) -> Deployment:
+    """Record who made a deployment, and the images of the services that it changed."""
+    images = sorted({defaults.container(one.spec.task_template).image or "" for one in changed} - {""})
+    kept = tuple(images[:MAX_IMAGES])
+    return replace(deployment, author=author, images=kept, omitted_images=len(images) - len(kept))
+
+
+def compute_fingerprint(view: View, stack: Stack) -> str:
+    """Return a digest that changes with each deployment, and with each change to a service, secret or config.
+
+    The progress of tasks and autoscaling do not count. It is made from ids and versions, never from values.
+    """
+    contents = (
+        row
+        for row in (*view.secrets.all(), *view.configs.all())
+        if (row.spec.labels or {}).get(STACK_LABEL) == stack.id
+    )
+    state = (
+        stack.created_at,
+        [one.number for one in stack.deployments],
+        sorted((one.id, one.spec_version) for one in list_services(view, stack.id)),
+        sorted((one.id, one.number) for one in contents),
+    )
+    return hashlib.sha256(msgspec.msgpack.encode(state)).hexdigest()[:32]
 
 
 def append(view: View, stack: Stack, deployment: Deployment, before: States) -> Stack:

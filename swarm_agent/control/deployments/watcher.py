@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 
+from swarm_agent.control.deployments.history import LEADER
 from swarm_agent.control.deployments.verdict import judge
 from swarm_agent.objects.commands import FinishDeployment
 from swarm_agent.objects.errors import SwarmError
@@ -56,7 +57,7 @@ class DeploymentWatcher:
         try:
             if stack is None or not is_running(stack) or judge(self._store, stack, self._now()).pending:
                 return True
-            reply = await self._execute(Order(FinishDeployment(name), "the leader"))
+            reply = await self._execute(Order(FinishDeployment(name), LEADER))
         except SwarmError as err:
             log.warning("cannot finish the deployment of stack %s: %s", name, err)
             return False

@@ -105,6 +105,11 @@ def list_claims(labels: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
     return _parse_claims(labels[HOSTS_LABEL], labels.get(PATH_LABEL, "/")) if HOSTS_LABEL in labels else ()
 
 
+def list_urls(labels: Mapping[str, str]) -> list[str]:
+    """Return the addresses at which a service's route serves it."""
+    return [f"https://{host}{path}" for host, path in list_claims(labels)]
+
+
 @functools.lru_cache(maxsize=2 * MAX_ROUTES)  # each service is compared with all that share its host
 def _parse_claims(hosts: str, path: str) -> tuple[tuple[str, str], ...]:
     try:

@@ -441,6 +441,13 @@ class DeployedService(Part, frozen=True, kw_only=True):
     held: bool = False  # the revision never ran, because it waited for a job
 
 
+class DeploymentAuthor(Part, frozen=True, kw_only=True):
+    """Who asked for a deployment."""
+
+    client: str  # as the audit log names it, which may include an address
+    deployer: str = ""  # the name of the identity, if it has the role deployer
+
+
 class Deployment(Part, frozen=True, kw_only=True):
     """One change of a stack by ``swarmctl stack deploy`` or a rollback. Fields with defaults: feature level 8."""
 
@@ -454,6 +461,10 @@ class Deployment(Part, frozen=True, kw_only=True):
     message: str = ""
     ended_at: int = 0
     before: dict[str, DeployedService | None] = {}  # while it is running: what it changed; None: it was added
+    # Feature level 10:
+    author: DeploymentAuthor | None = None
+    images: tuple[str, ...] = ()  # of the services that it created or updated; they outlive ``services``
+    omitted_images: int = 0
 
 
 class Stack(Record, frozen=True, kw_only=True, tag="stack"):

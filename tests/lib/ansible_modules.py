@@ -17,14 +17,20 @@ COLLECTIONS = str(Path(__file__).resolve().parents[2] / "collections")
 
 
 def run_module(
-    capsys: pytest.CaptureFixture[str], socket: str, name: str, /, *, check: bool = False, **options: Any
+    capsys: pytest.CaptureFixture[str],
+    socket: str | None,
+    name: str,
+    /,
+    *,
+    check: bool = False,
+    **options: Any,
 ) -> dict[str, Any]:
     """What a module prints at its end, warnings included."""
     if COLLECTIONS not in sys.path:
         sys.path.insert(0, COLLECTIONS)
     module = importlib.import_module(f"ansible_collections.swarm.cluster.plugins.modules.{name}")
     capsys.readouterr()
-    words = {"socket": socket, "_ansible_check_mode": check, **options}
+    words = {**({"socket": socket} if socket else {}), "_ansible_check_mode": check, **options}
     warnings: list[str] = []  # Ansible would keep those of earlier modules
     with (
         patch_module_args(words),

@@ -16,6 +16,7 @@ options:
   context:
     description:
       - Name of a Docker context to connect with instead of O(socket), such as one of C(swarmctl identity issue).
+      - The context may use SSH, TLS or a socket.
       - The host of the task, usually C(localhost), needs the docker CLI and this context.
     type: str
     version_added: 0.6.0

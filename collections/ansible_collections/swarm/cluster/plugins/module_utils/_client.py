@@ -169,6 +169,28 @@ class Client:
         elif body is not None:
             data = json.dumps(body).encode()
             headers["Content-Type"] = "application/json"
+        answer, text = self.exchange(method, url, data, headers)
+        stale = answer.getheader("Swarm-Stale")
+        if stale:
+            raise ApiError(
+                "the swarm does not have a leader, and this manager only knows the state of %s s ago. Nothing was changed; "
+                "docker info there names the missing managers" % stale.partition(" ")[2],
+                503,
+            )
+        if answer.status >= 300:
+            raise ApiError(_message(text), answer.status, _path(text))
+        if raw:
+            return text
+        if not text.strip():
+            return None
+        try:
+            return json.loads(text)
+        except ValueError as error:
+            raise ApiError("the response to %s %s is not JSON: %r" % (method, path, text[:200]), answer.status) from error
+
+    def exchange(self, method, url, data, headers):
+        """Send one request, and return the response with its body, whatever its status. Raises ``Unreachable``."""
+        path = url.partition("?")[0]
         context = self.path[len(CONTEXT):] if self.path.startswith(CONTEXT) else ""
         connection = _ContextConnection(context, self.timeout) if context else _UnixConnection(self.path, self.timeout)
         try:
@@ -202,23 +224,7 @@ class Client:
                 connection.finish()
         if answer.getheader("Swarm-Agent") == "away":
             raise Unreachable(_message(text))
-        stale = answer.getheader("Swarm-Stale")
-        if stale:
-            raise ApiError(
-                "the swarm does not have a leader, and this manager only knows the state of %s s ago. Nothing was changed; "
-                "docker info there names the missing managers" % stale.partition(" ")[2],
-                503,
-            )
-        if answer.status >= 300:
-            raise ApiError(_message(text), answer.status, _path(text))
-        if raw:
-            return text
-        if not text.strip():
-            return None
-        try:
-            return json.loads(text)
-        except ValueError as error:
-            raise ApiError("the response to %s %s is not JSON: %r" % (method, path, text[:200]), answer.status) from error
+        return answer, text
 
 
 def about_engine(error):

@@ -81,6 +81,11 @@ options:
       - Internal. The action plugin passes the project from O(project_dir) in this file.
     type: path
     version_added: 0.6.0
+  request:
+    description:
+      - Internal. The action plugin sends its requests for O(project_dir) through the module.
+    type: dict
+    version_added: 0.8.0
   secret_variables:
     description:
       - Variables for the Compose files whose values are not logged, and are masked in the result.
@@ -211,6 +216,7 @@ services:
   sample: [{"Name": "shop_web", "State": "converged", "Running": 2, "Wanted": 2}]
 """
 
+import base64
 import json
 import os
 import time
@@ -235,6 +241,8 @@ class StackModule:
         self.path = "/swarm-agent/stacks/" + quote(module.params["name"], safe="")
 
     def run(self):
+        if self.params["request"]:
+            return self.relay(self.params["request"])
         level = _client.require_manager(self.client)["Swarm"].get("FeatureLevel", 1)
         state = self.params["state"]
         if self.params["deployment"] is not None and (state != "rolled_back" or self.params["deployment"] < 1):
@@ -246,6 +254,15 @@ class StackModule:
         if self.params["resume"]:
             return self.resumed()
         return self.rolled_back() if state == "rolled_back" else self.present()
+
+    def relay(self, request):
+        """Send a request of the action plugin, and return the response as it is."""
+        data = request["body"].encode() if "body" in request else None
+        if "file" in request:
+            with open(request["file"], "rb") as file:
+                data = file.read()
+        response, content = self.client.exchange(request["method"], request["target"], data, request["headers"])
+        return {"changed": False, "status": response.status, "content": base64.b64encode(content).decode()}
 
     def rolled_back(self):
         body = {"To": self.params["deployment"], "DryRun": self.module.check_mode}
@@ -379,6 +396,7 @@ def build_argument_spec():
         build={"type": "bool", "default": False},
         engine={"type": "str"},
         prepared={"type": "path"},
+        request={"type": "dict"},
         profiles={"type": "list", "elements": "str", "default": []},
         prune={"type": "bool", "default": False},
         resolve_image={"type": "str", "choices": ["always", "never"], "default": "always"},
@@ -392,7 +410,7 @@ def build_argument_spec():
 
 def main():
     required = [("state", "present", ("compose",)), ("state", "rolled_back", ("deployment",))]
-    module = PrivateOptionsModule(["compose"], argument_spec=build_argument_spec(), supports_check_mode=True, required_if=required)
+    module = PrivateOptionsModule(["compose", "request"], argument_spec=build_argument_spec(), supports_check_mode=True, required_if=required)
     _outcome.finish(module, "swarm_stack " + module.params["name"], StackModule(module).run)
 
 

@@ -6,6 +6,7 @@
 
 from __future__ import annotations
 
+import base64
 import importlib.machinery
 import importlib.util
 import json
@@ -50,20 +51,24 @@ except (AnsibleActionFail, ImportError) as error:
     _LOAD_ERROR = str(error)
 
 Json = dict[str, Any]
+_MODULE = "swarm.cluster.swarm_stack"
 _OUTPUT_BYTES = 4000  # of a failed build, in the error
 _LINE_INTERVAL_S = 5.0
 
 
 class HostTransport:
-    """Reaches the host's socket with the module uri, which works with any connection and become method."""
+    """Sends each request through the module, so that it takes the same way to the API as the deployment."""
 
-    piece_bytes = 64 << 20  # each request costs a module run
     is_remote = True
 
-    def __init__(self, action: Any, task_vars: Json, socket: str) -> None:
+    def __init__(self, action: Any, task_vars: Json, params: Json) -> None:
         self._action = action
         self._task_vars = task_vars
-        self._socket = socket
+        given = action._task.args  # unlike in params, a path is not expanded on the controller
+        self._options = {key: given[key] for key in ("name", *_client.ARGUMENTS) if key in given}
+        self._min_timeout_s = params["timeout"]
+        # Each request costs a module run. Through a context, it must also cross a network before its timeout.
+        self.piece_bytes = (8 if params["context"] else 64) << 20
 
     def transfer(self, name: str, data: bytes) -> str:
         """Copy data into the task's temporary directory on the host, and return its path."""
@@ -78,32 +83,23 @@ class HostTransport:
     def request(
         self, method: str, target: str, body: bytes | None, headers: Mapping[str, str], timeout_s: float
     ) -> tuple[int, bytes]:
-        arguments = {
-            "url": f"http://localhost{target}",
-            "unix_socket": self._socket,
-            "method": method,
-            "headers": dict(headers),
-            "timeout": int(timeout_s),
-            "return_content": True,
-            "use_proxy": False,
-            "use_netrc": False,
-        }
+        request: Json = {"method": method, "target": target, "headers": dict(headers)}
         if body is not None and method == "POST" and target.startswith(IMAGES):
-            arguments["body"] = body.decode()
-        elif body is not None:  # large or secret, and the host logs a module's arguments
-            arguments |= {"src": self.transfer("request", body), "remote_src": True}
-        task, context = self._action._task, self._action._connection._play_context
-        before = task.check_mode, context.no_log
-        task.check_mode, context.no_log = False, True  # uri has no check mode, and -vvv prints responses
+            request["body"] = body.decode()
+        elif body is not None:  # large or secret
+            request["file"] = self.transfer("request", body)
+        timeout = max(int(timeout_s), self._min_timeout_s)
+        arguments = {**self._options, "compose": [], "timeout": timeout, "request": request}
+        context = self._action._connection._play_context
+        before, context.no_log = context.no_log, True  # -vvv prints responses
         try:
-            result = ActionBase._execute_module(
-                self._action, "ansible.legacy.uri", arguments, task_vars=self._task_vars
-            )
+            result = ActionBase._execute_module(self._action, _MODULE, arguments, task_vars=self._task_vars)
         finally:
-            task.check_mode, context.no_log = before
-        if result.get("status", -1) < 0:
-            raise ImageRequestFailed(f"cannot reach swarm-agent at {self._socket}: {result.get('msg')}")
-        return result["status"], result.get("content", "").encode()
+            context.no_log = before
+        if "content" not in result:
+            cause = str(result.get("msg")).removeprefix(f"swarm_stack {self._options['name']}: ")
+            raise ImageRequestFailed(cause)
+        return result["status"], base64.b64decode(result["content"])
 
 
 class _DisplayProgress:
@@ -128,10 +124,7 @@ def prepare_project(action: Any, params: Json, task_vars: Json) -> str:
     environment: Json = {}
     action._compute_environment_string(environment)
     environment = text_map(environment, "environment")
-    socket = params["socket"]
-    if socket == _client.DEFAULT_SOCKET:
-        socket = environment.get("SWARM_AGENT_SOCKET", socket)
-    transport = HostTransport(action, task_vars, socket)
+    transport = HostTransport(action, task_vars, params)
     store = ImageStoreClient(transport)
     folder = Path(action._loader.path_dwim(params["project_dir"]))
     if not folder.is_dir():

@@ -43,6 +43,13 @@ class RetriedView(ApiAnswer, frozen=True, kw_only=True):
     retried: int
 
 
+class JobStartedView(ApiAnswer, frozen=True, kw_only=True):
+    """``Iteration``: the new run's ``JobIteration``. A warning names an active run that it has replaced."""
+
+    iteration: int
+    warnings: list[str]
+
+
 class NumberedView(ApiAnswer, frozen=True, kw_only=True):
     number: int
 

@@ -230,7 +230,7 @@ ROUTES = add_dry_runs(
     route(LEADER, DEPLOYER, "POST /swarm-agent/services/{id}/retry", revisions.parse_retry,
           "Retry failed tasks without waiting", answers.RetriedView),
     route(LEADER, DEPLOYER, "POST /swarm-agent/services/{id}/run", revisions.parse_run,
-          "Run a job now"),
+          "Run a job now", answers.JobStartedView, query=("force",)),
     route(LEADER, VIEWER, "GET /swarm-agent/services/{id}/why", explain.parse_why,
           "Explain why a service is not in its desired state", diagnostic_views.ExplainedView),
     route(MANAGER, VIEWER, "GET /swarm-agent/progress", progress.of_services,

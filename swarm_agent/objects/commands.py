@@ -117,9 +117,10 @@ class RetryService(Command, frozen=True):
 
 
 class RunJob(Command, frozen=True):
-    """Start another run of a job now."""
+    """Start another run of a job now. ``force``: despite ``overlap=forbid`` (feature level 10)."""
 
     service: str
+    force: bool = False
 
 
 class Rebalance(Command, frozen=True):

@@ -127,6 +127,7 @@ LEVELS: dict[int, Level] = {
             "backups on request that displace no scheduled ones, and a record of deleted backups",
             "listing and fetching the files of a backup",
             "the authors and images of a stack's deployments, and rollbacks that are bound to their preview",
+            "manual runs of a job that respect its overlap label",
         ),
     ),
 }

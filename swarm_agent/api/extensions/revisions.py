@@ -6,6 +6,7 @@ from typing import Any
 
 from swarm_agent.access.redaction import HIDDEN
 from swarm_agent.api.backend import Reader
+from swarm_agent.api.query import flag
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.views import time_text
 from swarm_agent.http.server import HttpError, Request, Response, json_response
@@ -85,9 +86,9 @@ async def parse_retry(backend: Reader, request: Request, wanted: str) -> RetrySe
     return RetryService(wanted)
 
 
-async def parse_run(backend: Reader, request: Request, wanted: str) -> RunJob:  # noqa: ARG001
-    """``POST /swarm-agent/services/{id}/run``."""
-    return RunJob(wanted)
+async def parse_run(backend: Reader, request: Request, wanted: str) -> RunJob:
+    """``POST /swarm-agent/services/{id}/run``. Below feature level 10, every run replaces an active one."""
+    return RunJob(wanted, force=flag(request, "force") and backend.store.feature_level >= features.LEVEL_10)
 
 
 async def parse_rebalance(backend: Reader, request: Request) -> Rebalance:  # noqa: ARG001

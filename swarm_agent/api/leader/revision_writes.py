@@ -4,22 +4,25 @@ from __future__ import annotations
 
 import msgspec
 
+from swarm_agent.api.answers import JobStartedView
 from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.service_rows import back_to
 from swarm_agent.api.leader.writes import write_spec
 from swarm_agent.api.resolve import resolve
-from swarm_agent.api.views import host_name
+from swarm_agent.api.views import host_name, time_text
 from swarm_agent.control import takeover_guard
 from swarm_agent.control.orchestrator import jobs
 from swarm_agent.control.orchestrator.rebalance import movable, suggest
 from swarm_agent.control.orchestrator.update import going
+from swarm_agent.control.tasks import live
 from swarm_agent.http.server import HttpError, Response, json_response
+from swarm_agent.objects import features
 from swarm_agent.objects.commands import PauseUpdate, Rebalance, RollBackToRevision, RunJob
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.objects.labels.options import PREFIX, SOCKET_LABEL, options, wants_discovery
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import PAUSED_ON_REQUEST, Revision, Service
-from swarm_agent.store import Delete, Put
+from swarm_agent.store import Delete, Put, Store
 
 
 async def roll_back(backend: Leader, command: RollBackToRevision) -> Response:
@@ -83,17 +86,57 @@ async def pause(backend: Leader, command: PauseUpdate) -> Response:
 
 
 async def run(backend: Leader, command: RunJob) -> Response:
+    await backend.read_barrier()
     service = resolve(backend.store, Service, command.service)
     if not defaults.is_job(service.spec):
         raise InvalidSpec(f"service {service.spec.name} is not a job; only jobs can be run again")
+    iteration, replaced = 0, ""
 
     def change(now: Service) -> list[Put | Delete]:
+        nonlocal iteration, replaced
         changed = jobs.again(now, backend.now())
+        assert changed.job is not None
         takeover_guard.check_change(backend.store, now, changed)
+        if not command.force:
+            check_overlap(backend.store, now)
+        iteration, replaced = changed.job.iteration, _describe_active_run(backend.store, now)
         return [Put(changed, now.version)]
 
     await write_spec(backend, Service, service.id, service.version, service.id, change)
-    return Response()
+    warnings = [f"this stops the active {replaced}"] if replaced else []
+    return json_response(JobStartedView(iteration=iteration, warnings=warnings))
+
+
+def check_overlap(store: Store, service: Service) -> None:
+    """Raise if the service is a job whose schedule forbids replacing its active run.
+
+    Below feature level 10, the manager that forwards a request may drop its ``force``.
+    """
+    schedule = options(service.spec.labels).schedule
+    if schedule is None or schedule.overlap != "forbid" or store.feature_level < features.LEVEL_10:
+        return
+    if active := _describe_active_run(store, service):
+        raise FailedPrecondition(
+            f"the {active} is still active, and {PREFIX}schedule.overlap is forbid: wait for it, or stop "
+            f"and replace it with swarmctl run --force {service.spec.name}"
+        )
+
+
+def _describe_active_run(store: Store, service: Service) -> str:
+    """Return "" if the job has no run that its schedule would count as active."""
+    job, tasks = service.job, list(store.tasks.by("service", service.id))
+    if job is None or jobs.waits_for_its_time(service) or jobs.finished(service, tasks):
+        return ""
+    details = [f"started at {time_text(job.last_execution)[:19]}Z"]
+    unfinished = [
+        t for t in tasks if t.iteration == job.iteration and live(t) and not t.status.state.terminal
+    ]
+    if unfinished:
+        task = min(unfinished, key=lambda one: (one.created_at, one.id))
+        where = f" on {host_name(store, task.node_id)}" if task.node_id else ""
+        more = f", and {len(unfinished) - 1} more" if unfinished[1:] else ""
+        details.append(f"task {task.id[:12]} is {task.status.state.word}{where}{more}")
+    return f"run of job {service.spec.name} ({'; '.join(details)})"
 
 
 async def rebalance(backend: Leader, command: Rebalance) -> Response:

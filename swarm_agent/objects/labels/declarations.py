@@ -163,7 +163,7 @@ OPTIONS = {
     "schedule.timezone": ServiceLabel("schedule.timezone", _TIMEZONE, _FIRST, _FREE,
         "A skipped time still runs. A repeated one runs once, unless the minute or hour starts with `*`."),
     "schedule.overlap": ServiceLabel("schedule.overlap", one_of("forbid", "replace"), _FIRST, _FREE,
-        "Skips a run while the previous one is active, or replaces that one."),
+        "Skips a run, or refuses `swarmctl run`, while the previous one is active; or replaces that one."),
     "drain": ServiceLabel("drain", _DURATION_OR_0, _FIRST, _FREE,
         "A task gets this long to finish TCP connections before its stop signal, if another can take over."),
     "update.progress-deadline": ServiceLabel("progress_deadline", _DURATION_OR_0, _FIRST, _FREE,

@@ -259,7 +259,10 @@ def retry(path: str, arguments: argparse.Namespace) -> None:
 
 def run_job(path: str, arguments: argparse.Namespace) -> None:
     """Run a job again now."""
-    call(path, "POST", f"/swarm-agent/services/{quote(arguments.service, safe='')}/run")
+    target = f"/swarm-agent/services/{quote(arguments.service, safe='')}/run"
+    started = call(path, "POST", f"{target}?force=1" if arguments.force else target)
+    for warning in started["Warnings"] if started else ():  # released agents send no body
+        print(f"warning: {escape_controls(warning)}", file=sys.stderr)
     print(f"{arguments.service} runs again")
 
 
@@ -366,6 +369,11 @@ def register(commands: Any) -> None:
     _service(command)
     command = add_command(commands, "run", "run a job now", run_job)
     command.add_argument("service", metavar="JOB", help="id or name of the job")
+    command.add_argument(
+        "--force",
+        action="store_true",
+        help="stop and replace an active run, even if its schedule forbids that",
+    )
     command = add_command(
         commands,
         "rebalance",

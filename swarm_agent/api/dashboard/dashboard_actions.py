@@ -18,6 +18,7 @@ from swarm_agent.api.backend import Reader
 from swarm_agent.api.dashboard.serving import answered_with_a_page, headed, is_read_only, respond_with_error
 from swarm_agent.api.extensions import what_if
 from swarm_agent.api.leader.execute import at_leader
+from swarm_agent.api.leader.revision_writes import check_overlap
 from swarm_agent.api.resolve import resolve
 from swarm_agent.dashboard.layout import PATH, count, render, slot
 from swarm_agent.http.server import HttpError, Request, Response
@@ -132,13 +133,14 @@ def _command(backend: Reader, form: Form) -> tuple[AnyCommand, str]:
     version = _number(form, "version")
     if do == "rollback":
         return RollBackService(service.id, version), back
-    return UpdateService(service.id, version, _changed(service, form)), back
+    return UpdateService(service.id, version, _changed(backend, service, form)), back
 
 
-def _changed(service: Service, form: Form) -> ServiceSpec:
+def _changed(backend: Reader, service: Service, form: Form) -> ServiceSpec:
     """The spec that an action leads to."""
     spec, do = service.spec, form["do"]
     if do == "restart":
+        check_overlap(backend.store, service)
         template = spec.task_template
         template = msgspec.structs.replace(template, force_update=template.force_update + 1)
         return msgspec.structs.replace(spec, task_template=template)
@@ -169,7 +171,7 @@ async def _of_service(backend: Reader, request: Request, form: Form) -> ActionPl
             back,
             docker=f"swarmctl pause {name}",
         )
-    told = await _asked(backend, request, PlanService(_changed(service, form)))
+    told = await _asked(backend, request, PlanService(_changed(backend, service, form)))
     steps = tuple(
         PlannedStep(
             slot(name, step.get("Slot", 0)), step["Action"], step.get("From", ""), step.get("To", ""),

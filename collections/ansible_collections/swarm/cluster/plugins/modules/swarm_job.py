@@ -32,6 +32,13 @@ options:
       - Name of the job.
     type: str
     required: true
+  force:
+    description:
+      - Stop and replace an active run of a scheduled job. Otherwise the task fails, unless C(swarm-agent.schedule.overlap) is C(replace).
+      - The active run of a job without a schedule is always replaced, with a warning.
+    type: bool
+    default: false
+    version_added: 0.8.0
   wait:
     description:
       - Wait until it has completed.
@@ -80,7 +87,10 @@ def run(module):
         raise Invalid("name", "service %s is not a job" % name)
     if module.check_mode:
         return {"changed": True}
-    client.call("POST", "/swarm-agent/services/%s/run" % found[0]["ID"])
+    query = {"force": "1"} if module.params["force"] else None
+    started = client.call("POST", "/swarm-agent/services/%s/run" % found[0]["ID"], query)
+    for warning in started["Warnings"] if started else ():  # released agents send no body
+        module.warn(warning)
     if not module.params["wait"]:
         return {"changed": True}
     verdict, _job = _converge.wait(client, found[0]["ID"], module.params["wait_timeout"], {}, scheduled=True)
@@ -93,6 +103,7 @@ def main():
     spec = dict(
         _client.ARGUMENTS,
         name={"type": "str", "required": True},
+        force={"type": "bool", "default": False},
         wait={"type": "bool", "default": True},
         wait_timeout={"type": "int", "default": 3600},
     )

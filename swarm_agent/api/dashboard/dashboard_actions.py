@@ -19,6 +19,7 @@ from swarm_agent.api.dashboard.serving import answered_with_a_page, headed, is_r
 from swarm_agent.api.extensions import what_if
 from swarm_agent.api.leader.execute import at_leader
 from swarm_agent.api.leader.revision_writes import check_overlap
+from swarm_agent.api.leader.service_writes import list_rollback_warnings
 from swarm_agent.api.resolve import resolve
 from swarm_agent.dashboard.layout import PATH, count, render, slot
 from swarm_agent.http.server import HttpError, Request, Response
@@ -195,7 +196,8 @@ async def _of_service(backend: Reader, request: Request, form: Form) -> ActionPl
         )
     elif do == "rollback":
         docker = f"docker service rollback {name}"
-    return ActionPlan(said, button, fields, back, steps, docker, ansible)
+    warnings = list_rollback_warnings(service) if do == "rollback" else []
+    return ActionPlan(said, button, fields, back, steps, docker, ansible, tuple(warnings))
 
 
 async def _of_node(backend: Reader, request: Request, form: Form) -> ActionPlan:

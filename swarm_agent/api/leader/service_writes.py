@@ -90,9 +90,23 @@ async def roll_back(backend: Leader, command: RollBackService) -> Response:
     usage = backend.controllers.usage
     id_ = resolve(backend.store, Service, command.service).id
     await write_spec(backend, Service, id_, command.version, id_, change)
-    service = backend.store.services.get(id_)
-    obstacle = describe_obstacle(backend.store, usage, service) if service is not None else ""
-    return json_response({"Warnings": [obstacle] if obstacle else None})
+    notices = []
+    if (service := backend.store.services.get(id_)) is not None:
+        obstacle = describe_obstacle(backend.store, usage, service)
+        notices = [*list_rollback_warnings(service), *filter(None, [obstacle])]
+    return json_response({"Warnings": notices or None})
+
+
+def list_rollback_warnings(service: Service) -> list[str]:
+    """As on Docker Swarm, an update that changes nothing also replaces the previous spec."""
+    if (service.previous_spec, service.previous_revision_id) != (service.spec, service.revision_id):
+        return []
+    name = service.spec.name
+    warning = (
+        f"this rollback changes nothing, because the last update of {name} repeated its spec: find an "
+        f"earlier one with swarmctl revisions {name}, and restore it: swarmctl rollback {name} --to NUMBER"
+    )
+    return [warning]
 
 
 async def remove(backend: Leader, command: RemoveService) -> Response:

@@ -49,3 +49,10 @@ def test_swarm_that_was_restored_by_hand_is_accepted(tmp_path):
 def test_backup_file_is_named(tmp_path):
     code, output = restore(tmp_path, "absent", cluster_backup="backups/swarm-1.backup")
     assert (code, "restored from file swarm-1.backup" in output) == (0, True)
+
+
+def test_running_swarm_is_not_accepted_as_another_file(tmp_path):
+    restore(tmp_path, "absent", cluster_backup="backups/swarm-1.backup")
+    assert restore(tmp_path, "active", cluster_backup="elsewhere/swarm-1.backup")[0] == 0
+    code, output = restore(tmp_path, "active", cluster_backup="backups/swarm-2.backup")
+    assert (code, "Nothing was restored" in output) == (2, True)

@@ -36,8 +36,7 @@
           Nothing was restored: the running swarm was restored from {{ cluster_former_source }}, and keeps its state.
           To use {{ cluster_source }} instead, first run reset.yml on all hosts, which ends their tasks
       when:
-        - cluster_backup_target is defined
-        - cluster_backup_id | default('latest') != 'latest'
+        - cluster_backup_target is not defined or cluster_backup_id | default('latest') != 'latest'
         - cluster_former_source not in ['', cluster_source]
 
     - name: Describe the origin of the state

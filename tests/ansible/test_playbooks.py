@@ -30,14 +30,14 @@ def test_files_are_found() -> None:
 def test_the_first_play_is_about_the_inventory_and_none_about_somebody_elses_hosts() -> None:
     (imported,) = yaml.safe_load((ROOT / "site.yml").read_text())
     assert imported["ansible.builtin.import_playbook"] == "swarm.cluster.site"
-    plays = yaml.safe_load((COLLECTION / "playbooks/site.yml").read_text())
+    _check, *plays = yaml.safe_load((COLLECTION / "playbooks/site.yml").read_text())
     assert plays[0]["name"] == "Check the inventory"
     assert {play["hosts"] for play in plays} == {"managers:workers", "managers", "workers"}
 
 
 def test_nothing_is_restored_beside_a_swarm_that_lives() -> None:
     """A host that refuses ends the whole run: otherwise the first manager would go on without it."""
-    plays = yaml.safe_load((COLLECTION / "playbooks/restore.yml").read_text())
+    _check, *plays = yaml.safe_load((COLLECTION / "playbooks/restore.yml").read_text())
     assert any("Fail if another host is" in task["name"] for task in plays[0]["tasks"])
     assert plays[0]["any_errors_fatal"] is True
 

@@ -2,15 +2,15 @@
 # Fetches an encrypted backup of the swarm to the controller, as cluster_backup (default: backups/swarm-DATE.backup), and its key as
 # cluster_backup_key (default: backups/swarm.key). Keep the two apart. The same key is used again as long as its file is there.
 # Then backs up the volumes, and stores the state in the backup target that has a state_secret.
+- name: Check the run
+  ansible.builtin.import_playbook: internal/check.yml
+  vars:
+    cluster_checked_playbook: backup
+
 - name: Back up the swarm
   hosts: managers
   gather_facts: false
   tasks:
-    - name: Check the options
-      swarm.cluster.swarm_inventory:
-        playbook: backup
-      run_once: true
-
     - name: Find reachable managers
       ansible.builtin.include_tasks: tasks/responding.yml
 

@@ -1,14 +1,14 @@
 ---
 # Runs diagnostics on all nodes, and fails if there are findings.
+- name: Check the run
+  ansible.builtin.import_playbook: internal/check.yml
+  vars:
+    cluster_checked_playbook: doctor
+
 - name: Run swarm diagnostics
   hosts: managers
   gather_facts: false
   tasks:
-    - name: Check the options
-      swarm.cluster.swarm_inventory:
-        playbook: doctor
-      run_once: true
-
     - name: Find reachable managers
       ansible.builtin.include_tasks: tasks/responding.yml
 

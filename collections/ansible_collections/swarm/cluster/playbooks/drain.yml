@@ -1,5 +1,10 @@
 ---
 # Drains the hosts in --limit, one at a time. -e cluster_availability=active returns them to service.
+- name: Check the run
+  ansible.builtin.import_playbook: internal/check.yml
+  vars:
+    cluster_checked_playbook: drain
+
 - name: Set node availability
   hosts: managers:workers
   gather_facts: false
@@ -8,11 +13,6 @@
     cluster_node: >-
       {{ swarm_manager_swarm.nodes | selectattr('ID', 'equalto', ansible_facts.cluster_host.swarm.node_id) | first | default({}) }}
   tasks:
-    - name: Check the options
-      swarm.cluster.swarm_inventory:
-        playbook: drain
-      run_once: true
-
     - name: Require --limit for a drain
       ansible.builtin.fail:
         msg: "name the hosts with --limit: draining all nodes would stop every service"

@@ -1,5 +1,15 @@
 ---
 # Moves a running Docker Swarm here, or back, one cluster_step at a time. See docs/migrating.md.
+- name: Check the run
+  # As internal/check.yml, but the inventory may have no groups yet.
+  hosts: all,localhost
+  gather_facts: false
+  tasks:
+    - name: Check the options
+      swarm.cluster.swarm_inventory:
+        playbook: migrate
+      run_once: true
+
 - name: Migrate from Docker Swarm
   # The first check has no inventory yet: --inventory root@MANAGER,
   hosts: "{{ 'managers' if groups.managers | default([]) else 'all' }}"
@@ -8,11 +18,6 @@
   vars:
     cluster_current_step: "{{ cluster_step | default('check') }}"
   tasks:
-    - name: Check the options
-      swarm.cluster.swarm_inventory:
-        playbook: migrate
-      run_once: true
-
     - name: Select a manager
       ansible.builtin.include_tasks: tasks/select_manager.yml
       vars:

@@ -2,6 +2,11 @@
 # Gives the swarm the new addresses of hosts. Change them first, on the hosts and in the inventory.
 # A host that still has the address that the swarm knows is left unchanged, unless the inventory states
 # another one (swarm_advertise_addr).
+- name: Check the run
+  ansible.builtin.import_playbook: internal/check.yml
+  vars:
+    cluster_checked_playbook: readdress
+
 - name: Find changed addresses
   hosts: managers:workers
   gather_facts: false
@@ -14,11 +19,6 @@
       {{ [(cluster_own[cluster_stated] | default([cluster_stated])) | first, cluster_known, ansible_facts.cluster_host.address]
          | select('in', cluster_own.values() | flatten) | first }}
   tasks:
-    - name: Check the options
-      swarm.cluster.swarm_inventory:
-        playbook: readdress
-      run_once: true
-
     - name: Gather facts about the host
       swarm.cluster.swarm_host_info:
         engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"

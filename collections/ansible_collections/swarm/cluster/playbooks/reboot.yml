@@ -1,6 +1,11 @@
 ---
 # Drains and reboots hosts one at a time. Tasks with a local volume wait for their host. The run stops at the
 # first host that does not return.
+- name: Check the run
+  ansible.builtin.import_playbook: internal/check.yml
+  vars:
+    cluster_checked_playbook: reboot
+
 - name: Reboot hosts one at a time
   hosts: workers:managers
   gather_facts: false
@@ -10,11 +15,6 @@
     cluster_node: >-
       {{ swarm_manager_swarm.nodes | selectattr('ID', 'equalto', ansible_facts.cluster_host.swarm.node_id) | first | default({}) }}
   tasks:
-    - name: Check the options
-      swarm.cluster.swarm_inventory:
-        playbook: reboot
-      run_once: true
-
     - name: Look up the node
       ansible.builtin.include_tasks: tasks/find.yml
 

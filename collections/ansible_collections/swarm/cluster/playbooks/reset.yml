@@ -1,15 +1,15 @@
 ---
 # Removes hosts from the swarm and uninstalls swarm-agent. Images and volumes are kept. If a manager remains
 # (--limit), the hosts are drained first. Otherwise the swarm is backed up and, after confirmation, destroyed.
+- name: Check the run
+  ansible.builtin.import_playbook: internal/check.yml
+  vars:
+    cluster_checked_playbook: reset
+
 - name: Inspect the hosts
   hosts: managers:workers
   gather_facts: false
   tasks:
-    - name: Check the options
-      swarm.cluster.swarm_inventory:
-        playbook: reset
-      run_once: true
-
     - name: Gather facts about the host
       swarm.cluster.swarm_host_info:
         engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"

@@ -2,16 +2,16 @@
 # Restores a swarm from cluster_backup and cluster_backup_key, two files on the controller, on the hosts of the inventory, whatever their
 # addresses. None of them may be in a swarm, and no manager of the former swarm may still run, because the swarm would exist twice.
 # With cluster_backup_target, the two files and the uploaded images come from that backup target instead.
+- name: Check the run
+  ansible.builtin.import_playbook: internal/check.yml
+  vars:
+    cluster_checked_playbook: restore
+
 - name: Check the inventory
   hosts: managers:workers
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Check the options
-      swarm.cluster.swarm_inventory:
-        playbook: restore
-      run_once: true
-
     - name: Check groups and variables
       swarm.cluster.swarm_inventory:
       run_once: true

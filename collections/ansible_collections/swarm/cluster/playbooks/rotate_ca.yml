@@ -1,15 +1,15 @@
 ---
 # Rotates the root CA, to a given or a generated one. Node certificates and join tokens change; tasks keep
 # running.
+- name: Check the run
+  ansible.builtin.import_playbook: internal/check.yml
+  vars:
+    cluster_checked_playbook: rotate_ca
+
 - name: Rotate the root CA
   hosts: managers
   gather_facts: false
   tasks:
-    - name: Check the options
-      swarm.cluster.swarm_inventory:
-        playbook: rotate_ca
-      run_once: true
-
     - name: Find reachable managers
       ansible.builtin.include_tasks: tasks/responding.yml
 

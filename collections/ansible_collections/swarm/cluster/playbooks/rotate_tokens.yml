@@ -1,14 +1,14 @@
 ---
 # Rotates the join tokens. Existing nodes are not affected.
+- name: Check the run
+  ansible.builtin.import_playbook: internal/check.yml
+  vars:
+    cluster_checked_playbook: rotate_tokens
+
 - name: Rotate the join tokens
   hosts: managers
   gather_facts: false
   tasks:
-    - name: Check the options
-      swarm.cluster.swarm_inventory:
-        playbook: rotate_tokens
-      run_once: true
-
     - name: Find reachable managers
       ansible.builtin.include_tasks: tasks/responding.yml
 

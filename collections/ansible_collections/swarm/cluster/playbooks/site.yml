@@ -1,13 +1,13 @@
 ---
+- name: Check the run
+  ansible.builtin.import_playbook: internal/check.yml
+  vars:
+    cluster_checked_playbook: "{{ cluster_playbook | default('site') }}"
+
 - name: Check the inventory
   hosts: managers:workers
   gather_facts: false
   tasks:
-    - name: Check the options
-      swarm.cluster.swarm_inventory:
-        playbook: "{{ cluster_playbook | default('site') }}"
-      run_once: true
-
     - name: Check groups and variables
       swarm.cluster.swarm_inventory:
       vars:

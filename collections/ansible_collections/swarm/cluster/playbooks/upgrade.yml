@@ -3,15 +3,15 @@
 # (docs/upgrading.md). A host is drained only for a new engine; -e cluster_engine=false upgrades no engine.
 # The run stops at the first host that fails. An agent that does not work is rolled back.
 # A swarm of state format 1 is first backed up (cluster_backup, cluster_backup_key) and migrated as a whole.
+- name: Check the run
+  ansible.builtin.import_playbook: internal/check.yml
+  vars:
+    cluster_checked_playbook: upgrade
+
 - name: Check the inventory
   hosts: managers:workers
   gather_facts: false
   tasks:
-    - name: Check the options
-      swarm.cluster.swarm_inventory:
-        playbook: upgrade
-      run_once: true
-
     - name: Check groups and variables
       swarm.cluster.swarm_inventory:
       run_once: true

@@ -22,6 +22,7 @@ PLAYBOOKS = ROLES.parent / "meta" / "options.yml"
 DEPRECATED = {"swarm_agent_front_door_port": "swarm_agent_join_port"}
 LOOKUP = trust_as_template("hostvars[host][name]")
 ALLOWED = "swarm_allowed_variables"
+NEEDS_MANAGER = ("backup", "doctor", "rotate_ca", "rotate_tokens")
 
 
 def load_role_options(roles=ROLES):
@@ -123,6 +124,24 @@ def option_problems(playbook, given, known):
     return found + checked.error_messages
 
 
+def find_host_problems(playbook, groups, selected, removes=False, step=""):
+    """Why a playbook would skip its work. ``selected``: the hosts of this run. ``removes``, ``step``: its cluster_remove and cluster_step."""
+    managers = list(groups.get("managers", ()))
+    if playbook == "migrate" and not managers and step != "install":  # the first check has no groups yet
+        managers = list(groups.get("all", ()))
+    needed, what = [*managers, *groups.get("workers", ())], "a manager or worker"
+    if not needed:
+        return ["the inventory has no host in the groups managers and workers: check --inventory"]
+    if playbook == "restore":
+        needed, what = managers[:1], "the first manager"
+    elif playbook in NEEDS_MANAGER or (playbook == "scale" and removes) or (playbook == "migrate" and step != "install"):
+        needed, what = managers, "a manager"
+    if set(needed) & set(selected):
+        return []
+    advice = "add %s to --limit" % needed[0] if needed else "the group managers is missing or empty"
+    return ["%s.yml needs %s in the run: %s" % (playbook, what, advice)]
+
+
 def key_problems(keys, hint):
     """Private keys that do not exist. ``keys`` maps each host to the key for its SSH connection."""
     lost = {}
@@ -211,6 +230,8 @@ class ActionModule(ActionBase):
         if arguments["playbook"]:
             known = yaml.safe_load(PLAYBOOKS.read_text())
             found = option_problems(arguments["playbook"], load_extra_vars(self._loader), known)
+            removes, step = (self._templar.template(task_vars.get(name, "")) for name in ("cluster_remove", "cluster_step"))
+            found += find_host_problems(arguments["playbook"], task_vars["groups"], task_vars["ansible_play_hosts_all"], removes, step)
             result.update(changed=False, problems=found)
             if found:
                 result.update(failed=True, msg="; ".join(found))

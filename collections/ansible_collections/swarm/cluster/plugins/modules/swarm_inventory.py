@@ -39,7 +39,8 @@ options:
     default: []
   playbook:
     description:
-      - Name of a playbook of this collection. The module then only checks the options that were given to it with C(--extra-vars).
+      - Name of a playbook of this collection. The module then only checks the options that were given to it with C(--extra-vars),
+        and that the run has the hosts that it needs.
     type: str
   remove:
     description:

@@ -12,5 +12,5 @@ class ActionModule(Stepwise):
     wait_s = 120
 
     def waits(self, arguments):
-        # A new role is awaited only by the run that has changed it.
+        # Only the run that has promoted a node waits until it is reachable.
         return arguments.get("availability") == "drain" and not arguments.get("role")

@@ -100,6 +100,7 @@ class Client:
         self.patience = patience
         self.check_mode = check_mode
         self._engine_api = None
+        self.awaits_change = False  # a module has made its change, so a lost connection must not fail it at once
 
     @classmethod
     def of(cls, module):
@@ -111,7 +112,9 @@ class Client:
             path = CONTEXT + module.params["context"]
         elif path == default:
             path = os.environ.get("SWARM_AGENT_SOCKET", default)
-        return cls(path, module.params["timeout"], check_mode=module.check_mode)
+        client = cls(path, module.params["timeout"], check_mode=module.check_mode)
+        client.awaits_change = bool(module.params.get("resume"))
+        return client
 
     def get(self, path, query=None, headers=None):
         return self.call("GET", path, query, headers=headers)
@@ -134,12 +137,16 @@ class Client:
         deadline = time.monotonic() + self.patience
         while True:
             try:
-                return self._once(method, path, query, body, headers, raw)
+                response = self._once(method, path, query, body, headers, raw)
             except ApiError as error:
                 # Nothing was written in these cases, so the request can safely be repeated.
-                if not _leaderless(error) or time.monotonic() > deadline:
+                lost = isinstance(error, Unreachable) and method == "GET" and self.awaits_change
+                if not (lost or _leaderless(error)) or time.monotonic() > deadline:
                     raise
                 time.sleep(0.5)
+            else:
+                self.awaits_change = self.awaits_change or method != "GET"
+                return response
 
     def _prefix(self, path):
         """The API version for a request, as the start of its path.

@@ -53,9 +53,22 @@ containers:
   elements: str
 """
 
+import time
+
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, about_engine
+
+REMOVAL_TIMEOUT_S = 120
+
+
+def wait_until_gone(engine, container_id, refusal):
+    """Raises ``refusal`` if the container stays: a removal that is in progress can still fail."""
+    deadline = time.monotonic() + REMOVAL_TIMEOUT_S
+    while engine.get("/containers/json", {"all": "1", "filters": {"id": {container_id: True}}}):
+        if time.monotonic() >= deadline:
+            raise refusal
+        time.sleep(0.5)
 
 
 def main():
@@ -79,6 +92,7 @@ def main():
                     # It has been removed meanwhile, or is being removed.
                     if error.status not in (404, 409):
                         raise
+                    wait_until_gone(engine, container["Id"], error)
             removed.append(name)
     except ApiError as error:
         module.fail_json(msg="swarm_containers: %s" % about_engine(error))

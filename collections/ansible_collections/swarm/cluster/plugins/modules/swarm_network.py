@@ -217,7 +217,13 @@ class NetworkModule:
                 % ", ".join("%s is %s" % (".".join(a.path), a.now(network) or "not set") for a in changed),
             )
         self.client.remove("/networks/" + network["Id"], self.module)
-        return self.create(wanted, network, changed)
+        try:
+            return self.create(wanted, network, changed)
+        except ApiError as error:
+            if self.module.check_mode:
+                raise
+            cause = "the network was removed, but could not be created again: %s" % error
+            return self.module.fail_json(msg="swarm_network %s: %s" % (self.name, cause), changed=True, status=error.status)
 
     def find(self):
         try:

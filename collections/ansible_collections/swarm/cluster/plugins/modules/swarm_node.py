@@ -67,6 +67,7 @@ options:
   wait:
     description:
       - Wait until a new role has taken effect and a drained node has no tasks left.
+      - The module fails if another client changes the role or availability meanwhile.
       - While a node is drained, Ansible shows every few seconds how many are left.
     type: bool
     default: true
@@ -185,30 +186,38 @@ class NodeModule:
         if changed:
             self.client.change("POST", "/nodes/%s/update" % node["ID"], {"version": node["Version"]["Index"]}, after)
         if self.params["wait"] and not self.module.check_mode:
-            result["node"], awaited = self.settle(node["ID"], changed)
+            result["node"], awaited = self.settle(node["ID"], changed, result)
             if awaited:
                 said = "swarm_node: node %s: timed out (wait_timeout) waiting until %s" % (node["Description"]["Hostname"], awaited)
                 self.module.fail_json(**dict(result, msg=said, awaited=awaited))
         return result
 
-    def settle(self, node_id, changed):
+    def settle(self, node_id, changed, result):
         """The node, and what is still awaited when the time has run out; None if nothing is."""
         deadline = time.monotonic() + self.params["wait_timeout"]
         keys = {a.path[0] for a in changed}
         while True:
             node = self.client.get("/nodes/" + node_id)
+            self.fail_if_superseded(node, result)
             awaited = self.role_pending(node, keys) or self.drain_pending(node)
             if awaited is None or time.monotonic() > deadline:
                 return node, awaited
             time.sleep(0.3)
 
+    def fail_if_superseded(self, node, result):
+        for option in ("role", "availability"):
+            wanted, found = self.params[option], node["Spec"][option.title()]
+            if wanted not in (None, found):
+                cause = "the %s %s was superseded: another client has set it to %s" % (option, wanted, found)
+                self.module.fail_json(**dict(result, node=node, msg="swarm_node: node %s: %s" % (node["Description"]["Hostname"], cause)))
+
     def role_pending(self, node, keys):
-        if "Role" not in keys:
-            return None
+        """Also if an earlier run set the role and did not wait to the end. A manager that has become unreachable since is not awaited."""
         status = node.get("ManagerStatus")
-        if node["Spec"]["Role"] == "manager":
-            return None if status and status.get("Reachability") == "reachable" else "it is reachable as a manager"
-        return "it is no longer a manager" if status else None
+        if self.params["role"] == "manager":
+            is_done = status and ("Role" not in keys or status.get("Reachability") == "reachable")
+            return None if is_done else "it is reachable as a manager"
+        return "it is no longer a manager" if status and self.params["role"] == "worker" else None
 
     def drain_pending(self, node):
         # Also if it was drained before: an earlier run may not have waited to the end.

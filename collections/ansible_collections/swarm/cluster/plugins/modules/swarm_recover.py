@@ -83,10 +83,14 @@ def must_be_of_the_backup(module, swarm):
     try:
         with open(module.params["path"], "rb") as file:
             found = CLUSTER.search(file.read(1000))
-    except OSError:
-        return  # in check mode, it has not been copied
+    except OSError as error:
+        if not module.check_mode:  # in check mode, it has not been copied
+            module.warn("the host stays in its swarm, which may not be that of the backup: %s" % error)
+        return
+    if not found:
+        raise ApiError("%s is not a backup of a swarm, so nothing was restored" % module.params["path"])
     ours = (swarm.get("Cluster") or {}).get("ID")
-    if found and found[1].decode() != ours:
+    if found[1].decode() != ours:
         raise ApiError(
             "the host is in another swarm than that of the backup, so nothing was restored. Let it leave first, which ends its tasks: "
             "playbooks/reset.yml --limit, or docker swarm leave --force"

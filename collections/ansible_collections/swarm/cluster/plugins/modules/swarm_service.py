@@ -232,10 +232,13 @@ class ServiceModule:
     def wait_gone(self, service_id):
         deadline = time.monotonic() + self.params["wait_timeout"]
         while True:
+            # A node that is down cannot report that its tasks have stopped.
+            down = {node["ID"] for node in self.client.get("/nodes") if node["Status"]["State"] == "down"}
             left = [
                 task
                 for task in self.client.get("/tasks")
                 if task.get("ServiceID") == service_id and task["Status"]["State"] in ("running", "starting", "preparing")
+                and task.get("NodeID") not in down
             ]
             if not left:
                 return

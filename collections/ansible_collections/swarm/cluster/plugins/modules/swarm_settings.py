@@ -352,6 +352,10 @@ def wait_for_root(client, seconds):
 def settle(module, client, result):
     """Return ``result`` when all nodes have certificates of the new root CA, and fail with it if the time runs out."""
     if wait_for_root(client, module.params["wait_timeout"]):
+        root = module.params["signing_ca_cert"]
+        if root and certificate_in(root) != certificate_in(client.get("/swarm")["TLSInfo"]["TrustRoot"]):
+            cause = "the rotation was superseded: the swarm's root CA is not signing_ca_cert (see docker swarm ca)"
+            module.fail_json(**dict(result, msg="swarm_settings: " + cause))
         return result
     awaited = "all nodes have certificates of the new root CA"
     why = (

@@ -1,0 +1,128 @@
+"""A module reports on its own change, against a mock of the API."""
+
+import time
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client, Unreachable
+from ansible_collections.swarm.cluster.plugins.modules import swarm_containers
+
+from tests.lib.ansible_modules import run_module
+
+INFO = {"Swarm": {"LocalNodeState": "active", "ControlAvailable": True, "NodeID": "n1"}}
+
+
+@pytest.fixture
+def run(monkeypatch, capsys, tmp_path):
+    """``responses``: for each request, its responses in order; the last one is repeated."""
+
+    def run(module, responses, **options):
+        responses = {"GET /info": [INFO], **responses}
+
+        def respond(_client, method, path, *_):
+            queue = responses[f"{method} {path}"]
+            response = queue.pop(0) if len(queue) > 1 else queue[0]
+            if isinstance(response, Exception):
+                raise response
+            return response
+
+        monkeypatch.setattr(Client, "_once", respond)
+        monkeypatch.setattr(time, "sleep", lambda _seconds: None)
+        socket = None if "engine_socket" in options else str(tmp_path / "unused")
+        return run_module(capsys, socket, module, **options)
+
+    return run
+
+
+def make_node(role="worker", availability="active", state="ready", **more):
+    spec = {"Role": role, "Availability": availability}
+    fixed = {"ID": "n1", "Version": {"Index": 1}, "Description": {"Hostname": "one"}}
+    return {**fixed, "Spec": spec, "Status": {"State": state}, **more}
+
+
+def change_node(run, before, afterwards, **options):
+    responses = {"GET /nodes": [[before]], "POST /nodes/n1/update": [None], "GET /nodes/n1": afterwards}
+    return run("swarm_node", {**responses, "GET /tasks": [[]]}, wait_timeout=0, **options)
+
+
+@pytest.mark.parametrize("options", [{"role": "manager"}, {"availability": "drain"}])
+def test_superseded_change_of_a_node_fails(run, options):
+    result = change_node(run, make_node(), [make_node()], **options)
+    assert (result["failed"], result["changed"]) == (True, True)
+    assert "was superseded: another client has set it to" in result["msg"]
+
+
+@pytest.mark.parametrize(
+    ("role", "reachability", "awaited"),
+    [
+        ("manager", None, "it is reachable as a manager"),
+        ("worker", "reachable", "it is no longer a manager"),
+        ("manager", "unreachable", None),
+        ("worker", None, None),
+    ],
+)
+def test_second_run_awaits_only_an_unfinished_change_of_role(run, role, reachability, awaited):
+    node = make_node(role, ManagerStatus=reachability and {"Reachability": reachability})
+    result = change_node(run, node, [node], role=role)
+    assert (result.get("awaited"), result.get("failed", False)) == (awaited, bool(awaited))
+
+
+def test_lost_connection_does_not_fail_a_change_that_was_made(run):
+    afterwards = [Unreachable("connection reset"), make_node(availability="drain")]
+    result = change_node(run, make_node(), afterwards, availability="drain")
+    assert (result.get("failed"), result["changed"]) == (None, True)
+
+
+def test_lost_connection_fails_at_once_before_a_change(run):
+    result = run("swarm_node", {"GET /nodes": [Unreachable("connection reset"), [make_node()]]})
+    assert "connection reset" in result["msg"]
+
+
+@pytest.mark.parametrize(("root", "superseded"), [("ours", False), ("theirs", True)])
+def test_rotation_succeeds_only_with_its_own_root(run, root, superseded):
+    pem = "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----".format
+    swarm = {"Spec": {}, "RootRotationInProgress": False, "TLSInfo": {"TrustRoot": pem(root)}}
+    options = {"signing_ca_cert": pem("ours"), "signing_ca_key": "KEY", "resume": {"root": True}}
+    result = run("swarm_settings", {"GET /swarm": [swarm]}, **options)
+    assert result.get("failed", False) == ("was superseded" in result.get("msg", "")) == superseded
+
+
+def test_failed_replacement_of_a_network_reports_its_removal(run):
+    responses = {
+        "GET /networks/back": [{"Id": "id", "Name": "back"}],
+        "DELETE /networks/id": [None],
+        "POST /networks/create": [ApiError("pool overlaps", 403)],
+    }
+    result = run("swarm_network", responses, name="back", internal=True, force=True)
+    assert (result["failed"], result["changed"]) == (True, True)
+    assert "was removed, but could not be created again: pool overlaps" in result["msg"]
+
+
+@pytest.mark.parametrize(("state", "failed"), [("down", False), ("ready", True)])
+def test_removal_of_a_service_does_not_wait_for_a_node_that_is_down(run, state, failed):
+    responses = {
+        "GET /services": [[{"ID": "id", "Spec": {"Name": "web"}}]],
+        "DELETE /services/id": [None],
+        "GET /nodes": [[make_node(state=state)]],
+        "GET /tasks": [[{"ServiceID": "id", "NodeID": "n1", "Status": {"State": "running"}}]],
+    }
+    result = run("swarm_service", responses, name="web", state="absent", wait_timeout=0)
+    assert result.get("failed", False) == failed
+
+
+def test_member_is_not_reported_as_restored_from_an_unusable_file(run, tmp_path):
+    options = {"path": str(tmp_path / "backup"), "key_file": str(tmp_path / "key")}
+    assert "may not be that of the backup" in run("swarm_recover", {}, **options)["warnings"][0]
+    (tmp_path / "backup").write_text("an error page")
+    assert "is not a backup of a swarm" in run("swarm_recover", {}, **options)["msg"]
+
+
+@pytest.mark.parametrize("stays", [False, True])
+def test_container_counts_as_removed_only_when_it_is_gone(run, monkeypatch, tmp_path, stays):
+    monkeypatch.setattr(swarm_containers, "REMOVAL_TIMEOUT_S", 0)
+    listed = [{"Id": "id", "Names": ["/web.1"]}]
+    responses = {
+        "GET /containers/json": [listed, listed if stays else []],
+        "DELETE /containers/id": [ApiError("removal is already in progress", 409)],
+    }
+    result = run("swarm_containers", responses, engine_socket=str(tmp_path / "unused"), label="task")
+    assert result.get("failed", False) == stays

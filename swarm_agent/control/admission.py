@@ -13,6 +13,7 @@ from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import PortConfig, ServiceSpec
 from swarm_agent.objects.stored.records import Service
+from swarm_agent.policy.lookup import describe_outsider, find_policy
 from swarm_agent.store import View
 from swarm_agent.store.uniqueness import taken_port
 
@@ -70,6 +71,8 @@ def held_everywhere(view: View, service: Service) -> set[PortKey]:
 
 def _sentences(view: View, spec: ServiceSpec, wanted: list[PortKey]) -> list[str]:
     found = _where(view, spec, wanted)
+    if found and find_policy(view, spec.labels):  # a holder can be another stack's container
+        found = {key: [(node, "another program") for node, _ in where] for key, where in found.items()}
     return [ports.not_taken(key, found[key]) for key in wanted if key in found]
 
 
@@ -115,6 +118,6 @@ def must_be_free(view: View, service: Service) -> None:
     if taken is not None:
         kind = "an ingress port" if taken.mode == "ingress" else "a host-published port"
         other = taken.holder
-        raise InvalidSpec(
-            f"port '{taken.port[1]}' is already in use by service '{other.spec.name}' ({other.id}) as {kind}"
-        )
+        holder = describe_outsider(view, service.spec.labels, other)
+        holder = holder or f"service '{other.spec.name}' ({other.id})"
+        raise InvalidSpec(f"port '{taken.port[1]}' is already in use by {holder} as {kind}")

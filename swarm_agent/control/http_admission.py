@@ -17,6 +17,7 @@ from swarm_agent.objects.labels.http_routes import (
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import NodeSpec
 from swarm_agent.objects.stored.records import Node, Service
+from swarm_agent.policy.lookup import describe_outsider
 from swarm_agent.store import View
 from swarm_agent.store.uniqueness import exceeds_route_limit, find_taken_route
 
@@ -26,10 +27,8 @@ def check_service(view: View, service: Service, stored: Service | None) -> None:
     path = f"Labels['{HOSTS_LABEL}']"
     if (taken := find_taken_route(view.services, service, stored)) is not None:
         route, holder = taken
-        raise InvalidSpec(
-            f"route {route} is already in use by service '{holder.spec.name}': choose another host or path",
-            path,
-        )
+        user = _describe_user(view, service, holder)
+        raise InvalidSpec(f"route {route} is already in use by {user}: choose another host or path", path)
     if exceeds_route_limit(view.services, service, stored):
         raise InvalidSpec(f"at most {MAX_ROUTES} services of a swarm can have the label {HOSTS_LABEL}", path)
     _check_certificate_source(view, service)
@@ -50,11 +49,17 @@ def _check_certificate_source(view: View, service: Service) -> None:
         for other in view.services.by("http-host", host):
             theirs = other.spec.labels.get(CERTIFICATE_LABEL, source)
             if other.id != service.id and theirs != source:
+                is_hidden = describe_outsider(view, service.spec.labels, other)
+                value = "another value" if is_hidden else f"the value {theirs}"  # it can name a secret
                 raise InvalidSpec(
-                    f"label {CERTIFICATE_LABEL}: service '{other.spec.name}' has the value {theirs} for "
+                    f"label {CERTIFICATE_LABEL}: {_describe_user(view, service, other)} has {value} for "
                     f"{host}, and a host name has one certificate",
                     f"Labels['{CERTIFICATE_LABEL}']",
                 )
+
+
+def _describe_user(view: View, service: Service, other: Service) -> str:
+    return describe_outsider(view, service.spec.labels, other) or f"service '{other.spec.name}'"
 
 
 def check_node(view: View, node: Node, spec: NodeSpec) -> None:

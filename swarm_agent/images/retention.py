@@ -21,8 +21,11 @@ from swarm_agent.images.catalog import keeps_upstream, list_holders, list_images
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.images import is_uploaded
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.records import Service
+from swarm_agent.policy.lookup import describe_outsider, get_policy
+from swarm_agent.policy.references import find_uploading_stack
 from swarm_agent.store import View
 
 LEASE_S = 3600.0
@@ -63,14 +66,22 @@ def find_blocker(view: View, image: StoredImage) -> str:
     is_held = bool(list_holders(view, image))
     for service in view.services.all():
         if names_image(service.spec, image):
-            return f"service {service.spec.name} uses {image.id}: update or remove it first"
+            return f"{describe_user(view, image, service)} uses {image.id}: update or remove it first"
         if is_held and is_unfinished(service) and _may_run(view, service, image):
-            return f"service {service.spec.name} needs {image.id} until its update has ended"
+            return f"{describe_user(view, image, service)} needs {image.id} until its update has ended"
     for stack in view.stacks.all() if is_held else ():
         before = stack.deployments[-1].before.values() if is_running(stack) else ()
         if any(state and names_image(state.spec, image) for state in before):
-            return f"stack {stack.id} needs {image.id} until its deployment has ended"
+            owner = find_uploading_stack(image.repository)
+            user = "another stack" if owner != stack.id and get_policy(view, owner) else f"stack {stack.id}"
+            return f"{user} needs {image.id} until its deployment has ended"
     return ""
+
+
+def describe_user(view: View, image: StoredImage, service: Service) -> str:
+    """Name a service, unless the image belongs to a restricted stack that the service is not part of."""
+    labels = {STACK_LABEL: find_uploading_stack(image.repository)}
+    return describe_outsider(view, labels, service) or f"service {service.spec.name}"
 
 
 def _may_run(view: View, service: Service, image: StoredImage) -> bool:

@@ -13,13 +13,14 @@ if ``may_start`` allows it.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
 import msgspec
 
 from swarm_agent.objects.base import Record
-from swarm_agent.objects.errors import PermissionDenied
+from swarm_agent.objects.errors import PermissionDenied, UserError
 from swarm_agent.objects.labels.http_routes import list_claims
 from swarm_agent.objects.labels.options import SOCKET_LABEL, wants_discovery
 from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
@@ -46,6 +47,7 @@ from swarm_agent.store.tables import KINDS
 
 MEMBERS = (Service, Network, Secret, Config)
 MAX_SHOWN = 10
+_REFUSED = "refused by a stack policy"
 
 
 def admit(store: Store, groups: Sequence[Group], stacks: Collection[str] | None = None) -> tuple[Group, ...]:
@@ -72,6 +74,20 @@ def list_violations(view: View, row: Service | Network | Secret | Config | Clust
         reasons = list(walk(field_rules.RULES, Scope(view, policy.id, policy.spec), row.spec))
     subject = "the swarm" if isinstance(row, Cluster) else f"{type(row).__name__.lower()} {row.spec.name}"
     return [f"{subject}: {reason}" for reason in reasons]
+
+
+@contextlib.contextmanager
+def prefer_violations(view: View, row: Service | Network) -> Iterator[None]:
+    """Replace an error of the block by the row's violations, if it has any.
+
+    A conflict would reveal what other stacks use, even where the policy forbids the request anyway.
+    """
+    try:
+        yield
+    except UserError:
+        if violations := list_violations(view, row):
+            raise PermissionDenied(describe_violations(_REFUSED, violations)) from None
+        raise
 
 
 def list_spec_violations(view: View, policy: StackPolicy, spec: ServiceSpec) -> list[str]:
@@ -146,7 +162,7 @@ def _admit_group(store: Store, group: Group, stacks: Collection[str] | None) -> 
         usage, before = quota.measure_usage(after, policy.id), quota.measure_usage(store, policy.id)
         violations += quota.list_excesses(policy, usage, before)
     if violations:
-        raise PermissionDenied(describe_violations("refused by a stack policy", violations))
+        raise PermissionDenied(describe_violations(_REFUSED, violations))
     written = {new.id for _, new in changes if isinstance(new, StackPolicy)}
     guards = tuple(Put(policy, policy.version) for policy in policies if policy.id not in written)
     return msgspec.structs.replace(group, writes=(*group.writes, *guards))

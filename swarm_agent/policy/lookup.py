@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.policy_records import StackPolicy
+from swarm_agent.objects.stored.records import Service
 from swarm_agent.store import View
 
 
@@ -23,3 +24,15 @@ def find_reserving_policy(view: View, name: str) -> StackPolicy | None:
     """Return the policy of the stack to which a name is reserved by its prefix, ignoring case."""
     stack, underscore, _ = name.partition("_")
     return get_policy(view, stack.lower()) if underscore else None
+
+
+def describe_outsider(view: View, labels: Mapping[str, str] | None, other: Service) -> str:
+    """Return what to call ``other`` in a message about an object with these labels; "" if it may be named.
+
+    A restricted stack's deployers must not learn the names of other stacks' services. The result does not
+    depend on who asks, because some messages are stored.
+    """
+    policy = find_policy(view, labels)
+    if policy is None or other.spec.labels.get(STACK_LABEL) == policy.id:
+        return ""
+    return f"a service outside stack {policy.id}"

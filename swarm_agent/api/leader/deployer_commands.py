@@ -45,6 +45,8 @@ def check_command(store: Store, identity: Identity, command: AnyCommand) -> None
         names = " or ".join(f"{UPLOAD_DOMAIN}/{name}/" for name in sorted(identity.stacks))
         raise PermissionDenied(f"this deployer can change only images below {names}")
     check_ownership(store, stack, identity.stacks)
+    if isinstance(command, commands.UpdateService):  # or another stack's policy would judge the new spec
+        check_ownership(store, command.spec.labels.get(STACK_LABEL, ""), identity.stacks)
     spec = getattr(command, "spec", None)
     return None if spec is None else check_spec(spec)
 

@@ -85,7 +85,8 @@ async def remove(backend: Leader, command: RemoveImage) -> Response:
         names = image.names if wanted == image.id else (wanted,)
         for service in store.services.all():
             for name in set(names).intersection(map(catalog.normalize, catalog.list_images(service.spec))):
-                raise HttpError(409, f"service {service.spec.name} uses {name}: update or remove it first")
+                user = retention.describe_user(store, image, service)
+                raise HttpError(409, f"{user} uses {name}: update or remove it first")
         result.untagged[:], result.deleted[:] = names, ()
         is_kept = image.id in dict(retention.list_references(store))
         blocker = retention.find_blocker(store, image) if is_kept else ""

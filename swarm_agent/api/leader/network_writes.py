@@ -20,6 +20,8 @@ from swarm_agent.objects.labels import encryption
 from swarm_agent.objects.spec import defaults, driver_options, validate
 from swarm_agent.objects.spec.specs import NetworkCreate
 from swarm_agent.objects.stored.records import Network
+from swarm_agent.policy.admission import prefer_violations
+from swarm_agent.policy.lookup import describe_outsider, find_policy
 from swarm_agent.store import Delete, Put, View
 from swarm_agent.store.uniqueness import all_subnets_of, ingress_network, name_is_taken, overlapping
 
@@ -44,18 +46,23 @@ def created(view: View, id_: str, spec: NetworkCreate) -> Network:
     predefined = (spec.name or "").lower() in ("bridge", "host", "none")
     if predefined or name_is_taken(view.networks, spec.name or ""):
         raise HttpError(409, f"network with name {spec.name} already exists")
-    other = ingress_network(view.networks)
+    network = Network(id=id_, spec=msgspec.structs.replace(spec, driver=spec.driver or "overlay"))
+    with prefer_violations(view, network):
+        _check_conflicts(view, network)
+    return network
+
+
+def _check_conflicts(view: View, network: Network) -> None:
+    spec, other = network.spec, ingress_network(view.networks)
     if spec.ingress and other is not None:
         raise AlreadyExists(f"ingress network ({other.id}) is already present")
     if spec.ingress and encryption.asked_for(spec):
         encryption.must_be_possible(view.nodes.all())
-    network = Network(id=id_, spec=msgspec.structs.replace(spec, driver=spec.driver or "overlay"))
     _subnets_are_free(view, network)
     if vni := driver_options.parse_vni(spec):
         for other in view.networks.all():
             if vni == (other.vni or driver_options.parse_vni(other.spec)):
                 raise AlreadyExists(f"vxlan id {vni} is in use by network {other.spec.name}")
-    return network
 
 
 def _subnets_are_free(view: View, network: Network) -> None:
@@ -100,14 +107,18 @@ def removal(view: View, id_: str) -> list[Put | Delete]:
     for service in view.services.all():
         revision = view.revisions.get(service.revision_id)
         if revision is not None and network.id in revision.networks:
-            raise FailedPrecondition(f"network {network.id} is in use by service {service.id}")
+            user = describe_outsider(view, network.spec.labels, service) or f"service {service.id}"
+            raise FailedPrecondition(f"network {network.id} is in use by {user}")
     for task in view.tasks.all():
-        live = not task.status.state.terminal and view.services.get(task.service_id) is not None
-        if live and any(a.network_id == network.id for a in task.networks):
-            raise FailedPrecondition(f"network {network.id} is in use by task {task.id}")
+        owner = view.services.get(task.service_id)
+        live = not task.status.state.terminal
+        if owner is not None and live and any(a.network_id == network.id for a in task.networks):
+            user = describe_outsider(view, network.spec.labels, owner) or f"task {task.id}"
+            raise FailedPrecondition(f"network {network.id} is in use by {user}")
     for attachment in view.attachments.all():
         if attachment.state != "reclaimable" and any(p.network_id == network.id for p in attachment.networks):
-            raise FailedPrecondition(f"network {network.id} is in use by container {attachment.name}")
+            user = "a container" if find_policy(view, network.spec.labels) else f"container {attachment.name}"
+            raise FailedPrecondition(f"network {network.id} is in use by {user}")
     return [Delete("network", network.id, network.version)]
 
 

@@ -18,6 +18,7 @@ from swarm_agent.objects import commands
 from swarm_agent.objects.errors import AlreadyExists, InvalidSpec, OutOfSequence
 from swarm_agent.objects.spec import contents, defaults, templates
 from swarm_agent.objects.stored.records import Config, Content, Secret
+from swarm_agent.policy.lookup import describe_outsider
 from swarm_agent.store import Delete, Put, View
 from swarm_agent.store.uniqueness import name_is_taken
 
@@ -117,7 +118,7 @@ def version_of(owner: str, number: int, data: bytes) -> Content:
 def _users(view: View, owner: Secret | Config) -> list[str]:
     """Names of the services that reference it."""
     return sorted(
-        s.spec.name or s.id
+        describe_outsider(view, owner.spec.labels, s) or s.spec.name or s.id
         for s in view.services.all()
         if any(r.owner == owner.id for r in references(defaults.container(s.spec.task_template)))
         or (isinstance(owner, Secret) and owner.spec.name in list_secrets(view, s))

@@ -46,6 +46,7 @@ from swarm_agent.objects.stored.records import (
     ServiceEndpoint,
     UpdateStatus,
 )
+from swarm_agent.policy.admission import prefer_violations
 from swarm_agent.store import Delete, Put, View
 from swarm_agent.store.uniqueness import ingress_network
 
@@ -82,9 +83,10 @@ def created(
         registry_auth=auth,
         tracked=contents.tracked,
     )
-    must_be_free(view, service)
-    _no_circle(view, service)
-    volume_admission.check_service(view, service)
+    with prefer_violations(view, service):
+        must_be_free(view, service)
+        _no_circle(view, service)
+        volume_admission.check_service(view, service)
     return service, revision
 
 
@@ -127,9 +129,10 @@ def updated(
         changed = jobs.again(changed, backend.now())
     changed = _timed(backend, changed, now.spec)
     takeover_guard.check_change(view, now, changed)
-    must_be_free(view, changed)
-    _no_circle(view, changed)
-    volume_admission.check_service(view, changed)
+    with prefer_violations(view, changed):
+        must_be_free(view, changed)
+        _no_circle(view, changed)
+        volume_admission.check_service(view, changed)
     return changed, revision
 
 
@@ -156,8 +159,9 @@ def back_to(
         changed = jobs.again(changed, backend.now())
     changed = _timed(backend, changed, now.spec)
     takeover_guard.check_change(view, now, changed)
-    must_be_free(view, changed)
-    volume_admission.check_service(view, changed)
+    with prefer_violations(view, changed):
+        must_be_free(view, changed)
+        volume_admission.check_service(view, changed)
     return [*(() if known else (Put(revision, 0),)), Put(changed, now.version)]
 
 

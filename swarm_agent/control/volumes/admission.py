@@ -10,6 +10,7 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.timetable import Timetable
 from swarm_agent.objects.volumes import classify_mount, list_mounts
+from swarm_agent.policy.lookup import describe_outsider
 from swarm_agent.store import View
 
 
@@ -29,8 +30,9 @@ def check_service(view: View, service: Service) -> None:
         if policy is None and not any(label.startswith(PREFIX) for label in other.spec.labels):
             continue
         if shared := written & {name for user in managed.list_slots(view, other) for name in user.written}:
+            writer = describe_outsider(view, service.spec.labels, other) or other.spec.name
             raise InvalidSpec(
-                f"volume {min(shared)} would have two writers, {other.spec.name} and {service.spec.name}, "
+                f"volume {min(shared)} would have two writers, {writer} and {service.spec.name}, "
                 f"but the labels {PREFIX}* allow only one: mount it read-only in the other service"
             )
 

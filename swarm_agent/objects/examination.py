@@ -13,6 +13,11 @@ MOST_TOLD = 100  # of one code
 PULL_STALLED = "the pull makes no progress"  # in the status message of a task
 
 
+PROXY_ERRORS = "the tasks give the proxy no valid response"
+TASK_ERRORS = "the tasks respond with a status of 500 or more"
+"""The two texts of a trouble ``ROUTE_FAILING``, whose entry is the id of a service."""
+
+
 class Trouble(Part, frozen=True, kw_only=True):
     """Something that is wrong on a node, or was until its agent repaired it.
 

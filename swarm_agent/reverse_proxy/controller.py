@@ -22,6 +22,7 @@ from swarm_agent.objects.samples import SAMPLE_INTERVAL_S, NodeSample
 from swarm_agent.objects.stored.conditions import PROXY_FAILING
 from swarm_agent.reverse_proxy.configuration import CERTIFICATES, CONFIG, ProxyListeners
 from swarm_agent.reverse_proxy.driver import ProxyDriver
+from swarm_agent.reverse_proxy.failing_routes import FailingRoutes
 from swarm_agent.reverse_proxy.mirror import delete_files
 from swarm_agent.reverse_proxy.runtime_api import TIMEOUT_S, ProxyUnavailable
 from swarm_agent.reverse_proxy.traffic import STATISTICS_COMMAND, TrafficMeter
@@ -59,6 +60,7 @@ class ReverseProxy:
         self._reloaded_at: float | None = None  # while HAProxy is outdated
         self._reload_error = ""
         self.meter = TrafficMeter()
+        self.failing = FailingRoutes()
 
     def take(self, view: NetworkView, peers: UnreachablePeers) -> None:
         if not self._has_view or view.proxy != self.view or (view.proxy is not None and peers != self._peers):
@@ -81,7 +83,7 @@ class ReverseProxy:
 
     async def remove(self) -> None:
         """Stop HAProxy and delete its files, with the private keys."""
-        self.meter, self._started = TrafficMeter(), False
+        self.meter, self.failing, self._started = TrafficMeter(), FailingRoutes(), False
         self._reloaded_at, self._reload_error = None, ""
         self._set_condition(PROXY_FAILING, "")
         if not (self._directory / CONFIG).exists():
@@ -130,6 +132,7 @@ class ReverseProxy:
         if (now := asyncio.get_running_loop().time()) >= self._sample_at:
             statistics = await driver.api.send(STATISTICS_COMMAND, "# pxname,")
             self.meter.record(statistics, driver.pid, driver.backends, now)
+            self.failing.record(view, statistics, now)
             self._sample_at = now + SAMPLE_INTERVAL_S
         if not driver.is_outdated:
             self._reloaded_at, self._reload_error = None, ""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from swarm_agent.objects.samples import TrafficSample
@@ -57,17 +57,20 @@ class TrafficMeter:
         self.route_rates, self.target_rates = {}, {}
 
 
-def _parse(statistics: str) -> Iterator[tuple[ServerKey, TrafficCounters]]:
-    """Yield the rows that have had a request."""
+def parse_rows(statistics: str, columns: Sequence[str]) -> Iterator[tuple[ServerKey, list[int]]]:
+    """Yield these columns of the rows that have had a request."""
     header, *lines = statistics.splitlines()
     column = {name: index for index, name in enumerate(header.removeprefix("# ").split(","))}
+    wanted = [column[name] for name in columns]
     for line in lines:
-        if line.split(",", column["stot"] + 1)[column["stot"]] == "0":
-            continue
-        fields = line.split(",", column["rtime"] + 1)
-        requests, failed, unconnected, unanswered, latency_ms = (
-            int(fields[column[name]] or 0) for name in ("stot", "hrsp_5xx", "econ", "eresp", "rtime")
-        )
-        if fields[1] != _BACKEND:  # only a backend counts the 502 or 503 that HAProxy sends for these
+        if line.split(",", column["stot"] + 1)[column["stot"]] != "0":
+            fields = line.split(",", max(wanted) + 1)
+            yield ServerKey(fields[0], fields[1]), [int(fields[index] or 0) for index in wanted]
+
+
+def _parse(statistics: str) -> Iterator[tuple[ServerKey, TrafficCounters]]:
+    for key, numbers in parse_rows(statistics, ("stot", "hrsp_5xx", "econ", "eresp", "rtime")):
+        requests, failed, unconnected, unanswered, latency_ms = numbers
+        if key.task_id != _BACKEND:  # only a backend counts the 502 or 503 that HAProxy sends for these
             failed += unconnected + unanswered
-        yield ServerKey(fields[0], fields[1]), TrafficCounters(requests, failed, latency_ms / 1000)
+        yield key, TrafficCounters(requests, failed, latency_ms / 1000)

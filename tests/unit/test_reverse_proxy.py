@@ -7,9 +7,11 @@ import pytest
 from swarm_agent.network.host.avoidance import UnreachablePeers
 from swarm_agent.network.model.contract import NetworkView
 from swarm_agent.network.model.proxy_view import ProxyRoute, ProxyTarget, ProxyView
+from swarm_agent.objects.examination import PROXY_ERRORS, TASK_ERRORS
 from swarm_agent.objects.samples import TrafficSample, sum_traffic
 from swarm_agent.reverse_proxy import controller
 from swarm_agent.reverse_proxy.configuration import BACKENDS
+from swarm_agent.reverse_proxy.failing_routes import FailingRoutes
 from swarm_agent.reverse_proxy.rules import assign_backends, classify_targets
 from swarm_agent.reverse_proxy.runtime_api import ProxyUnavailable, RuntimeApi
 from swarm_agent.reverse_proxy.traffic import TrafficMeter
@@ -54,6 +56,30 @@ def test_totals_continue_across_a_restart_of_haproxy():
     assert record("1", 10, 120, 15) == ((20, 5), TrafficSample(2, 0.5, 0.02))
     assert record("2", 20, 0, 0) == ((20, 5), None)
     assert record("2", 30, 10, 0) == ((30, 5), TrafficSample(1, 0, 0.02))
+
+
+@pytest.mark.parametrize(
+    ("readings", "expected"),
+    [
+        ([(5, 5, 0)] * 3, [PROXY_ERRORS]),
+        ([(20, 19, 19)] * 3, [TASK_ERRORS]),
+        ([(500, 500, 0)] * 2, []),  # too short
+        ([(1, 1, 0)] * 9, []),  # too few
+        ([(1, 1, 0), None, None] * 10, [PROXY_ERRORS]),
+        ([(10, 8, 8)] * 9, []),
+        ([(5, 5, 0)] * 9 + [(1, 0, 0)], []),
+        ([(5, 5, 0)] * 9 + [None] * 90, []),
+    ],
+)
+def test_route_is_failing_while_nearly_all_requests_fail(readings, expected):
+    failing, view = FailingRoutes(), ProxyView(targets=(ProxyTarget("web", "a", "near", "", 80),))
+    good = by_task = by_proxy = 0
+    for number, one in enumerate([None, *readings]):
+        requests, errors, responses = one or (0, 0, 0)
+        good, by_task, by_proxy = good + requests - errors, by_task + responses, by_proxy + errors - responses
+        header = "# pxname,svname,stot,econ,eresp,hrsp_1xx,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,"
+        failing.record(view, f"{header}\nb0,a,1,0,{by_proxy},0,{good},0,0,{by_task},", 10.0 * number)
+    assert [trouble.what for trouble in failing.troubles] == expected
 
 
 def test_latency_of_several_hosts_is_weighted_by_their_requests():

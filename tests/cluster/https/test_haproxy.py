@@ -20,10 +20,11 @@ import pytest
 from swarm_agent.network.host.avoidance import UnreachablePeers
 from swarm_agent.network.model.contract import NetworkView
 from swarm_agent.network.model.proxy_view import HostCertificate, ProxyRoute, ProxyTarget, ProxyView
+from swarm_agent.objects.examination import PROXY_ERRORS, TASK_ERRORS
 from swarm_agent.objects.labels.http_routes import MAX_ROUTES
 from swarm_agent.objects.samples import NodeSample, UsageSample
 from swarm_agent.observe import metrics, usage_metrics
-from swarm_agent.reverse_proxy import configuration, controller
+from swarm_agent.reverse_proxy import configuration, controller, failing_routes
 from swarm_agent.reverse_proxy.configuration import ProxyListeners
 from swarm_agent.reverse_proxy.runtime_api import RuntimeApi
 from tests.cluster.https.haproxy import build_command, find_program
@@ -503,6 +504,34 @@ def test_counters_equal_what_the_client_saw(host, tasks, monkeypatch):
     until(
         lambda: has(f"swarm_route_requests_total{route} 11.0", f"swarm_route_errors_total{route} 5.0"), "web"
     )
+
+
+@pytest.mark.parametrize("protocol", ["1.1", "2"])
+@pytest.mark.parametrize("kind", ["tls", "h2c", "errors"])
+def test_route_that_fails_every_request_is_reported(host, tasks, kind, protocol, monkeypatch):
+    monkeypatch.setattr(controller, "SAMPLE_INTERVAL_S", 0)
+    monkeypatch.setattr(failing_routes, "MIN_DURATION_S", 0)
+    good, bad = tasks
+
+    def respond(connection, _):
+        """A TLS server closes the connection. An HTTP/2 server sends its settings first."""
+        connection.recv(5 if kind == "tls" else 65536)
+        connection.sendall(b"\0\0\0\4\0\0\0\0\0" if kind == "h2c" else b"")
+
+    if kind != "errors":
+        bad.finish_request = respond
+    view = build_view(bad.target())
+    host.take(view)
+    until(lambda: host.serves(view.certificates[0]) and host.agent.meter.totals, "the first reading", 60)
+
+    def find_troubles():
+        subprocess.run([*host.build_curl(protocol, "/fail"), "-d", "x"], capture_output=True, check=False)
+        return host.agent.failing.troubles
+
+    (trouble,) = until(find_troubles, "a trouble", 30)
+    assert (trouble.entry, trouble.what) == ("web", TASK_ERRORS if kind == "errors" else PROXY_ERRORS)
+    host.take(build_view(good.target()))
+    until(lambda: not host.agent.failing.troubles, "its end with the next release", 30)
 
 
 def test_all_routes_can_be_replaced_at_the_limit(host, tasks):

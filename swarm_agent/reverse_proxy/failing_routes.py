@@ -1,0 +1,87 @@
+"""Finds the routes on which nearly all requests through this proxy fail. Pure.
+
+1. A streak adds up the consecutive readings in which most of a route's requests failed.
+2. It is reported once it has ``MIN_REQUESTS`` over ``MIN_DURATION_S``, of which ``FAILED_SHARE`` failed.
+3. Only requests with a known outcome count, so long-running ones are no errors.
+4. It ends with a better reading, after ``IDLE_S`` without requests, or when all its tasks are gone.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from swarm_agent.network.model.proxy_view import ProxyView
+from swarm_agent.objects.examination import PROXY_ERRORS, TASK_ERRORS, Trouble
+from swarm_agent.reverse_proxy.configuration import ServerKey
+from swarm_agent.reverse_proxy.traffic import parse_rows
+
+MIN_REQUESTS = 10
+MIN_DURATION_S = 20.0
+FAILED_SHARE = 0.9
+IDLE_S = 900.0
+_COLUMNS = ("hrsp_1xx", "hrsp_2xx", "hrsp_3xx", "hrsp_4xx", "hrsp_5xx", "econ", "eresp")
+
+
+class _Outcomes(NamedTuple):
+    """From the rows of servers, because a backend counts no status for an HTTP/2 stream that it resets."""
+
+    good: int = 0
+    task_errors: int = 0
+    proxy_errors: int = 0
+
+    @property
+    def errors(self) -> int:
+        return self.task_errors + self.proxy_errors
+
+    def add(self, other: _Outcomes, sign: int = 1) -> _Outcomes:
+        return _Outcomes(*(max(0, a + sign * b) for a, b in zip(self, other, strict=True)))
+
+
+class _Streak(NamedTuple):
+    tasks: frozenset[str]
+    first_at: float
+    last_at: float
+    outcomes: _Outcomes = _Outcomes()
+
+
+class FailingRoutes:
+    def __init__(self) -> None:
+        self._last: dict[ServerKey, _Outcomes] | None = None
+        self._streaks: dict[str, _Streak] = {}  # by service id
+        self.troubles: tuple[Trouble, ...] = ()
+
+    def record(self, view: ProxyView, statistics: str, now: float) -> None:
+        ready = {target.task_id: target.service_id for target in view.targets if target.ready}
+        self._streaks = {
+            service_id: streak
+            for service_id, streak in self._streaks.items()
+            if not ready.keys().isdisjoint(streak.tasks) and now - streak.last_at < IDLE_S
+        }
+        tasks: defaultdict[str, set[str]] = defaultdict(set)
+        counts: defaultdict[str, _Outcomes] = defaultdict(_Outcomes)
+        for task_id, outcomes in self._count_new(statistics):
+            if service_id := ready.get(task_id):
+                tasks[service_id].add(task_id)
+                counts[service_id] = counts[service_id].add(outcomes)
+        for service_id, new in counts.items():
+            streak = self._streaks.pop(service_id, _Streak(frozenset(), now, now))
+            if new.errors > new.good:
+                total = streak.outcomes.add(new)
+                self._streaks[service_id] = _Streak(frozenset(tasks[service_id]), streak.first_at, now, total)
+        self.troubles = tuple(self._list_troubles())
+
+    def _count_new(self, statistics: str) -> list[tuple[str, _Outcomes]]:
+        """Return each task's outcomes since the previous reading, if it has any."""
+        rows = {key: _Outcomes(sum(n[:4]), n[4], n[5] + n[6]) for key, n in parse_rows(statistics, _COLUMNS)}
+        last, self._last = rows if self._last is None else self._last, rows
+        new = ((key.task_id, row.add(last.get(key, _Outcomes()), -1)) for key, row in rows.items())
+        return [(task_id, outcomes) for task_id, outcomes in new if any(outcomes)]
+
+    def _list_troubles(self) -> Iterator[Trouble]:
+        for service_id, (_, first_at, last_at, outcomes) in self._streaks.items():
+            lasts = sum(outcomes) >= MIN_REQUESTS and last_at - first_at >= MIN_DURATION_S
+            if lasts and outcomes.errors >= FAILED_SHARE * sum(outcomes):
+                source = TASK_ERRORS if outcomes.task_errors > outcomes.proxy_errors else PROXY_ERRORS
+                yield Trouble(code="ROUTE_FAILING", entry=service_id, what=source)

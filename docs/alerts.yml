@@ -135,11 +135,11 @@ groups:
         annotations:
           summary: "{{ $value }} volumes are not fully replicated"
       - alert: SwarmRouteUnavailable
-        expr: swarm_doctor_findings{code="ROUTE_UNAVAILABLE"} > 0
+        expr: swarm_doctor_findings{code=~"ROUTE_UNAVAILABLE|ROUTE_FAILING"} > 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} HTTPS routes have no ready task or no proxy host"
+          summary: "{{ $value }} HTTPS routes have no ready task or no proxy host, or fail nearly all requests"
       - alert: SwarmRouteCertificate
         expr: swarm_doctor_findings{code=~"ROUTE_DNS_MISMATCH|ROUTE_CERTIFICATE_FAILED|ROUTE_CERTIFICATE_EXPIRING"} > 0
         for: 10m

@@ -34,6 +34,7 @@ from swarm_agent.network.host.peer_monitor import TrafficReports
 from swarm_agent.network.host.probe import Echoes, EchoSocket
 from swarm_agent.network.kernel.address_events import AddressSource, KernelAddresses
 from swarm_agent.network.kernel.bound_sockets import ReadSockets, read_sockets
+from swarm_agent.network.kernel.port_forward import ForwardPort, forward_port
 from swarm_agent.network.kernel.unanswered import watch_unanswered
 from swarm_agent.rpc.grpc import Grpc, Rpc
 from swarm_agent.system.addresses import own_address, read_boot_id
@@ -122,6 +123,9 @@ class Environment:
 
     sockets: ReadSockets = read_sockets
     """Lists where containers listen."""
+
+    forward_port: ForwardPort = forward_port
+    """Leads the connections of a route to another address of its task."""
 
     check_resolver: Callable[[], Awaitable[str]] = check_host_servers
     """Returns why the host's DNS servers are unavailable, or ""."""

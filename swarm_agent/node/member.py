@@ -94,7 +94,7 @@ class LocalMember:
             network,
             self.views,
             self.workload.worker,
-            self.managing.certificate.troubles,
+            lambda: (*self.managing.certificate.troubles(), *self.workload.proxy.failing.troubles),
             lambda: self.manager.state_digests if self.manager is not None else None,
             self.session.report_check,
             supervisor,

@@ -9,6 +9,7 @@ from swarm_agent.agent.attached.attachment_watcher import create_watcher
 from swarm_agent.agent.network_applier import NetworkApplier
 from swarm_agent.agent.session.session import SessionAgent
 from swarm_agent.agent.tasks.lease import Lease
+from swarm_agent.agent.tasks.route_port import PortAccess
 from swarm_agent.agent.tasks.worker import Worker
 from swarm_agent.agent.usage.usage_sampler import UsageSampler
 from swarm_agent.agent.volume_steps import StepExecutor, StepRunner
@@ -76,6 +77,7 @@ class Workload:
             context.task_socket,
             self.volume_steps.prepare_start,
             images=images,
+            port_access=PortAccess(environment.connect, environment.sockets, environment.forward_port),
         )
         self.worker.must_halt = read_stopped_tasks(node_files.state_dir).__contains__
         self.usage = UsageSampler(

@@ -95,6 +95,14 @@ class SwarmHost(Host):
         command = (sys.executable, "-m", "swarm_agent.cli", "--socket", self.socket, *words)
         return run(*command, check=check, env={**os.environ, "PYTHONPATH": str(ROOT)}, **more)
 
+    def run_ctl(self, *words: str) -> subprocess.CompletedProcess[str]:
+        """Run ``swarmctl``, and return its exit code and both outputs."""
+        command = (sys.executable, "-m", "swarm_agent.cli", "--socket", self.socket, *words)
+        environment = {**os.environ, "PYTHONPATH": str(ROOT)}
+        return subprocess.run(
+            command, env=environment, capture_output=True, text=True, timeout=300, check=False
+        )
+
     def close(self) -> None:
         self.kill_agent(signal.SIGTERM)
         super().close()

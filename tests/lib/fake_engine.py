@@ -51,6 +51,8 @@ class Program(msgspec.Struct, frozen=True, kw_only=True):
     """From SIGTERM to its end; longer than the grace period means killed, 137."""
     healthy_after_s: float | None = 0.5
     """With a health check: when it first passes; None for never, it is then unhealthy."""
+    listens_after_s: float = 0.0
+    """When it first accepts connections."""
     pull_s: float = 0.2
     size: int = 1 << 20
 
@@ -96,6 +98,7 @@ class Container:
         self.health = ""
         self.volumes: dict[str, bool] = {}  # name -> whether nobody gave it one
         self.created = 0  # seconds since the epoch
+        self.listens_at = 0.0  # on the loop's clock
         self.run = 0  # counts starts, so that a late timer knows it is late
         self.lock = asyncio.Lock()
         self.ended = asyncio.Event()  # of this run
@@ -424,6 +427,7 @@ class FakeEngine:
             return _message(400, error)
         container.ended, container.unnoticed_pid = asyncio.Event(), 0
         container.status, container.exit_code, container.error = "running", 0, ""
+        container.listens_at = asyncio.get_running_loop().time() + program.listens_after_s
         container.run += 1
         self.starts += 1
         self._emit(container, "start")

@@ -109,6 +109,7 @@ class SimHost:
         self.resolver_error = ""
         self.path_limits: dict[str, int] = {}  # by gateway: echo requests of this size or more are dropped
         self.deaf: dict[int, str] = {}  # why its tasks accept no connections, by port
+        self.forwarded: list[tuple[str, int, str]] = []
         self.volumes = None  # see sim_volumes
         self.transmit: Any = None  # sends its notifications; see sim_receivers
         self.image_space = 1 << 40
@@ -133,7 +134,16 @@ class SimHost:
         return 1000.0 * len(self.name) + asyncio.get_running_loop().time() * self.pace
 
     async def connect(self, address: str, port: int) -> str:
-        return self.deaf.get(port, "")
+        now = asyncio.get_running_loop().time()
+        requests = (
+            self.network.attached.get(one.task_id) for one in self.engine.running() if one.listens_at > now
+        )
+        early = any(request is not None and request.node_address == address for request in requests)
+        return self.deaf.get(port, "connection refused" if early else "")
+
+    async def forward_port(self, pid, address, port, target):
+        self.forwarded.append((address, port, target))
+        self.deaf.pop(port, None)
 
     async def read_sockets(self, pids):
         return dict.fromkeys(pids, self.sockets)
@@ -376,6 +386,7 @@ class Process:
             connections=SimClients(),
             connect=host.connect,
             sockets=host.read_sockets,
+            forward_port=host.forward_port,
             check_resolver=host.check_resolver,
             certificates=SimSource(random.Random(host.rng.getrandbits(64)), host.now),
             address=_address,

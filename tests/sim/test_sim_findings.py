@@ -216,7 +216,7 @@ def test_route_to_the_wrong_port_is_a_finding():
         route = {"swarm-agent.http.hosts": "shop.example.com", "swarm-agent.http.port": "8001"}
         await cluster.create("web", Labels=route)
         await asyncio.sleep(60)
-        notes = (await cluster.api("GET", "/swarm-agent/services/web/why"))["Notes"]
-        assert any("port 8001/tcp: on m1, it listens only on 0.0.0.0:80" in note for note in notes), notes
+        why = await cluster.api("GET", "/swarm-agent/services/web/why")
+        assert "waiting for port 8001: it listens only on 0.0.0.0:80" in str(why)
 
     play(story)

@@ -12,8 +12,8 @@ import asyncio
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 from swarm_agent.agent.checks.port_report import Connect
+from swarm_agent.agent.tasks.route_port import MAX_NAMED, describe_sockets
 from swarm_agent.agent.tasks.runner import Runner
-from swarm_agent.network.dns.resolvconf import ENGINE_RESOLVER
 from swarm_agent.network.kernel.bound_sockets import BoundSocket, ReadSockets
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.examination import Trouble
@@ -23,7 +23,6 @@ from swarm_agent.objects.spec import defaults
 START_S = 25
 BATCH = 32
 RANGE = 5  # consecutive ports
-MAX_NAMED = 8
 _ANY = ("0.0.0.0", "::")
 
 
@@ -40,19 +39,6 @@ def _is_in_range(port: PortKey, targets: Collection[PortKey]) -> bool:
     protocol, number = port
     starts = range(number - RANGE + 1, number + 1)
     return any(all((protocol, start + n) in targets for n in range(RANGE)) for start in starts)
-
-
-def describe_sockets(bound: Iterable[BoundSocket], protocol: str) -> str:
-    """Return such as ``it listens only on 127.0.0.1:80, 0.0.0.0:8080``."""
-    own = sorted({one for one in bound if one.address != ENGINE_RESOLVER})
-    shown = [one for one in own if one.protocol == protocol] or own
-    names = [
-        (f"[{one.address}]" if ":" in one.address else one.address)
-        + f":{one.port}{'' if one.protocol == protocol == 'tcp' else '/' + one.protocol}"
-        for one in shown[:MAX_NAMED]
-    ]
-    more = f" and {len(shown) - MAX_NAMED} more" if len(shown) > MAX_NAMED else ""
-    return f"it listens only on {', '.join(names)}{more}" if names else "it listens on no port"
 
 
 def _list_targets(runner: Runner) -> set[PortKey]:

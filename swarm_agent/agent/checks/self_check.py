@@ -87,7 +87,10 @@ class _Confirmed:
 
 
 class SelfCheck:
-    """``changed`` is called when ``build_report`` has something new."""
+    """``changed`` is called when ``build_report`` has something new.
+
+    ``list_known`` returns the troubles that other parts of the agent have found.
+    """
 
     def __init__(
         self,
@@ -95,7 +98,7 @@ class SelfCheck:
         network: NodeNetwork,
         views: NetworkApplier,
         worker: Worker,
-        certificate: Callable[[], Sequence[Trouble]],
+        list_known: Callable[[], Sequence[Trouble]],
         digests: Callable[[], Digests | None],
         changed: Callable[[], None],
         supervisor: Supervisor,
@@ -105,7 +108,7 @@ class SelfCheck:
         self._network = network
         self._views = views
         self._worker = worker
-        self._certificate = certificate
+        self._list_known = list_known
         self._digests = digests
         self._changed = changed
         self._supervisor, self._list_failures = supervisor, list_failures
@@ -150,7 +153,7 @@ class SelfCheck:
         self._state = await digests.take_settled() if digests is not None else (0, "")
 
     async def _check_memory(self, thorough: bool) -> Sequence[Trouble]:  # noqa: ARG002 - a Check
-        return (*self._certificate(), *self._views.late())
+        return (*self._list_known(), *self._views.late())
 
     async def _check_resolver(self, thorough: bool) -> Sequence[Trouble]:  # noqa: ARG002 - a Check
         what = await self._environment.check_resolver()

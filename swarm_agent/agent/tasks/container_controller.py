@@ -25,6 +25,7 @@ from swarm_agent.agent.tasks.host_processes import ContainerProcesses, parse_sig
 from swarm_agent.agent.tasks.lease import ENDED, Lease
 from swarm_agent.agent.tasks.pre_start import PreStartStep, StepFailed
 from swarm_agent.agent.tasks.process_watch import ProcessExit, ProcessWatch
+from swarm_agent.agent.tasks.route_port import PortAccess, RoutePort
 from swarm_agent.agent.tasks.task_networks import attach_request, left, local_addresses
 from swarm_agent.agent.tasks.task_socket import TaskSocket
 from swarm_agent.http.client import EngineUnreachable
@@ -83,6 +84,7 @@ class Shared(NamedTuple):
     connections: LookAt = connections_of
     task_socket: TaskSocket = TaskSocket()
     prepare_volume: Callable[[str, bool], Awaitable[None]] | None = None
+    port_access: PortAccess = PortAccess()
 
 
 class ContainerController:
@@ -115,6 +117,9 @@ class ContainerController:
         self._image = defaults.container(revision.template).image or ""
         self._image_id = ""  # of the container, as last seen
         self.report_detail: Callable[[str], None] = lambda _detail: None  # for the status message
+        self.report_message: Callable[[str], None] = lambda _message: None
+        routed = revision.http_port and task.node_address
+        self._route = RoutePort(shared.port_access, task, revision.http_port) if routed else None
         self._details: dict[str, str] = {}
         self._news = asyncio.Event()
         self.container = task.status.container or ContainerStatus()
@@ -281,10 +286,13 @@ class ContainerController:
         self._watch.close()
 
     async def start(self, sick: Callable[[str], None] = lambda _trouble: None) -> None:
-        """Start the container; with a health check, return once it is healthy. If it exits with 0 before that, :meth:`wait` reports it. ``sick`` is
+        """Start the container; with a health check, return once it is healthy, and with a route, once its port is open. If one
+        without a route exits with 0 before that, :meth:`wait` reports it. ``sick`` is
         called with what the check says while it fails, and with "" when it does no longer."""
         self._started = True
         await self._run_until_exit(self._start_in_engine(sick))
+        if self._route is not None and not self._route.is_open:  # it must not count as running for a moment
+            raise TaskFailed(f"the program exited with 0 before it listened on port {self._route.port}")
 
     async def _run_until_exit(self, operation: Coroutine[Any, Any, None]) -> None:
         """Run an operation. If the process ends unreported, return for exit code 0 or raise TaskFailed."""
@@ -325,7 +333,8 @@ class ContainerController:
             self._news.clear()
             state = (await self._same_run())["State"]
             health = (state.get("Health") or {}).get("Status", "none")
-            if health in ("none", "healthy"):
+            healthy = health in ("none", "healthy")
+            if healthy and (self._route is None or self._route.is_open):
                 return
             if not state.get("Running"):
                 failure = self._end_of(state)
@@ -338,7 +347,10 @@ class ContainerController:
             if trouble != said and (not (trouble and said) or now() >= said_at + REPEAT_S):
                 said, said_at = trouble, now()
                 sick(trouble)
-            soon = await wait_for_event(self._news, RESULT_S if soon else None)
+            if healthy and self._route is not None:
+                await self._route.wait(self.container.pid, self._news, self.report_message)
+            else:
+                soon = await wait_for_event(self._news, RESULT_S if soon else None)
 
     async def _run_step(self, step: PreStartStep) -> None:
         if not step.image:

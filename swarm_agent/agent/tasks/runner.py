@@ -71,6 +71,7 @@ class Runner:
         self.halted = False
         self._detail = ""  # about its image
         controller.report_detail = self._set_detail
+        controller.report_message = lambda message: self._move(self.status.state, message, self.status.err)
         self._changed = asyncio.Event()
         self._loop_task = asyncio.create_task(self._run(), name=f"task {controller.task.id}")
 

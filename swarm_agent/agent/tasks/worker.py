@@ -24,6 +24,7 @@ from swarm_agent.agent.tasks.draining import LookAt, connections_of
 from swarm_agent.agent.tasks.host_ports import HostPorts, IsFree, nobody_listens
 from swarm_agent.agent.tasks.host_processes import ContainerProcesses
 from swarm_agent.agent.tasks.lease import Lease
+from swarm_agent.agent.tasks.route_port import PortAccess
 from swarm_agent.agent.tasks.runner import RETRY_S, CannotWrite, Report, Runner
 from swarm_agent.agent.tasks.strays import Strays, strays
 from swarm_agent.agent.tasks.task_socket import TaskSocket
@@ -72,6 +73,7 @@ class Worker:
         task_socket: TaskSocket | None = None,
         prepare_volume: Callable[[str, bool], Awaitable[None]] | None = None,
         images: Images | None = None,
+        port_access: PortAccess | None = None,
     ) -> None:
         """``container_left``: called when any container of this host has left a network."""
         self._engine_networks_changed = engine_networks_changed
@@ -98,6 +100,7 @@ class Worker:
             connections,
             task_socket or TaskSocket(),
             prepare_volume,
+            port_access or PortAccess(),
         )
         self.lease = lease
         self.health = health

@@ -95,6 +95,7 @@ def find_in_nodes(
     yield from _states(nodes, examined)
     yield from _paths(nodes, examined, _carrying_port(view, nodes))
     yield from _listeners(view, examined)
+    yield from routes.find_in_reports(view, examined)
 
 
 def find_in_objects(view: View, usage: ClusterUsage | None) -> Iterator[Finding | None]:
@@ -114,7 +115,7 @@ def find_in_service(view: View, service: Service, now: int) -> Iterator[Finding]
     find = jobs.find_problems if defaults.is_job(service.spec) else jobs.find_service_problems
     found = list(find(view, service, now))
     yield from found
-    yield from routes.find_unavailable(view, service, found)
+    yield from routes.find_unavailable(view, service, found, now)
     yield from autoscaling.find_problems(view, service, now)
     yield from volumes.find_moves(view, service)
     yield from managed_volumes.find_problems(view, service, now)
@@ -218,7 +219,9 @@ def _clock(host: str, off: int) -> Iterator[Finding]:
 def _examined(host: str, found: Examination, away: set[str]) -> Iterator[Finding]:
     """``away``: data addresses of nodes that are down."""
     for trouble in found.troubles:
-        if trouble.task_id or (trouble.code == "TUNNEL_CLOSED" and trouble.entry.rpartition(" ")[2] in away):
+        if trouble.task_id or trouble.code == "ROUTE_FAILING":  # reported once for the service
+            continue
+        if trouble.code == "TUNNEL_CLOSED" and trouble.entry.rpartition(" ")[2] in away:
             continue
         # as commands call it: "web.1.x" for "container web.1.x", "net.ipv4.ip_forward" for "net.ipv4.ip_forward in ov-app"
         called = trouble.entry.partition(" in ")[0].rpartition(" ")[2]

@@ -124,9 +124,16 @@ CODES: Final[dict[str, Code]] = {
     # HTTPS routes
     "ROUTE_UNAVAILABLE": Code(
         CRITICAL,
-        "A route has no ready task, or no proxy host is up",
+        "A route has no ready task that listens, or no proxy host is up",
         "requests to the service's host names fail",
         "{fix}",
+    ),
+    "ROUTE_FAILING": Code(
+        CRITICAL,
+        "Nearly all requests to a route fail. It is a warning if the errors are the tasks' own responses",
+        "clients get errors, although the service's tasks run",
+        "{fix}",
+        examined=True,
     ),
     "ROUTE_DNS_MISMATCH": Code(
         WARNING,

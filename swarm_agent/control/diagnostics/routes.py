@@ -6,21 +6,26 @@ A service has at most one finding of each code, however many of its host names a
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from swarm_agent.control.diagnostics.findings import Finding, finding
+from swarm_agent.control.orchestrator.update_budget import get_listen_deadline
 from swarm_agent.control.tasks import live, lost_node
+from swarm_agent.objects.examination import PROXY_ERRORS, TASK_ERRORS, Examination
 from swarm_agent.objects.findings import CRITICAL, WARNING
 from swarm_agent.objects.labels import http_routes
+from swarm_agent.objects.labels.options import PROGRESS_DEADLINE
 from swarm_agent.objects.spec.defaults import DAY, MINUTE
 from swarm_agent.objects.stored.certificate_records import SiteCertificate
-from swarm_agent.objects.stored.records import Service
+from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.store import View
 
 CHECK_GRACE = MINUTE  # proxy hosts get a new route within seconds
 EXPIRY_SHARE = 6  # the last sixth of a lifetime, in which a renewal is overdue, ...
 EXPIRY_NOTICE = 21 * DAY  # ... and at most
+LISTEN_FIX = "make the program listen on 0.0.0.0 at the route's port, or correct swarm-agent.http.port"
+PROTOCOL_FIX = "make the program serve plain HTTP/1.1 on the route's port, not HTTPS or only HTTP/2"
 
 
 class NameProblem(NamedTuple):
@@ -29,16 +34,16 @@ class NameProblem(NamedTuple):
     critical: bool
 
 
-def find_unavailable(view: View, service: Service, others: Iterable[Finding]) -> Iterator[Finding]:
+def find_unavailable(view: View, service: Service, others: Iterable[Finding], now: int) -> Iterator[Finding]:
     """``others``: the service's other findings. Tasks that are still starting in time raise none."""
-    claims = http_routes.list_claims(service.spec.labels)
-    if not claims:
+    if not (subject := _format_url(service)):
         return
-    name, subject = service.spec.name or "", f"https://{''.join(claims[0])}"
+    name = service.spec.name or ""
     proxies = [node for node in view.nodes.all() if http_routes.is_proxy(node.spec.labels)]
     tasks = list(view.tasks.by("service", service.id))
     short = [one for one in others if one.code in ("SERVICE_SHORT", "SERVICE_FAILED")]
     hosts: Iterable[str] = ()
+    down = bool(short)
     if not proxies:
         cause, fix = "no node is a proxy host", "add hosts to the group swarm_proxies, and run site.yml"
     elif all(map(lost_node, proxies)):
@@ -46,6 +51,8 @@ def find_unavailable(view: View, service: Service, others: Iterable[Finding]) ->
         hosts = [node.description.hostname for node in proxies]
     elif any(task.ready for task in tasks):
         return
+    elif overdue := [task for task in tasks if live(task) and _is_overdue(service, task, now)]:
+        cause, fix, down = f"its task is {overdue[0].status.message}", LISTEN_FIX, True
     elif short:
         cause, fix, hosts = "the service has no ready task", f"swarmctl why {name}", short[0].hosts
     elif not any(map(live, tasks)):
@@ -58,9 +65,63 @@ def find_unavailable(view: View, service: Service, others: Iterable[Finding]) ->
         "route",
         f"{subject} is unavailable: {cause}",
         hosts=hosts,
-        severity=CRITICAL if short or hosts else WARNING,
+        severity=CRITICAL if down or hosts else WARNING,
         service=name,
         fix=fix,
+    )
+
+
+def find_in_reports(view: View, examined: Mapping[str, Examination]) -> Iterator[Finding]:
+    """Find the routes whose tasks run but do not serve, from the reports of nodes and proxy hosts."""
+    deaf: dict[str, str] = {}  # the sockets of each task that does not listen for its route
+    failing: defaultdict[str, list[tuple[str, str]]] = defaultdict(list)
+    for node_id, report in examined.items():
+        if (node := view.nodes.get(node_id)) is None or lost_node(node):
+            continue
+        for trouble in report.troubles:
+            if trouble.code == "ROUTE_FAILING" and http_routes.is_proxy(node.spec.labels):
+                failing[trouble.entry].append((trouble.what, node.description.hostname))
+            elif (task := view.tasks.get(trouble.task_id)) is not None and task.node_id == node_id:
+                revision = view.revisions.get(task.revision_id)
+                if revision is not None and trouble.entry == f"port {revision.http_port}/tcp":
+                    deaf[task.id] = f"{trouble.entry}: {trouble.what}"
+    affected = {task.service_id for task in map(view.tasks.get, deaf) if task is not None} | failing.keys()
+    for service in filter(None, map(view.services.get, sorted(affected))):
+        ready = [task.id for task in view.tasks.by("service", service.id) if task.ready]
+        if not ready or not (url := _format_url(service)):
+            continue
+        name = service.spec.name or ""
+        if all(task_id in deaf for task_id in ready):
+            what = f"{url} is unavailable: no task accepts connections on {deaf[min(ready)]}"
+            yield finding("ROUTE_UNAVAILABLE", "", "route", what, service=name, fix=LISTEN_FIX)
+        elif reports := failing.get(service.id):
+            yield _report_failing(url, name, reports)
+
+
+def _report_failing(url: str, name: str, reports: list[tuple[str, str]]) -> Finding:
+    """``reports``: the source of the errors and the name of the proxy host."""
+    by_proxy = any(source == PROXY_ERRORS for source, _ in reports)
+    hosts = ", ".join(sorted(host for _, host in reports))
+    return finding(
+        "ROUTE_FAILING",
+        "",
+        "route",
+        f"nearly all requests to {url} through {hosts} fail: {PROXY_ERRORS if by_proxy else TASK_ERRORS}",
+        severity=CRITICAL if by_proxy else WARNING,
+        service=name,
+        fix=PROTOCOL_FIX if by_proxy else f"docker service logs {name}",
+    )
+
+
+def _format_url(service: Service) -> str:
+    claims = http_routes.list_claims(service.spec.labels)
+    return f"https://{''.join(claims[0])}" if claims else ""
+
+
+def _is_overdue(service: Service, task: Task, now: int) -> bool:
+    """A long progress deadline does not postpone the finding for more than the default one."""
+    return task.awaits_port and now >= (
+        get_listen_deadline(service, task) or task.updated_at + PROGRESS_DEADLINE
     )
 
 

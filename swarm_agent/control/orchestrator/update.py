@@ -77,7 +77,7 @@ def advance(p: Transaction, service: Service, seen: SlotIndex) -> list[int | str
         open_ = _open_slots(p, service, seen, rules)
     settled = _settled(p, seen, rules)
     unplaced = classify_unplaced(p, service, rules, seen, open_, settled)
-    touched = Touched(open_, settled, unplaced, rules, p)
+    touched = Touched(open_, settled, unplaced, rules, p, service)
     p.charge(len(open_) // 2 + len(older) // 64)
     if touched.patience:
         p.wake(Key(KeyKind.SERVICE, service.id), touched.patience)
@@ -199,6 +199,8 @@ def _stopped(
         ):
             _pause(p, service, msgspec.structs.replace(status, awaits_volume=True), rules, cause)
             return True
+    elif task.awaits_port:
+        cause = f"because task {task.id} is still {task.status.message}"
     elif not task.status.state.terminal:
         cause = f"because task {task.id} made no progress within {duration_text(rules.deadline)}"
     _fail(p, service, status, rules, cause)

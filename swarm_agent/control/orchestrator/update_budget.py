@@ -1,4 +1,4 @@
-"""Keeps late tasks of an update within its parallelism.
+"""Keeps late tasks of an update within its parallelism, and defines when a task is late.
 
 An update moves on from a slot whose new task was rejected or exceeded the progress deadline, while the old
 task keeps running. If many such slots recover together, as when a registry returns, they have to take turns.
@@ -11,9 +11,11 @@ import msgspec
 from swarm_agent.control.tasks import at_work
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.objects.enums import TaskState
-from swarm_agent.objects.labels.options import options
+from swarm_agent.objects.labels.options import PREFIX, options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import Service, Task
+
+LISTEN_DEADLINE = 2 * defaults.MINUTE
 
 
 def claim_turn(p: Transaction, service: Service, new: Task, old: list[Task]) -> bool:
@@ -38,6 +40,24 @@ def claim_turn(p: Transaction, service: Service, new: Task, old: list[Task]) -> 
     if new.cause != "update":
         p.put(msgspec.structs.replace(new, cause="update"))  # from here on, the slot counts as busy
     return True
+
+
+def get_listen_deadline(service: Service, task: Task) -> int:
+    """Return when a task that waits for its route's port has failed; 0 for other tasks.
+
+    It counts from the task's last change, because an image's pull may take much longer. A progress
+    deadline that the service sets itself applies instead.
+    """
+    if not task.awaits_port or f"{PREFIX}update.progress-deadline" in (service.spec.labels or {}):
+        return 0
+    return task.updated_at + LISTEN_DEADLINE
+
+
+def get_start_deadline(service: Service, task: Task) -> int | None:
+    """Return the time by which a task must be running, or None if the service allows any time."""
+    deadline = options(service.spec.labels).progress_deadline
+    overall = max(task.created_at, task.start_after) + deadline if deadline else 0
+    return min(filter(None, (overall, get_listen_deadline(service, task))), default=None)
 
 
 def _is_on_schedule(p: Transaction, service: Service, task: Task) -> bool:

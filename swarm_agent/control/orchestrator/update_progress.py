@@ -7,6 +7,7 @@ from typing import NamedTuple
 from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.slot import newest
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
+from swarm_agent.control.orchestrator.update_budget import get_listen_deadline
 from swarm_agent.control.tasks import live
 from swarm_agent.control.transaction import Transaction
 from swarm_agent.objects.enums import TaskState
@@ -15,6 +16,10 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import ENFORCED, NODE_FAULT, Service, Task
 
 PAUSED = ("paused", "rollback_paused")
+
+
+def _get_earliest(*times: int) -> int:
+    return min(filter(None, times), default=0)
 
 
 class Rules:
@@ -207,6 +212,7 @@ class Touched:
         unplaced: UnplacedSlots,
         rules: Rules,
         p: Transaction,
+        service: Service,
     ) -> None:
         now = p.now
         failed = dict(unplaced.failed)
@@ -228,6 +234,7 @@ class Touched:
             if 0 < s.stalled_at <= now:
                 s.stalled_at = max(s.stalled_at, find_stop_time(p, s.fresh[0]) + rules.deadline)
             if s.stalled_at:
+                s.stalled_at = _get_earliest(s.stalled_at, get_listen_deadline(service, newest(s.fresh)))
                 stalls.append(s.stalled_at)
                 reached = s.stalled_at if s.stalled_at <= now else 0
             at.append(reached)
@@ -247,6 +254,7 @@ class Touched:
             stall = (task.created_at or now) + rules.deadline if rules.deadline else 0
             if 0 < stall <= now:
                 stall = max(stall, find_stop_time(p, task) + rules.deadline)
+            stall = _get_earliest(stall, get_listen_deadline(service, task))
             if stall:
                 stalls.append(stall)
             if 0 < stall <= now:

@@ -341,6 +341,9 @@ ENFORCED = "task rejected by constraint enforcer"
 NODE_FAULT = "the node cannot run tasks"
 """Status message of a task that ended because of a condition of its node. It is no failure of the revision."""
 
+NOT_LISTENING = "waiting for port"
+"""Begins the status message of a starting task whose program does not accept connections for its route yet."""
+
 UNFIT = "the node lacks what the task needs"
 """Status message of a task that its node rejected for a reason that lasts. One such end is enough for the scheduler to prefer other nodes."""
 
@@ -407,6 +410,11 @@ class Task(Record, frozen=True, kw_only=True, tag="task"):
     def ready(self) -> bool:
         """Whether it receives traffic."""
         return self.status.state == TaskState.RUNNING and self.desired_state <= TaskState.COMPLETE
+
+    @property
+    def awaits_port(self) -> bool:
+        """Whether its program runs, but does not accept connections for its route yet."""
+        return self.status.state == TaskState.STARTING and self.status.message.startswith(NOT_LISTENING)
 
     def uses_discovery(self, revision: Revision) -> bool:
         """Whether it gets the read-only socket. Its labels may be newer than its revision; either suffices."""

@@ -2,13 +2,14 @@
 
 import contextlib
 import ctypes
+import json
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
-from tests.cluster.https.proxy_lab import DIRECTORY, HttpsLoad, build_create_command, run_proxies
+from tests.cluster.https.proxy_lab import DIRECTORY, WEB, HttpsLoad, build_create_command, run_proxies
 from tests.cluster.network.lab import until as poll
 from tests.cluster.swarm_lab import CLIENT, swarm_lab
 from tests.cluster.swarms import join_managers, wait_until_ready
@@ -169,6 +170,48 @@ def test_requests_are_held_while_the_only_replica_restarts_and_its_volume_moves(
         assert lab.tasks(1, "single")[0]["NodeID"] != task["NodeID"]
         site.check_websockets("single", load)
     lab[1].swarm("service", "rm", "single")
+
+
+def test_bad_and_slow_releases_cost_no_request(site):
+    lab, host, file = site.lab, "releases.example.com", site.folder / "compose.yaml"
+    site.add_to_dns(host)
+
+    def deploy(command, *options, deadline="15s"):
+        labels = {"http.hosts": host, "http.port": "8000", "update.progress-deadline": deadline}
+        settings = {
+            "labels": {f"swarm-agent.{key}": value for key, value in labels.items()},
+            "update_config": {"order": "start-first"},
+            "restart_policy": {"delay": "1s"},
+        }
+        service = {"image": WEB, "command": command, "deploy": settings}
+        file.write_text(json.dumps({"services": {"web": service}}))
+        return lab[1].run_ctl(
+            "stack", "deploy", "-c", str(file), "--resolve-image=never", *options, "releases"
+        )
+
+    assert deploy("/web 8000 20").returncode == 0
+    site.wait_for_certificate(host)
+    with site.load(host) as load:
+        load.check()
+        for command, options, cause in (
+            ("/web 0 20", (), "non-zero exit (3)"),
+            ("/web 8000 20 9999", (), "port 8000: it listens on no port"),
+            ("/web 9000 20", ("--rollback-on-failure",), "port 8000: it listens only on 0.0.0.0:9000"),
+        ):
+            done = deploy(command, *options)
+            assert done.returncode, done
+            assert cause in done.stderr
+            assert "web is starting" in done.stderr
+            load.check()
+        assert not load.list_events("closed")
+        for command in ("/web 8000 20 20", "/web 8000 20 0 hostname"):
+            done = deploy(command, deadline="2m")
+            assert done.returncode == 0, done
+            (task,) = lab.tasks(1, "releases_web")
+            name = task["Status"]["ContainerStatus"]["ContainerID"][:12]
+            assert {site.fetch(host, address).split()[0] for address in site.addresses} == {name}
+            load.check()
+    lab[1].ctl("stack", "rm", "releases")
 
 
 def test_two_hosts_serve_the_same_certificate_after_a_power_cut_even_without_a_leader(site):

@@ -1,6 +1,8 @@
-/* A task behind a route: web PORT DELAY_MS. It responds with its host name and the client's address after the
+/* A task behind a route: web PORT DELAY_MS [START_S [hostname]]. It listens after START_S, with the last
+ * word only on its host name's address. It responds with its host name and the client's address after the
  * delay, echoes websocket messages after greeting with its name, and exits at once on SIGTERM. */
 #define _GNU_SOURCE
+#include <arpa/inet.h>
 #include <netinet/in.h>
 #include <pthread.h>
 #include <signal.h>
@@ -92,12 +94,26 @@ static void *serve(void *argument) {
     return NULL;
 }
 
+/* A static program has no resolver. */
+static int find_own_address(struct in_addr *address) {
+    char line[256], text[64];
+    FILE *hosts = fopen("/etc/hosts", "r");
+    while (hosts && fgets(line, sizeof line, hosts))
+        if (strstr(line, name) && sscanf(line, "%63s", text) == 1 && inet_aton(text, address)) return 1;
+    return 0;
+}
+
 int main(int count, char **arguments) {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(atoi(arguments[1]))};
     int listener = socket(AF_INET, SOCK_STREAM, 0);
     delay_ms = atoi(arguments[2]);
     gethostname(name, sizeof name - 1);
     signal(SIGTERM, stop);
+    puts("web is starting");
+    fflush(stdout);
+    if (!address.sin_port) return 3;
+    if (count > 3) sleep(atoi(arguments[3]));
+    if (count > 4 && !find_own_address(&address.sin_addr)) return 2;
     if (bind(listener, (struct sockaddr *)&address, sizeof address) || listen(listener, 1024)) return 1;
     for (pthread_t thread;;) {
         intptr_t fd = accept(listener, NULL, NULL);

@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.agent.checks.port_check import describe_sockets, find_unserved
+from swarm_agent.agent.checks.port_check import find_unserved
+from swarm_agent.agent.tasks.route_port import describe_sockets
 from swarm_agent.network.dns import resolvconf, upstream_check
 from swarm_agent.network.host import paths
 from swarm_agent.network.kernel.bound_sockets import BoundSocket, read_sockets, read_tables

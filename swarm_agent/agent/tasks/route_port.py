@@ -1,0 +1,95 @@
+"""Waits until a starting task accepts connections on the port of its route.
+
+1. Only a connection to the address that the proxy uses counts, because a socket can exist and refuse it.
+2. A program that listens only on its address in an overlay, as one that binds ``$HOSTNAME`` does, gets the
+   proxy's connections forwarded to that address. One that listens only on loopback does not.
+3. A wait that lasts is reported, with the sockets that the program has.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from typing import NamedTuple
+
+from swarm_agent.agent.checks.port_report import Connect, connect
+from swarm_agent.network.dns.resolvconf import ENGINE_RESOLVER
+from swarm_agent.network.kernel.bound_sockets import BoundSocket, ReadSockets, read_sockets
+from swarm_agent.network.kernel.port_forward import ForwardPort, forward_port
+from swarm_agent.objects.stored.records import NOT_LISTENING, Task
+from swarm_agent.system.backoff import generate_backoff
+from swarm_agent.system.waiting import wait_for_event
+
+MAX_NAMED = 8
+POLL_S = (0.05, 1.0)
+REPORT_AFTER_S = 2.0
+REPORT_EVERY_S = 10.0  # each report is a write to the store
+
+
+class PortAccess(NamedTuple):
+    connect: Connect = connect
+    read_sockets: ReadSockets = read_sockets
+    forward: ForwardPort = forward_port
+
+
+def describe_sockets(bound: Iterable[BoundSocket], protocol: str) -> str:
+    """Return such as ``it listens only on 127.0.0.1:80, 0.0.0.0:8080``."""
+    own = sorted({one for one in bound if one.address != ENGINE_RESOLVER})
+    shown = [one for one in own if one.protocol == protocol] or own
+    names = [
+        (f"[{one.address}]" if ":" in one.address else one.address)
+        + f":{one.port}{'' if one.protocol == protocol == 'tcp' else '/' + one.protocol}"
+        for one in shown[:MAX_NAMED]
+    ]
+    more = f" and {len(shown) - MAX_NAMED} more" if len(shown) > MAX_NAMED else ""
+    return f"it listens only on {', '.join(names)}{more}" if names else "it listens on no port"
+
+
+def find_overlay_listener(task: Task, port: int, bound: Iterable[BoundSocket]) -> str:
+    """Return the task's address in an overlay on which it listens at ``port``, or ""."""
+    own = {network.address.partition("/")[0] for network in task.networks}
+    listening = (one.address for one in bound if (one.protocol, one.port) == ("tcp", port))
+    return min(own.intersection(listening), default="")
+
+
+class RoutePort:
+    def __init__(self, access: PortAccess, task: Task, port: int) -> None:
+        self._access = access
+        self._task = task
+        self.port = port
+        self.is_open = False
+        self._delays = generate_backoff(*POLL_S)
+        self._forwarded_to = ""
+        self._reported = ""
+        self._report_at: float | None = None
+
+    async def wait(self, pid: int, interrupt: asyncio.Event, report: Callable[[str], None]) -> None:
+        """Return once the port is open or ``interrupt`` is set. ``report`` takes a status message."""
+        now = asyncio.get_running_loop().time
+        if self._report_at is None:
+            self._report_at = now() + REPORT_AFTER_S
+        while obstacle := await self._find_obstacle(pid):
+            if obstacle != self._reported and now() >= self._report_at:
+                self._reported, self._report_at = obstacle, now() + REPORT_EVERY_S
+                report(f"{NOT_LISTENING} {self.port}: {obstacle}")
+            if await wait_for_event(interrupt, next(self._delays)):
+                return
+        self.is_open = True
+
+    async def _find_obstacle(self, pid: int) -> str:
+        address = self._task.node_address
+        if not (error := await self._access.connect(address, self.port)):
+            return ""
+        if (bound := (await self._access.read_sockets([pid])).get(pid)) is None:
+            return error
+        target = find_overlay_listener(self._task, self.port, bound)
+        if target and target != self._forwarded_to:
+            try:
+                await self._access.forward(pid, address, self.port, target)
+            except OSError as err:
+                return f"it listens on {target}, and forwarding to that address failed: {err}"
+            self._forwarded_to = target
+            return await self._access.connect(address, self.port)
+        if BoundSocket("tcp", self.port, "0.0.0.0") in bound:
+            return f"it listens, but a connection from its host fails: {error}"
+        return describe_sockets(bound, "tcp")

@@ -1,0 +1,176 @@
+"""A routed task is ready only once its port accepts connections."""
+
+import asyncio
+
+import pytest
+
+from swarm_agent.network.kernel.bound_sockets import BoundSocket
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.examination import PROXY_ERRORS, TASK_ERRORS, Trouble
+from tests.lib.fake_engine import Program
+from tests.lib.sim_checks import ClusterChecks
+from tests.lib.sim_cluster import simulation
+
+ROUTE = {"swarm-agent.http.hosts": "shop.internal", "swarm-agent.http.port": "8000"}
+NEVER = 1e9
+RELEASES = {
+    "crashes:1": Program(listens_after_s=NEVER, runs_s=0.5, exit_code=3),
+    "exits:1": Program(listens_after_s=NEVER, runs_s=0.5),
+    "silent:1": Program(listens_after_s=NEVER),
+    "late:1": Program(listens_after_s=20),
+    "later:1": Program(listens_after_s=200),
+    "large:1": Program(listens_after_s=20, pull_s=200),
+}
+
+
+def play(story):
+    async def run(c):
+        await c.start(1, 0)
+        c["m1"].engine.registry = {**c["m1"].engine.registry, **RELEASES}
+        await c.until("level 8", lambda: "" if c.store.feature_level >= 8 else "lower")
+        await c.set_node("m1", Labels={"swarm-agent.proxy": "true"})
+        await story(c)
+
+    with simulation(1) as sim:
+        sim.loop.after_step = ClusterChecks(sim.cluster)
+        sim.run(run(sim.cluster))
+
+
+async def create(c, order="start-first", labels=None, replicas=1, **more):
+    await c.create(
+        "web",
+        replicas,
+        Labels=ROUTE | (labels or {}),
+        UpdateConfig={"Order": order, "Parallelism": 1},
+        **more,
+    )
+    await c.until_running("web", replicas)
+
+
+def list_ready(c):
+    revisions = (c.store.revisions.get(task.revision_id) for task in c.store.tasks.all() if task.ready)
+    return sorted(revision.template.container_spec.image for revision in revisions)
+
+
+async def release(c, image, seconds):
+    """Return the update's status, and the images that were ready together at any time."""
+    seen = {}
+    unwatch = c.store.watch(lambda *_: seen.update({tuple(list_ready(c)): None}))
+    await c.set_image("web", image)
+    await asyncio.sleep(seconds)
+    unwatch()
+    return next(c.store.services.all()).update_status, list(seen)
+
+
+async def find(c, code):
+    found = await c.leader().manager.replica.leadership.doctor.refresh()
+    return [one for one in found.findings if one.code == code]
+
+
+@pytest.mark.parametrize("image", ["crashes:1", "exits:1", "silent:1"])
+def test_old_task_stays_if_the_new_one_never_listens(image):
+    async def story(c):
+        await create(c)
+        status, seen = await release(c, image, 140)
+        assert (status.state, seen) == ("paused", [("web:1",)])
+        if image == "silent:1":
+            assert "waiting for port 8000: it listens only on 0.0.0.0:80" in status.message
+        assert not await find(c, "ROUTE_UNAVAILABLE")
+        status, seen = await release(c, "web:2", 30)
+        assert (status.state, seen[-1]) == ("completed", ("web:2",))
+        assert () not in seen
+
+    play(story)
+
+
+@pytest.mark.parametrize(
+    ("image", "labels"),
+    [("late:1", {}), ("large:1", {}), ("later:1", {"swarm-agent.update.progress-deadline": "5m"})],
+)
+def test_slow_release_takes_over_when_it_listens(image, labels):
+    async def story(c):
+        await create(c, labels=labels)
+        status, seen = await release(c, image, 19)
+        assert (status.state, seen) == ("updating", [("web:1",)])
+        await c["m1"].kill()
+        c["m1"].start()
+        await asyncio.sleep(240)
+        assert (next(c.store.services.all()).update_status.state, list_ready(c)) == ("completed", [image])
+
+    play(story)
+
+
+def test_stop_first_stops_only_one_replica_for_a_release_that_never_listens():
+    async def story(c):
+        await create(c, "stop-first", replicas=3)
+        status, _ = await release(c, "silent:1", 140)
+        assert (status.state, list_ready(c)) == ("paused", ["web:1", "web:1"])
+
+    play(story)
+
+
+def test_route_is_critical_if_its_only_task_never_listens():
+    async def story(c):
+        await create(c, "stop-first")
+        await release(c, "silent:1", 30)
+        assert not await find(c, "ROUTE_UNAVAILABLE")
+        await asyncio.sleep(110)
+        (found,) = await find(c, "ROUTE_UNAVAILABLE")
+        assert (found.severity, "waiting for port 8000" in found.what) == ("critical", True)
+
+    play(story)
+
+
+def test_route_is_critical_if_its_tasks_stop_listening():
+    async def story(c):
+        await create(c, replicas=2)
+        c["m1"].deaf[8000] = "connection refused"
+        await asyncio.sleep(70)
+        (found,) = await find(c, "ROUTE_UNAVAILABLE")
+        assert (found.severity, "no task accepts connections on port 8000" in found.what) == (
+            "critical",
+            True,
+        )
+        c["m1"].deaf.clear()
+        await asyncio.sleep(30)
+        assert not await find(c, "ROUTE_UNAVAILABLE")
+
+    play(story)
+
+
+@pytest.mark.parametrize(("source", "severity"), [(PROXY_ERRORS, "critical"), (TASK_ERRORS, "warning")])
+def test_failing_route_names_the_source_of_its_errors(source, severity):
+    async def story(c):
+        await create(c)
+        trouble = Trouble(code="ROUTE_FAILING", entry=next(c.store.services.all()).id, what=source)
+        c["m1"].process.daemon.member.workload.proxy.failing.troubles = (trouble,)
+        await asyncio.sleep(60)
+        (found,) = await find(c, "ROUTE_FAILING")
+        assert (found.severity, found.service) == (severity, "web")
+        assert found.what == f"nearly all requests to https://shop.internal through m1 fail: {source}"
+
+    play(story)
+
+
+@pytest.mark.parametrize("loopback", [False, True])
+def test_only_a_listener_on_an_overlay_address_gets_a_forward(loopback):
+    async def story(c):
+        host = c["m1"]
+        host.deaf[8000] = "connection refused"
+        await c.api("POST", "/networks/create", {"Name": "back", "Driver": "overlay"})
+        await c.create("web", Labels=ROUTE, TaskTemplate={"Networks": [{"Target": "back"}]})
+        await asyncio.sleep(5)
+        (task,) = c.store.tasks.all()
+        address = "127.0.0.1" if loopback else task.networks[0].address.partition("/")[0]
+        host.sockets = [BoundSocket("tcp", 8000, address)]
+        await asyncio.sleep(15)
+        status = c.store.tasks.get(task.id).status
+        if loopback:
+            assert (status.message, host.forwarded) == (
+                "waiting for port 8000: it listens only on 127.0.0.1:8000",
+                [],
+            )
+        else:
+            assert (status.state, host.forwarded) == (TaskState.RUNNING, [(task.node_address, 8000, address)])
+
+    play(story)

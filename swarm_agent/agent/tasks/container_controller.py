@@ -45,6 +45,7 @@ log = logging.getLogger(__name__)
 RESTARTED = "the container was restarted outside the swarm: the task is replaced"
 STALE_SOCKET = "the Docker socket that the container mounts was closed while swarm-agent was stopped"
 NO_EXIT_CODE = "the process has ended, and the Docker Engine has not reported its exit code"
+UNHEALTHY = "dockerexec: unhealthy container"
 RESULT_S = 1.0  # the engine records what a health check said a moment after its last event
 REPEAT_S = 10.0  # how often a failing health check may change what it says
 CUT_OFF_S = 1.0  # a container without its network for longer is cut off, not just ending
@@ -554,7 +555,7 @@ class ContainerController:
         """``state``: with the last health checks."""
         await self.shutdown()
         code, said = self.container.exit_code, health_of(state)
-        text = f"task: non-zero exit ({code}): dockerexec: unhealthy container"
+        text = f"task: non-zero exit ({code}): {UNHEALTHY}" if code else UNHEALTHY
         return TaskFailed(f"{text}: {said}" if said else text, code)
 
     async def _kill_cut_off(self, lost: str) -> TaskFailed:

@@ -167,7 +167,8 @@ OPTIONS = {
     "drain": ServiceLabel("drain", _DURATION_OR_0, _FIRST, _FREE,
         "A task gets this long to finish TCP connections before its stop signal, if another can take over."),
     "update.progress-deadline": ServiceLabel("progress_deadline", _DURATION_OR_0, _FIRST, _FREE,
-        "An updated task that is not running by then has failed. The old task's stop does not count."),
+        "An updated task that is not running by then has failed. The old task's stop does not count. "
+        "Without the label, a task also fails after two minutes of waiting for its route's port."),
     "restart.max-delay": ServiceLabel("restart_max_delay", _DURATION, _FIRST, _FREE,
         "Limits the restart delay, which doubles until a task runs for a minute. Without the label, setting "
         "both `--restart-max-attempts` and `--restart-window` keeps the delay constant."),

@@ -498,7 +498,7 @@ def test_a_health_check_gates_the_start() -> None:
 @pytest.mark.parametrize(
     ("state", "text"),
     [
-        (healthy("unhealthy"), "dockerexec: unhealthy container"),
+        (healthy("unhealthy"), "^dockerexec: unhealthy container"),
         (healthy("starting", {**EXITED, "ExitCode": 2}), r"task: non-zero exit \(2\)"),
     ],
 )

@@ -15,6 +15,7 @@ import signal
 import socket
 import sys
 from collections.abc import AsyncGenerator, Callable, Mapping
+from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -278,6 +279,9 @@ class Daemon:
 
     async def propose(self, groups: tuple[Group, ...], by: str = "", did: str = "") -> ApplyResult:
         return await self.manager.replica.propose(groups, by, did)
+
+    def hold_services(self) -> AbstractAsyncContextManager[None]:
+        return self.manager.replica.hold_services()
 
     def audited(self) -> list[AuditEntry]:
         return list(self.manager.audit.entries)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping
+from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from swarm_agent.agent.attached.attachment_watcher import AttachmentWatcher
@@ -207,6 +208,9 @@ class Leader(Reader, Protocol):
 
     async def propose(self, groups: tuple[Group, ...], by: str = "", did: str = "") -> ApplyResult:
         """Commit writes. ``by``: the client who asked for them; ``did``: as in ``StoreEntry``."""
+
+    def hold_services(self) -> AbstractAsyncContextManager[None]:
+        """Delay other writers of services meanwhile."""
 
 
 class Backend(Leader, Protocol):

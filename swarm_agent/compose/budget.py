@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 MAX_VALUES = 200_000
+MAX_ADMIN_VALUES = 1_000_000  # a variable is two values, and more with interpolation
 MAX_BYTES = 32 << 20
 MAX_DEPTH = 64  # of values, of `extends` and of `include`
 MAX_INCLUDES = 1000
@@ -17,7 +18,8 @@ class ProjectTooLarge(Exception):
 class ExpansionBudget:
     """Counts what aliases, variables, ranges and files expand to, each time they are used."""
 
-    def __init__(self) -> None:
+    def __init__(self, max_values: int = MAX_VALUES) -> None:
+        self.max_values = max_values
         self.values = 0
         self.bytes = 0
 
@@ -25,8 +27,8 @@ class ExpansionBudget:
         """Call before the expansion. Raises ProjectTooLarge, which names ``place``."""
         self.values += values
         self.bytes += size
-        if self.values > MAX_VALUES:
-            raise ProjectTooLarge(place, f"the project expands to more than {MAX_VALUES} values")
+        if self.values > self.max_values:
+            raise ProjectTooLarge(place, f"the project expands to more than {self.max_values} values")
         if self.bytes > MAX_BYTES:
             raise ProjectTooLarge(place, f"the project expands to more than {MAX_BYTES >> 20} MiB")
 

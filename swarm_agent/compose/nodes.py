@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 import yaml
 
-from swarm_agent.compose.budget import MAX_BYTES, MAX_DEPTH, MAX_VALUES, ExpansionBudget, count_bytes
+from swarm_agent.compose.budget import MAX_BYTES, MAX_DEPTH, ExpansionBudget, count_bytes
 
 Scalar = str | int | float | bool | None
 MAX_DIGITS = 3500  # also in hex, within the 4300 decimal digits that Python converts
@@ -90,7 +90,7 @@ def _measure(file: str, events: Iterator[Any], budget: ExpansionBudget) -> None:
     anchors: dict[str, tuple[int, int, int]] = {}  # values, bytes and height
     parents: list[tuple[str | None, int, int, int]] = []  # anchor, and the counters before the collection
     values = size = deepest = 0
-    values_left, size_left = MAX_VALUES - budget.values, MAX_BYTES - budget.bytes
+    values_left, size_left = budget.max_values - budget.values, MAX_BYTES - budget.bytes
     for event in events:
         kind = type(event)
         if kind is yaml.ScalarEvent:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from swarm_agent.compose.budget import MAX_ERRORS, ExpansionBudget, ProjectTooLarge
+from swarm_agent.compose.budget import MAX_ERRORS, MAX_VALUES, ExpansionBudget, ProjectTooLarge
 from swarm_agent.compose.nodes import ComposeError, Place
 from swarm_agent.objects.text_files import decode_text
 
@@ -20,6 +20,7 @@ class Sources(msgspec.Struct, frozen=True, kw_only=True):
     environment: Mapping[str, str] = {}
     profiles: tuple[str, ...] = ()
     build: str = ""  # which services the client builds: none, "missing" (those without image:) or "all"
+    max_values: int = MAX_VALUES
 
 
 class FilesNeeded(Exception):
@@ -52,8 +53,10 @@ class Reading:
         self.needed: dict[str, None] = {}
         self.includes = 0
         self.env_files: dict[tuple[str, str | None], dict[str, str | None]] = {}  # by path and format
-        self.input = ExpansionBudget()  # of the files
-        self.output = ExpansionBudget()  # of the specs, which repeat a volume's options in each mount
+        self.input = ExpansionBudget(sources.max_values)  # of the files
+        self.output = ExpansionBudget(
+            sources.max_values
+        )  # of the specs, which repeat a volume's options in each mount
 
     def error(self, place: Place, path: str, text: str) -> None:
         if len(self.errors) >= MAX_ERRORS:

@@ -128,9 +128,9 @@ class Request:
         self.check_body(self._whole)
         return self._whole
 
-    async def parse_body(self, parse: Callable[[bytes], T]) -> T:
+    async def parse_body(self, parse: Callable[[bytes], T], most: int = API_BODY) -> T:
         """Apply a pure function to the body, in a thread if the body is large."""
-        body = await self.body()
+        body = await self.body(most)
         return parse(body) if len(body) <= CHUNK else await asyncio.to_thread(parse, body)
 
     async def body_pieces(self) -> AsyncIterator[bytes]:

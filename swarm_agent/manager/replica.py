@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.environment import Environment
@@ -12,6 +13,7 @@ from swarm_agent.manager.access import AccessControl
 from swarm_agent.manager.leader_role import LeaderRole
 from swarm_agent.manager.leadership import Leadership
 from swarm_agent.manager.settings import ManagerSettings
+from swarm_agent.objects import features
 from swarm_agent.objects.errors import (
     NoLeader,
     NotLeading,
@@ -19,6 +21,7 @@ from swarm_agent.objects.errors import (
     Unavailable,
 )
 from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.stored.records import Service, Stack
 from swarm_agent.raft import (
     NotLeader,
     RaftNode,
@@ -30,7 +33,7 @@ from swarm_agent.rpc.messages import (
 )
 from swarm_agent.rpc.raft_links import Tls
 from swarm_agent.rpc.raft_transport import PeerTransport
-from swarm_agent.store import ApplyResult, Group, Store, StoreEntry, encode_entry
+from swarm_agent.store import ApplyResult, Group, Put, Store, StoreEntry, encode_entry, staging
 from swarm_agent.system import slowness
 
 log = logging.getLogger(__name__)
@@ -86,6 +89,8 @@ class Replica:
         self.role = LeaderRole(settings.node_id, begin_leadership, self.notify)
         self._listeners: list[Callable[[], None]] = []
         self._waiting: dict[asyncio.Event, None] = {}  # ordered, so that a simulation is repeatable
+        self._hold = asyncio.Lock()
+        self._holder: object = None  # the task that is in ``hold_services``
 
     @property
     def status(self) -> RaftStatus:
@@ -153,18 +158,43 @@ class Replica:
     async def propose(self, groups: tuple[Group, ...], by: str = "", did: str = "") -> ApplyResult:
         """Commit an entry and return its result once it is applied here. ``by``, ``did``: as in
         ``StoreEntry``. Raises NotLeading if this manager does not lead."""
+        if self._holder not in (None, asyncio.current_task()) and _puts(groups, Service):
+            async with self._hold:
+                pass
+        if self._needs_staging(groups):
+            staged = await self._stage(groups[0])
+            return await self.propose_entry(encode_entry(StoreEntry(self.now(), (staged,), by, did=did)))
         entry = encode_entry(StoreEntry(self.now(), groups, by, did=did))
         if by:  # it may hold anything that the checks let through
-            self._rehearse(entry)
+            with _rehearsing():
+                self.store.rehearse(entry)
         return await self.propose_entry(entry)
 
-    def _rehearse(self, entry: bytes) -> None:
-        """Refuse what would stop every manager once it is in the log."""
-        try:
-            self.store.rehearse(entry)
-        except Exception as err:
-            log.exception("refused a change that no manager could apply")
-            raise SwarmError(f"internal error, nothing was changed: {type(err).__name__}: {err}") from err
+    def _needs_staging(self, groups: tuple[Group, ...]) -> bool:
+        """Only stacks are staged: other writers divide their work, and their rows must fit an entry."""
+        is_stack = len(groups) == 1 and _puts(groups, Stack)
+        is_possible = is_stack and self.store.feature_level >= features.LEVEL_10
+        return is_possible and staging.needs_parts(groups[0].writes)
+
+    async def _stage(self, group: Group) -> Group:
+        """Commit a group's writes as parts, and return the group that applies them."""
+        with _rehearsing():
+            parts = await asyncio.to_thread(staging.split_writes, group.writes, self.now())
+            self.store.rehearse_group(Group(group.key, await asyncio.to_thread(staging.join_parts, parts)))
+        for part in parts:  # one at a time, so that heartbeats and other entries pass between them
+            await self.propose((Group(group.key, (Put(part, 0),)),))
+        return Group(group.key, (), tuple(part.id for part in parts))
+
+    @contextlib.asynccontextmanager
+    async def hold_services(self) -> AsyncIterator[None]:
+        """Delay other tasks' writes of services, which would keep rejecting a change of many of them."""
+        async with self._hold:
+            self._holder = asyncio.current_task()
+            try:
+                await self.propose(())  # those that are proposed already are applied before this one
+                yield
+            finally:
+                self._holder = None
 
     async def propose_entry(self, entry: bytes) -> ApplyResult:
         """Like ``propose``, for an encoded entry, which is not checked first."""
@@ -226,3 +256,17 @@ class Replica:
         active = {p.raft_id for p in status.peers if p.active} | {status.raft_id}
         left = [m for m in voters if m.node_id != node_id]
         return sum(1 for m in left if m.raft_id in active) >= len(left) // 2 + 1
+
+
+def _puts(groups: tuple[Group, ...], kind: type[Service | Stack]) -> bool:
+    return any(type(write) is Put and type(write.record) is kind for one in groups for write in one.writes)
+
+
+@contextlib.contextmanager
+def _rehearsing() -> Iterator[None]:
+    """Refuse what would stop every manager once it is in the log."""
+    try:
+        yield
+    except Exception as err:
+        log.exception("refused a change that no manager could apply")
+        raise SwarmError(f"internal error, nothing was changed: {type(err).__name__}: {err}") from err

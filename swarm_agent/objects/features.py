@@ -128,6 +128,7 @@ LEVELS: dict[int, Level] = {
             "listing and fetching the files of a backup",
             "the authors and images of a stack's deployments, and rollbacks that are bound to their preview",
             "manual runs of a job that respect its overlap label",
+            "changes of a stack that exceed one log entry, and files and lines in its errors",
         ),
     ),
 }

@@ -36,6 +36,9 @@ METRICS_PORT: Final = GateLimits(seconds=5.0, waiting=256, per_source=256, speak
 JOIN_BODY: Final = 64 * KIB
 API_HEAD: Final = 1 * MIB  # it may hold registry credentials and filters
 API_BODY: Final = 8 * MIB  # for calls that are answered here; what is passed to the engine is not limited
+STACK_BODY: Final = 48 * MIB  # of an admin's Compose files in base64, or of their specs
+STACK_BYTES: Final = 16 * MIB  # of a stack's specs, contents and registry credentials, as JSON
+STACK_SERVICE_BYTES: Final = 1 * MIB  # the control loop writes three copies of a spec into one log entry
 IDENTITY_HEAD: Final = 64 * KIB  # this and the next four apply to viewers and deployers
 IDENTITY_FILTER_VALUES: Final = 1000  # each is compared with each row
 IDENTITY_VALUES: Final = 50_000  # in a JSON body
@@ -57,7 +60,7 @@ CALLS_A_CONNECTION: Final = {
     "worker": 100,
 }  # at a time, by role; more wait on the caller's side
 
-CHANNEL: Final = {"manager": 16 * MIB, "worker": 4 * MIB}
+CHANNEL: Final = {"manager": 32 * MIB, "worker": 4 * MIB}
 """Bytes of any message from this role. gRPC enforces it from the length prefix, before it reads the message."""
 REPLY: Final = 64 * MIB  # managers are trusted, and a plan of thousands of tasks is a single reply
 CALLS: Final = {
@@ -65,7 +68,7 @@ CALLS: Final = {
     "Tunnel": 128 * KIB,
     "AskNode": 1 * MIB,
     "Examined": 1 * MIB,  # with a path to each other node
-    "Execute": 12 * MIB,  # the API's own limits for headers and body, and some margin
+    "Execute": 24 * MIB,  # the largest stack, and some margin
     "Attach": 64 * KIB,
     "FindImage": 4 * KIB,
     "AwaitCopy": 4 * KIB,

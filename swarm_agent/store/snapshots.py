@@ -18,14 +18,19 @@ from swarm_agent.migrations import records as migration
 from swarm_agent.objects import features
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.errors import UNDECODABLE
-from swarm_agent.objects.stored.records import AnyRecord, Cluster, Config, Content, Node, Secret, Task
+from swarm_agent.objects.stored.records import AnyRecord, Cluster, Config, Content, Node, Secret, Stack, Task
+from swarm_agent.objects.stored.staging_records import GroupPart
 
 MARK = b"\xc1"
 FORMAT = 1
-PIECE_BYTES = 1 << 20  # a piece ends with the first frame that reaches this size
+PIECE_BYTES = 1 << 20  # a piece has at least this size, except the last, and less than twice as much
 
 _LENGTH = 4
-_PER_FRAME: dict[type[Record], int] = {Task: 256, Node: 128, Config: 1, Content: 1, Secret: 1, Cluster: 1}
+_PER_FRAME: dict[type[Record], int] = {
+    Task: 256,
+    Node: 128,
+    **dict.fromkeys((Config, Content, Secret, Cluster, Stack, GroupPart), 1),
+}
 _PER_FRAME_OTHERS = 32  # rows per call of the encoder, which holds the GIL meanwhile
 
 
@@ -56,10 +61,11 @@ class SnapshotView:
     def __iter__(self) -> Iterator[bytes]:
         piece = bytearray()
         for part in self._frames():
-            piece += part
-            if len(piece) >= PIECE_BYTES:
-                yield bytes(piece)
-                piece.clear()
+            for start in range(0, len(part), PIECE_BYTES):  # a large stack is one frame
+                piece += part[start : start + PIECE_BYTES]
+                if len(piece) >= PIECE_BYTES:
+                    yield bytes(piece)
+                    piece.clear()
         if piece:
             yield bytes(piece)
 

@@ -32,7 +32,9 @@ from swarm_agent.objects.stored.records import (
     Task,
     VolumeClaim,
 )
+from swarm_agent.objects.stored.staging_records import GroupPart
 from swarm_agent.objects.stored.volume_records import ManagedVolume
+from swarm_agent.store import staging
 from swarm_agent.store.integrity import REFERENCED, keeps_references
 from swarm_agent.store.pending_view import PendingView
 from swarm_agent.store.sharing import Sharing
@@ -219,29 +221,45 @@ class Store:
     def rehearse(self, data: bytes) -> None:
         """Raises what applying this entry would raise in the present state, except for watchers. Changes nothing."""
         for group in decode_entry(data).groups:
-            for write in group.writes:
-                self._is_current(write)
-                if isinstance(write, Put):
-                    self.tables[type(write.record)].rehearse(write.record)
-            self._is_unique(group)
+            self.rehearse_group(group)
+
+    def rehearse_group(self, group: Group) -> None:
+        """Like ``rehearse``, for a decoded group."""
+        for write in group.writes:
+            self._is_current(write)
+            if isinstance(write, Put):
+                self.tables[type(write.record)].rehearse(write.record)
+        self._is_unique(group)
 
     def _apply(self, index: int, data: bytes) -> tuple[ApplyResult, list[Change]]:
         try:
             entry = decode_entry(migration.convert_entry(data, self.cluster))
+            groups = [self._join(group) if group.parts else group for group in entry.groups]
         except UnknownEntry as err:
             raise self._refusal(
                 f"log entry {index} holds a kind of write or record that this release does not know ({err})"
             ) from err
-        for group in entry.groups:
+        for group in filter(None, groups):
             for write in group.writes:
                 if isinstance(write, Put) and isinstance(write.record, Cluster):
                     self._check_level(write.record.feature_level)
         changes: list[Change] = []
         self.now = now = max(self.now, entry.now)
         self.by, self.mark, self.did = entry.by, entry.mark, entry.did
-        accepted = tuple([self._group(group, index, now, changes) for group in entry.groups])
+        accepted = tuple([group is not None and self._group(group, index, now, changes) for group in groups])
+        if parts := self.tables[GroupPart].rows:
+            used = {id_ for group in entry.groups for id_ in group.parts}
+            done = [p.id for p in parts.values() if p.id in used or p.created_at + staging.LIFETIME < now]
+            changes.extend(Change(self.tables[GroupPart].delete(id_), None) for id_ in done)
         self.index = index
         return ApplyResult(index, accepted), changes
+
+    def _join(self, group: Group) -> Group | None:
+        """Return a staged group with its writes; None if a part has expired, which rejects it."""
+        rows = self.tables[GroupPart].rows
+        if not all(id_ in rows for id_ in group.parts):
+            return None
+        return Group(group.key, staging.join_parts([rows[id_] for id_ in group.parts]))
 
     def snapshot(self) -> SnapshotView:
         """All rows as of the last applied entry; later entries do not change it."""
@@ -314,7 +332,8 @@ class Store:
             watcher(index, changes)
 
     # --- one group ---------------------------------------------------------------------------------------------
-    def _group(self, group: Group, index: int, now: int, changes: list[Change]) -> bool:
+    def accepts(self, group: Group) -> bool:
+        """Return whether the group would be applied in the present state."""
         claiming = releasing = False
         for write in group.writes:
             if not self._is_current(write):
@@ -325,7 +344,10 @@ class Store:
         if claiming and not migration.is_format_1(self.cluster) and not self._is_unique(group):
             return False
         checked = (claiming or releasing) and self.feature_level >= features.LEVEL_4
-        if checked and not keeps_references(self, group):
+        return not checked or keeps_references(self, group)
+
+    def _group(self, group: Group, index: int, now: int, changes: list[Change]) -> bool:
+        if not self.accepts(group):
             return False
         for write in group.writes:
             if isinstance(write, Put):

@@ -31,6 +31,7 @@ from swarm_agent.objects.stored.records import (
     Task,
     VolumeClaim,
 )
+from swarm_agent.objects.stored.staging_records import GroupPart
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import list_volume_keys
 
@@ -70,6 +71,7 @@ INDEXES: dict[type[Record], dict[str, KeyOf]] = {
     },
     ManagedVolume: {},
     StoredImage: {"repository": attrgetter("repository")},
+    GroupPart: {},
 }
 
 MULTI_INDEXES: dict[type[Record], dict[str, KeysOf]] = {

@@ -50,11 +50,12 @@ class SetStatus(msgspec.Struct, frozen=True, tag="status", gc=False):
 Write = Put | Delete | SetStatus
 
 
-class Group(msgspec.Struct, frozen=True, gc=False):
+class Group(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     """Writes that are applied together or not at all. ``key`` tells the proposer what to reconcile again if they are rejected."""
 
     key: str
     writes: tuple[Write, ...]
+    parts: tuple[str, ...] = ()  # ids of the rows that hold its writes instead; feature level 10
 
 
 class StoreEntry(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):

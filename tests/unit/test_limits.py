@@ -32,6 +32,7 @@ GATE = "tests/unit/test_gate.py::test_so_many_begin_a_second"  # as of every por
 ROGUE = "tests/sim/test_rogue_worker.py::"
 DISCOVERY = "tests/unit/discovery/test_discovery_socket.py::"
 IDENTITY = "tests/unit/access/test_request_limits.py::"
+STACK = "tests/unit/api/test_stack_refusals.py::"
 REACHED = {
     "JOIN_PORT": GATE,
     "RPC_PORT": "tests/cluster/test_rpc_strangers.py::test_what_they_cost",
@@ -42,6 +43,9 @@ REACHED = {
     "JOIN_BODY": "tests/unit/ca/test_join_server.py::test_noise_ends_the_connection",
     "API_HEAD": f"{HERE}::test_a_request_may_be_so_large",
     "API_BODY": f"{HERE}::test_a_request_may_be_so_large",
+    "STACK_BODY": f"{STACK}test_oversized_request_is_refused_in_terms_of_the_stack",
+    "STACK_BYTES": f"{STACK}test_oversized_stack_is_refused",
+    "STACK_SERVICE_BYTES": f"{STACK}test_oversized_service_is_refused",
     "IDENTITY_HEAD": f"{IDENTITY}test_large_query_is_refused",
     "IDENTITY_FILTER_VALUES": f"{IDENTITY}test_large_query_is_refused",
     "IDENTITY_VALUES": f"{IDENTITY}test_large_body_is_refused_before_validation",

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
-from typing import Annotated
+from collections.abc import Callable, Mapping
+from http import HTTPStatus
+from typing import Annotated, TypeVar
 from urllib.parse import quote
 
 import msgspec
@@ -19,6 +20,7 @@ from swarm_agent.api.extensions.progress import progress_of
 from swarm_agent.api.identities.scoped_backend import open_for_image
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.stack_draft import list_of_stack, with_ids
+from swarm_agent.compose.budget import MAX_ADMIN_VALUES, MAX_VALUES
 from swarm_agent.compose.export import compose_file
 from swarm_agent.compose.sources import FilesNeeded, Sources
 from swarm_agent.compose.stack import read_stack
@@ -27,19 +29,21 @@ from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.replica_count import keep_live_count
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.http.server import HttpError, Request, Response, json_response
-from swarm_agent.objects import features
+from swarm_agent.objects import features, limits
 from swarm_agent.objects.commands import ApplyStack, RemoveStack, RollBackStack
 from swarm_agent.objects.errors import UNDECODABLE, SwarmError
 from swarm_agent.objects.images import is_uploaded, parse_image
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels.http_routes import list_urls
 from swarm_agent.objects.registries import find_config_key, header, login_for
-from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec import defaults, stack_checks
 from swarm_agent.objects.spec.diff import service_diff
 from swarm_agent.objects.spec.normalise import normalise, parse_json
 from swarm_agent.objects.spec.specs import STACK_LABEL, Placement, Platform, ServiceSpec, StackSpec
 from swarm_agent.objects.stored.records import Config, Network, Secret, Service, Stack
 from swarm_agent.store import Store
+
+T = TypeVar("T")
 
 
 # --- from files to specs -------------------------------------------------------------------------------------------------
@@ -65,7 +69,7 @@ async def read(backend: Reader, request: Request) -> Response:
     if build not in ("", "missing", "all"):
         raise HttpError(400, "build must be missing or all")
     try:
-        given = msgspec.json.decode(await request.body(), type=ComposeRequest)
+        given = await _parse_body(request, lambda body: msgspec.json.decode(body, type=ComposeRequest))
     except UNDECODABLE as err:
         raise HttpError(400, f"not a request for a stack: {err}") from err
     sources = Sources(
@@ -74,13 +78,15 @@ async def read(backend: Reader, request: Request) -> Response:
         environment=given.environment,
         profiles=given.profiles,
         build=build,
+        max_values=MAX_ADMIN_VALUES if _is_admin(request) else MAX_VALUES,
     )
     try:
         project = await asyncio.to_thread(read_stack, sources, given.name)
     except FilesNeeded as needed:
         return json_response({"Needed": needed.paths})
-    if request.identity is not None and not request.identity.is_admin:  # anchors can multiply a small file
+    if not _is_admin(request):  # anchors can multiply a small file
         await asyncio.to_thread(check_spec, project.spec)
+    await asyncio.to_thread(stack_checks.check_size, project.name, project.spec, {})
     if project.builds:
         if not backend.is_manager:
             raise HttpError(
@@ -114,6 +120,20 @@ async def read(backend: Reader, request: Request) -> Response:
             **({"Builds": msgspec.to_builtins(project.builds)} if build else {}),
         }
     )
+
+
+def _is_admin(request: Request) -> bool:
+    return request.identity is None or request.identity.is_admin
+
+
+async def _parse_body(request: Request, parse: Callable[[bytes], T]) -> T:
+    most = limits.STACK_BODY if _is_admin(request) else limits.API_BODY
+    try:
+        return await request.parse_body(parse, most)
+    except HttpError as err:
+        if err.http_status != HTTPStatus.REQUEST_ENTITY_TOO_LARGE:
+            raise
+        raise HttpError(err.http_status, f"the stack is too large, so divide it: {err}") from err
 
 
 def _image(service: ServiceSpec) -> str:
@@ -189,7 +209,12 @@ async def parse_deploy(backend: Reader, request: Request, wanted: str) -> ApplyS
 
 async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
     """``{"Spec": ..., "RegistryAuth": {...}, "Prune": true}``, the first two as ``/swarm-agent/compose`` returned them."""
-    command = await request.parse_body(lambda body: _decode(body, name))
+    command = await _parse_body(request, lambda body: _decode(body, name))
+    if backend.store.feature_level < features.LEVEL_10 and len(await request.body()) > limits.API_BODY:
+        most = f"{limits.API_BODY >> 20} MiB"  # an older leader takes no larger command
+        raise HttpError(
+            501, f"stack {name} has more than {most}, which needs feature level 10: upgrade all managers"
+        )
     if command.rollback_on_failure:
         _require_rollbacks(backend)
     return command
@@ -204,6 +229,7 @@ def _decode(body: bytes, name: str) -> ApplyStack:
         raise HttpError(400, "RegistryAuth must have a text for each service")
     guarded = bool(raw.get("RollbackOnFailure"))
     spec = normalise(raw["Spec"], StackSpec)
+    stack_checks.check_size(name, spec, auth)  # before it is forwarded to the leader
     return ApplyStack(name, spec, bool(raw.get("Prune")), auth, rollback_on_failure=guarded)
 
 

@@ -10,7 +10,7 @@ import msgspec
 from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader import network_writes, registry_auth, service_rows
 from swarm_agent.api.leader.secret_writes import version_of
-from swarm_agent.api.leader.writes import get_author
+from swarm_agent.api.leader.writes import check_policies, get_author
 from swarm_agent.api.resolve import content_of
 from swarm_agent.control.deployments import history, restoration
 from swarm_agent.control.deployments.restoration import RestoredService, StackRestoration
@@ -30,7 +30,7 @@ from swarm_agent.objects.errors import (
 )
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels.options import PREFIX
-from swarm_agent.objects.spec import contents, defaults, driver_options
+from swarm_agent.objects.spec import contents, defaults, driver_options, stack_checks
 from swarm_agent.objects.spec.diff import service_diff
 from swarm_agent.objects.spec.specs import (
     STACK_LABEL,
@@ -42,6 +42,7 @@ from swarm_agent.objects.spec.specs import (
 )
 from swarm_agent.objects.stored.records import (
     Config,
+    Content,
     ContentRef,
     DeployedService,
     Deployment,
@@ -52,9 +53,10 @@ from swarm_agent.objects.stored.records import (
     Stack,
     UpdateStatus,
 )
-from swarm_agent.store import PendingView, View
+from swarm_agent.store import PendingView, Put, View
 
 _DONE = {"create": "created", "update": "updated", "remove": "removed"}
+MAX_UNSTAGED_BYTES = (4 << 20) - (16 << 10)  # one log entry, less its header and the rows that guard it
 
 
 class StackDraft:
@@ -79,13 +81,17 @@ class StackDraft:
     def deploy(self, command: ApplyStack, early: Iterable[Json] = ()) -> None:
         """``early``: changes of this deployment that were made before."""
         spec, store = command.spec, self._backend.store
+        wanted = {(service.name or "").lower() for service in spec.services}
+        kept = [one.spec for name, one in self.before.items() if name.lower() not in wanted]
+        stack_checks.check_size(self._name, spec, command.registry_auth, () if command.prune else kept)
+        stack_checks.check_names(spec)
+        spec = stack_checks.drop_repeats(spec)
         for network in spec.networks:
             self._network(network)
         for secret in spec.secrets:
             self.content(Secret, secret)
         for config in spec.configs:
             self.content(Config, config)
-        wanted = {(service.name or "").lower() for service in spec.services}
         self._release(wanted, self.before if command.prune else ())
         stored = store.stacks.get(self._name)
         last = stored.deployments[-1] if stored is not None and stored.deployments else None
@@ -131,6 +137,32 @@ class StackDraft:
         specs |= {one.spec.name: one.spec for one in plan.restored}
         spec = msgspec.structs.replace(stack.spec, services=tuple(specs.values()))
         self.view.put(self._append(msgspec.structs.replace(stack, spec=spec), "rollback", message))
+
+    def check(self, *, without_contents: bool = False) -> None:
+        """Raise what a commit would raise, and refuse what the store would reject at every attempt.
+
+        ``without_contents``: the data of secrets and configs gets log entries of its own.
+        """
+        store, groups = self._backend.store, self.view.groups()
+        check_policies(self._backend, groups)
+        if not all(map(store.accepts, groups)):
+            raise FailedPrecondition(
+                f"stack {self._name} would reuse a name, port or subnet, or lack an object that it uses"
+            )
+        if store.feature_level >= features.LEVEL_10:
+            return
+        size = sum(
+            len(msgspec.msgpack.encode(write))
+            for group in groups
+            for write in group.writes
+            if not (without_contents and isinstance(write, Put) and isinstance(write.record, Content))
+        )
+        if size > MAX_UNSTAGED_BYTES:
+            raise FailedPrecondition(
+                f"this change of stack {self._name} writes {stack_checks.format_size(size)} of new and "
+                "previous specs, and 4 MiB or more need feature level 10: upgrade all managers, or divide "
+                "the stack"
+            )
 
     async def commit(self) -> bool:
         """Return False if somebody else changed one of the rows first."""

@@ -8,7 +8,6 @@ from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.questions import MAX_TASKS
 from swarm_agent.api.leader.stack_draft import StackDraft
 from swarm_agent.api.leader.stack_writes import forecast_placements
-from swarm_agent.api.leader.writes import check_policies
 from swarm_agent.control.deployments import history, restoration
 from swarm_agent.control.deployments.verdict import judge
 from swarm_agent.control.deployments.watcher import is_running
@@ -24,44 +23,59 @@ log = logging.getLogger(__name__)
 
 async def roll_back(backend: Leader, command: RollBackStack) -> Response:
     await backend.read_barrier()
-    while True:
-        stack = backend.store.stacks.get(command.name)
-        if stack is None and history.list_services(backend.store, command.name):
-            raise FailedPrecondition(
-                f"stack {command.name} was never deployed with swarmctl stack deploy, so it has no history"
-            )
-        if stack is None:
-            raise NotFound(f"stack {command.name} not found")
-        fingerprint = history.compute_fingerprint(backend.store, stack)
-        if command.fingerprint not in ("", fingerprint):
-            raise HttpError(
-                409, f"stack {command.name} has changed since the preview: review the rollback again"
-            )
-        target = restoration.choose_target(stack, command.to)
-        draft = StackDraft(backend, command.name)
-        plan = restoration.plan_return(backend.store, stack, target)
-        draft.restore(stack, plan, f"rollback to deployment {target.number}")
-        if command.dry_run:
-            check_policies(backend, draft.view.groups())
-            placements = forecast_placements(backend, draft) if draft.count_tasks() <= MAX_TASKS else {}
-            preview = {**draft.describe(placements), "To": target.number}
-            if backend.store.feature_level >= features.LEVEL_10:
-                preview["Fingerprint"] = fingerprint
-            return json_response(preview)
-        if await draft.commit():
-            return json_response({**draft.describe({}), "To": target.number})
+    response = await _try_rollback(backend, command)
+    if response is None:
+        async with backend.hold_services():
+            while (response := await _try_rollback(backend, command)) is None:
+                pass
+    return response
+
+
+async def _try_rollback(backend: Leader, command: RollBackStack) -> Response | None:
+    """Return None if somebody else changed the stack first."""
+    stack = backend.store.stacks.get(command.name)
+    if stack is None and history.list_services(backend.store, command.name):
+        raise FailedPrecondition(
+            f"stack {command.name} was never deployed with swarmctl stack deploy, so it has no history"
+        )
+    if stack is None:
+        raise NotFound(f"stack {command.name} not found")
+    fingerprint = history.compute_fingerprint(backend.store, stack)
+    if command.fingerprint not in ("", fingerprint):
+        raise HttpError(409, f"stack {command.name} has changed since the preview: review the rollback again")
+    target = restoration.choose_target(stack, command.to)
+    draft = StackDraft(backend, command.name)
+    plan = restoration.plan_return(backend.store, stack, target)
+    draft.restore(stack, plan, f"rollback to deployment {target.number}")
+    draft.check()
+    if command.dry_run:
+        placements = forecast_placements(backend, draft) if draft.count_tasks() <= MAX_TASKS else {}
+        preview = {**draft.describe(placements), "To": target.number}
+        if backend.store.feature_level >= features.LEVEL_10:
+            preview["Fingerprint"] = fingerprint
+        return json_response(preview)
+    return json_response({**draft.describe({}), "To": target.number}) if await draft.commit() else None
 
 
 async def finish(backend: Leader, command: FinishDeployment) -> Response:
     """Record the result of a running deployment, and undo it if it has failed."""
     await backend.read_barrier()
-    while (stack := backend.store.stacks.get(command.name)) is not None and is_running(stack):
-        verdict = judge(backend.store, stack, backend.now())
-        if verdict.pending:
-            break
-        if await (_undo(backend, stack, verdict.failure) if verdict.failure else _end(backend, stack, "")):
-            break
+    if not await _try_finish(backend, command.name):
+        async with backend.hold_services():
+            while not await _try_finish(backend, command.name):
+                pass
     return Response(204)
+
+
+async def _try_finish(backend: Leader, name: str) -> bool:
+    """Return False if somebody else changed the stack first."""
+    stack = backend.store.stacks.get(name)
+    if stack is None or not is_running(stack):
+        return True
+    verdict = judge(backend.store, stack, backend.now())
+    if verdict.pending:
+        return True
+    return await (_undo(backend, stack, verdict.failure) if verdict.failure else _end(backend, stack, ""))
 
 
 async def _undo(backend: Leader, stack: Stack, failure: str) -> bool:
@@ -77,6 +91,7 @@ async def _undo(backend: Leader, stack: Stack, failure: str) -> bool:
         ended = history.end_latest(stack, "rolled back", backend.now(), failure)
         message = "; ".join((f"rollback of deployment {deployment.number}", *plan.warnings))
         draft.restore(ended, plan, message, always=True)
+        draft.check()
         return await draft.commit()
     except UserError as err:
         return await _end(backend, stack, f"{failure}; it cannot be rolled back: {err}")

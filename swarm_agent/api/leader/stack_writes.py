@@ -1,4 +1,4 @@
-"""Creates, changes and removes stacks: all their networks, secrets, configs and services in one log entry, or nothing."""
+"""Creates, changes and removes stacks: all their networks, secrets, configs and services at once, or nothing."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from swarm_agent.api.leader.attachment_writes import release_networks
 from swarm_agent.api.leader.questions import MAX_TASKS, shown_step
 from swarm_agent.api.leader.secret_writes import removal, version_of
 from swarm_agent.api.leader.stack_draft import StackDraft, find_named, list_of_stack
-from swarm_agent.api.leader.writes import check_policies
 from swarm_agent.api.resolve import content_of
 from swarm_agent.control.plan import forecast
 from swarm_agent.http.server import HttpError, Response, json_response
+from swarm_agent.objects import features
 from swarm_agent.objects.commands import ApplyStack, RemoveStack
 from swarm_agent.objects.errors import NotFound, SwarmError, UserError
 from swarm_agent.objects.json_types import Json
@@ -27,29 +27,36 @@ from swarm_agent.objects.spec.specs import (
 from swarm_agent.objects.stored.records import Config, Network, Secret, Service
 from swarm_agent.store import Delete, Group, PendingView, Put
 
-MAX_CONTENTS = 512 << 10  # bytes of secrets and configs in one log entry
+MAX_CONTENTS = 512 << 10  # bytes of secrets and configs in one log entry, below feature level 10
 
 
 async def apply(backend: Leader, command: ApplyStack) -> Response:
     """The changes, made or, with ``dry_run``, forecast."""
     await backend.read_barrier()
-    draft = StackDraft(backend, command.name)
-    draft.deploy(command)
-    check_policies(backend, draft.view.groups())
+    size = sum(len(content.data or "") for _, content in _contents(command.spec))
+    is_divided = size > MAX_CONTENTS and backend.store.feature_level < features.LEVEL_10
+    done: list[Json] = []
+    before = None
+
+    def prepare() -> StackDraft:
+        draft = StackDraft(backend, command.name, before)
+        draft.deploy(command, done)
+        draft.check(without_contents=is_divided)
+        return draft
+
+    draft = prepare()
     if command.dry_run:
         return json_response(draft.describe(forecast_placements(backend, draft)))
     early: list[_EarlyContent] = []
-    done: list[Json] = []
-    before = None
     try:
-        if sum(len(content.data or "") for _, content in _contents(command.spec)) > MAX_CONTENTS:
+        if is_divided:
             await _contents_first(backend, command, early)
             done, before = [change for change in draft.changes if _is_of_contents(change)], draft.before
-            draft = StackDraft(backend, command.name, before)  # others may have changed the store meanwhile
-            draft.deploy(command, done)
-        while not await draft.commit():
-            draft = StackDraft(backend, command.name, before)  # somebody else was faster
-            draft.deploy(command, done)
+            draft = prepare()  # others may have changed the store meanwhile
+        if not await draft.commit():
+            async with backend.hold_services():
+                while not await (draft := prepare()).commit():
+                    pass
     except SwarmError:
         await _take_back(backend, early)
         raise

@@ -9,6 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from swarm_agent.control.orchestrator import dependencies
+from swarm_agent.objects import features
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.objects.stored.records import DeployedService, Deployment, DeploymentAuthor, Service, Stack
@@ -16,7 +17,8 @@ from swarm_agent.store import View
 
 KEPT_DEPLOYMENTS = 20
 RESTORABLE = 6  # the current deployment and five earlier ones
-MAX_STACK_BYTES = 1 << 20  # the record shares a log entry with all services of its stack
+MAX_STACK_BYTES = 1 << 20  # each deployment rewrites the whole record
+ALWAYS_RESTORABLE = 2  # whatever their size; below feature level 10, the record must fit a log entry
 MAX_IMAGES = 10  # recorded for one deployment
 LEADER = "the leader"  # the client of an automatic rollback
 
@@ -100,7 +102,8 @@ def append(view: View, stack: Stack, deployment: Deployment, before: States) -> 
         # A deployment from below feature level 8 has no services; they are still as it left them.
         last = replace(last, services=mark_held(view, last.services or before))
         earlier[-1] = end(last, "superseded", deployment.at) if last.state == "running" else last
-    return _trim(replace(stack, deployments=(*earlier, deployment)[-KEPT_DEPLOYMENTS:]))
+    kept = ALWAYS_RESTORABLE if view.cluster and view.cluster.feature_level >= features.LEVEL_10 else 0
+    return _trim(replace(stack, deployments=(*earlier, deployment)[-KEPT_DEPLOYMENTS:]), kept)
 
 
 def end(deployment: Deployment, state: str, now: int, message: str = "") -> Deployment:
@@ -112,11 +115,11 @@ def end_latest(stack: Stack, state: str, now: int, message: str = "") -> Stack:
     return replace(stack, deployments=(*earlier, end(last, state, now, message)))
 
 
-def _trim(stack: Stack) -> Stack:
+def _trim(stack: Stack, kept: int) -> Stack:
     """Drop the services of the oldest deployments, to stay within ``RESTORABLE`` and ``MAX_STACK_BYTES``."""
     deployments = list(stack.deployments)
     size = len(msgspec.msgpack.encode(stack))
-    for index, deployment in enumerate(deployments):
+    for index, deployment in enumerate(deployments[: max(0, len(deployments) - kept)]):
         surplus = index < len(deployments) - RESTORABLE or size > MAX_STACK_BYTES
         if surplus and deployment.services and deployment.state != "running":
             size -= len(msgspec.msgpack.encode(deployment.services))

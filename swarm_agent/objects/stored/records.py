@@ -41,6 +41,7 @@ from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.notification_records import Notifications
 from swarm_agent.objects.stored.policy_records import StackPolicy
 from swarm_agent.objects.stored.scaling_records import ScalingStatus
+from swarm_agent.objects.stored.staging_records import GroupPart
 from swarm_agent.objects.stored.volume_records import ManagedVolume, StateBackup
 from swarm_agent.objects.underlay import DEFAULT_ADDR_POOL, Underlay
 
@@ -621,4 +622,5 @@ AnyRecord = (
     | VolumeClaim
     | ManagedVolume
     | StoredImage
+    | GroupPart
 )

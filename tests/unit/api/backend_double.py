@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 import socket
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
@@ -225,6 +226,9 @@ class BackendDouble:
         return self.store.apply(
             self.store.index + 1, 1, encode_entry(StoreEntry(self.now(), groups, by, did=did))
         )
+
+    def hold_services(self):
+        return contextlib.nullcontext()
 
     async def read_barrier(self) -> None:
         self.called.append("barrier")

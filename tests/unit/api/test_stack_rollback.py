@@ -298,6 +298,9 @@ def test_only_the_latest_deployments_are_restorable(shop, monkeypatch):  # noqa:
             assert (await s.home.refusal("POST", "/swarm-agent/stacks/shop/rollback", body))[0] == 400
         monkeypatch.setattr(history, "MAX_STACK_BYTES", 1)
         await deploy(s, {"web": {"image": "web:9"}})
+        assert "(restorable: 8)" in await roll_back(s, "--to", "7")
+        s.home.backend.put(replace(s.home.backend.store.cluster, feature_level=9))
+        await deploy(s, {"web": {"image": "web:10"}})
         assert "no good earlier deployment is kept" in await roll_back(s)
 
     shop(story)

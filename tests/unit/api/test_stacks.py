@@ -208,6 +208,7 @@ def test_large_contents_go_first_and_are_taken_back(shop: Run, monkeypatch: pyte
     monkeypatch.setattr(stack_writes, "MAX_CONTENTS", 2)
 
     async def story(s: Shop) -> None:
+        s.home.backend.put(replace(s.home.backend.store.cluster, feature_level=9))
         s.home.backend.put(Secret(id="t" * 25, spec=SecretSpec(name="taken")))
         s.write(
             "compose.yaml",
@@ -232,6 +233,7 @@ def test_what_others_change_while_large_contents_are_written_stays(
     monkeypatch.setattr(stack_writes, "MAX_CONTENTS", 2)
 
     async def story(s: Shop) -> None:
+        s.home.backend.put(replace(s.home.backend.store.cluster, feature_level=9))
         await s.deploy()
         store = s.home.backend.store
         s.write(
@@ -261,6 +263,7 @@ def test_a_refused_deployment_gives_large_contents_back_their_old_text(
     monkeypatch.setattr(stack_writes, "MAX_CONTENTS", 2)
 
     async def story(s: Shop) -> None:
+        s.home.backend.put(replace(s.home.backend.store.cluster, feature_level=9))
         await s.deploy()
         backend = s.home.backend
         s.write("key.txt", "two")

@@ -51,6 +51,7 @@ from swarm_agent.objects.stored.records import (
     Task,
     UpdateStatus,
 )
+from swarm_agent.objects.stored.staging_records import GroupPart
 from swarm_agent.store import Change, Delete, Group
 from swarm_agent.store.tables import INDEXES
 from tests.lib.model_cluster import ModelCluster
@@ -465,6 +466,7 @@ def test_each_controller_is_asked_of_what_it_answers_and_of_nothing_else(
     }
     assert set(INDEXES) - {record for _, record in watched} == {
         ClientTrust,
+        GroupPart,
         Identity,
         CertificateIssuers,
         SiteCertificate,

@@ -1,0 +1,77 @@
+"""Checks of a stack's spec as a whole: its size, and the names of its objects. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+
+import msgspec
+
+from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.objects.limits import MIB, STACK_BYTES, STACK_SERVICE_BYTES
+from swarm_agent.objects.spec.specs import ConfigSpec, NetworkCreate, SecretSpec, ServiceSpec, StackSpec
+
+MemberSpec = ServiceSpec | NetworkCreate | SecretSpec | ConfigSpec
+
+
+def list_members(spec: StackSpec) -> Iterator[tuple[str, MemberSpec]]:
+    """Yield each object of a stack, after its kind."""
+    yield from (("network", one) for one in spec.networks)
+    yield from (("secret", one) for one in spec.secrets)
+    yield from (("config", one) for one in spec.configs)
+    yield from (("service", one) for one in spec.services)
+
+
+def check_size(
+    name: str, spec: StackSpec, logins: Mapping[str, str], kept: Iterable[ServiceSpec] = ()
+) -> None:
+    """Raise InvalidSpec if the stack is too large. ``kept``: its services that stay, though undeclared."""
+    sizes = [(_measure(one), kind, one.name) for kind, one in list_members(spec)]
+    for size, kind, member in sizes:
+        if kind == "service" and size > STACK_SERVICE_BYTES:
+            raise InvalidSpec(
+                f"service {member}: its spec has {format_size(size)}, and the limit is "
+                f"{STACK_SERVICE_BYTES // MIB} MiB: move large values into configs"
+            )
+    undeclared = sum(map(_measure, kept))
+    total = sum(size for size, *_ in sizes) + _measure(logins) + undeclared
+    if total > STACK_BYTES:
+        size, kind, member = max(sizes, key=lambda one: one[0], default=(0, "", ""))
+        largest = f"; its largest object is {kind} {member} with {format_size(size)}" if sizes else ""
+        advice = "remove services with --prune, or " if undeclared else ""
+        raise InvalidSpec(
+            f"stack {name} has {format_size(total)} of specs, secrets and configs, and the limit is "
+            f"{STACK_BYTES // MIB} MiB{largest}: {advice}divide the stack, "
+            "or move shared variables into a config"
+        )
+
+
+def check_names(spec: StackSpec) -> None:
+    """Raise InvalidSpec if two different objects have one name. The swarm ignores the case of names."""
+    seen: dict[tuple[str, str], MemberSpec] = {}
+    for kind, one in list_members(spec):
+        first = seen.setdefault((kind, (one.name or "").lower()), one)
+        if first != one:
+            raise InvalidSpec(
+                f"{kind} {one.name}: the stack has another {kind} named {first.name}; "
+                "names must differ in more than case"
+            )
+
+
+def drop_repeats(spec: StackSpec) -> StackSpec:
+    """Return a spec that has passed ``check_names`` with each object once."""
+    return msgspec.structs.replace(
+        spec,
+        services=tuple({one.name: one for one in spec.services}.values()),
+        networks=tuple({one.name: one for one in spec.networks}.values()),
+        secrets=tuple({one.name: one for one in spec.secrets}.values()),
+        configs=tuple({one.name: one for one in spec.configs}.values()),
+    )
+
+
+def format_size(size: int) -> str:
+    """Round up, so that a size above a limit does not read like the limit."""
+    return f"{-(-size * 10 // MIB) / 10} MiB" if size >= MIB else f"{-(-size // 1024)} KiB"
+
+
+def _measure(value: object) -> int:
+    return len(msgspec.json.encode(value))

@@ -88,7 +88,9 @@ def test_each_task_has_a_comparison(path):
 
 def test_each_declared_setting_runs_its_task():
     role = COLLECTION / "roles/swarm_manager"
-    conditions = [task["when"] for task in yaml.safe_load((role / "tasks/settings.yml").read_text())]
+    entries = yaml.safe_load((role / "tasks/settings.yml").read_text())
+    tasks = [task for one in entries for task in (*one.get("block", [one]), *one.get("always", ()))]
+    conditions = [task["when"] for task in tasks]
     guard = yaml.safe_load((role / "vars/main.yml").read_text())["swarm_manager_has_settings"]
     used = set(re.findall(r"swarm_\w+", str(conditions))) - {"swarm_manager_seed"}
     assert used == set(re.findall(r"swarm_\w+", guard))

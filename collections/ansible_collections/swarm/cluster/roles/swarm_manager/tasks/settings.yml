@@ -10,23 +10,26 @@
     - swarm_manager_seed != ''
     - inventory_hostname == ansible_play_hosts | first
 
-- name: Declare the identities
-  swarm.cluster.swarm_identity:
-    identities: "{{ swarm_identities }}"
-  delegate_to: "{{ swarm_manager_seed or inventory_hostname }}"
-  when:
-    - swarm_identities is defined
-    - swarm_manager_seed != ''
-    - inventory_hostname == ansible_play_hosts | first
-
-- name: Declare the stack policies
-  swarm.cluster.swarm_settings:
-    stack_policies: "{{ swarm_stack_policies }}"
-  delegate_to: "{{ swarm_manager_seed or inventory_hostname }}"
-  when:
-    - swarm_stack_policies is defined
-    - swarm_manager_seed != ''
-    - inventory_hostname == ansible_play_hosts | first
+# Policies come first, because a deployer without one causes a warning. A refused policy must not delay a revocation.
+- name: Declare the stack policies and the identities
+  block:
+    - name: Declare the stack policies
+      swarm.cluster.swarm_settings:
+        stack_policies: "{{ swarm_stack_policies }}"
+      delegate_to: "{{ swarm_manager_seed or inventory_hostname }}"
+      when:
+        - swarm_stack_policies is defined
+        - swarm_manager_seed != ''
+        - inventory_hostname == ansible_play_hosts | first
+  always:
+    - name: Declare the identities
+      swarm.cluster.swarm_identity:
+        identities: "{{ swarm_identities }}"
+      delegate_to: "{{ swarm_manager_seed or inventory_hostname }}"
+      when:
+        - swarm_identities is defined
+        - swarm_manager_seed != ''
+        - inventory_hostname == ansible_play_hosts | first
 
 - name: Declare the ACME account
   swarm.cluster.swarm_settings:

@@ -27,6 +27,7 @@ from swarm_agent.objects.stored.identity_records import (
     Identity,
     IdentityKey,
 )
+from swarm_agent.policy.lookup import get_policy
 from swarm_agent.store import Delete, Put, View
 
 MAX_IDENTITIES: Final = 500
@@ -79,6 +80,11 @@ def declare(view: View, command: SetIdentity, now: int) -> IdentityChange:
         new = _add_keys(view, replace(new, keys=kept), wanted.values(), now)
     if new.expires <= now:
         warnings.append(f"identity {new.id} expired on {format_time(new.expires)}")
+    warnings += [
+        f"stack {stack} has no policy, so the deployer {new.id} cannot change it: see swarmctl policy set"
+        for stack in new.stacks
+        if new.role == "deployer" and get_policy(view, stack) is None
+    ]
     if new == old:
         return IdentityChange(warnings=tuple(warnings))
     # Writing the trust row too keeps a concurrent change from taking or revoking the same key.

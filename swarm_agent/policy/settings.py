@@ -21,6 +21,9 @@ _STACK = re.compile(r"[a-z0-9]([a-z0-9-]{0,48}[a-z0-9])?")
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}")
 _PORTS = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?(?:/(tcp|udp|sctp))?")
 _HOST = re.compile(r"(\*\.)?([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)*[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
+# Other colons can be part of a path, as in /sys/bus/pci/devices/0000:00:1f.0.
+_MOUNT = re.compile(r"([^:]+):(?:/.*|(?:ro|rw|[zZ])(?:,.*)?)")
+_MIN_MEMORY = 4 << 20  # the lowest limit that a service can have
 # A read-only mount still allows connections to the sockets in it, and reading keys.
 _ROOT_PATHS = ("/run", "/var/run", "/proc", "/dev", "/var/lib/docker", "/var/lib/swarm-agent")
 
@@ -58,16 +61,29 @@ def normalise(spec: PolicySpec) -> PolicySpec:
             raise InvalidSpec(f"labels: {key} {reason}")
     if min(spec.max_tasks, spec.max_memory_bytes, spec.max_nano_cpus) < 0:
         raise InvalidSpec("max_tasks, max_memory and max_cpus must not be negative")
+    if 0 < spec.max_memory_bytes < _MIN_MEMORY:
+        raise InvalidSpec(
+            f"max_memory: {spec.max_memory_bytes} bytes are less than the 4M that one task needs: "
+            "a number without a unit counts bytes, so write a size such as 512M or 4G"
+        )
     return msgspec.structs.replace(spec, **lists)
 
 
 def _parse_image(text: str) -> str:
     """``postgres`` is Docker Hub's repository, as in a Compose file."""
     first, slash, _ = text.partition("/")
-    if first == "localhost" or "." in first or re.search(r":[0-9]+$", first if slash else ""):
-        return scope_of(text)
+    host, _, port = first.partition(":")
+    is_host = host == "localhost" or "." in host or bool(slash and port.isdecimal())
     parsed = parse_image(text.rstrip("/"))
-    if parsed is None or parsed.tag or parsed.digest:
+    is_registry = is_host and not slash and port.isdecimal()  # its port looks like a tag
+    if parsed is not None and (parsed.tag or parsed.digest) and not is_registry:
+        raise ValueError(
+            f"{text!r} has a {'digest' if parsed.digest else 'tag'}, but a policy allows whole repositories: "
+            f"write it without a tag or digest, as {parsed.name}"
+        )
+    if is_host:
+        return scope_of(text)
+    if parsed is None:
         raise ValueError(f"{text!r} is not a registry or a repository without a tag, such as postgres")
     return f"{HUB}/{parsed.name}" if slash else repository(text)
 
@@ -96,6 +112,13 @@ def _parse_name(text: str) -> str:
 def _parse_path(text: str) -> str:
     if not text.startswith("/") or "{{" in text:
         raise ValueError(f"{text!r} is not an absolute path")
+    if mount := _MOUNT.fullmatch(text):
+        raise ValueError(
+            f"{text!r} has a mount's target or options: write only the host path, {mount[1]}. "
+            "It is always read-only"
+        )
+    if "*" in text:
+        raise ValueError(f"{text!r} is a pattern: list each path in full")
     path = PurePosixPath(posixpath.normpath("/" + text.lstrip("/")))
     for root_path in map(PurePosixPath, _ROOT_PATHS):
         if path.is_relative_to(root_path) or root_path.is_relative_to(path):

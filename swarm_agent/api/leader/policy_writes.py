@@ -8,6 +8,7 @@ from swarm_agent.api.backend import Leader
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects.commands import SetPolicies
 from swarm_agent.objects.errors import FailedPrecondition, NotFound
+from swarm_agent.objects.stored.identity_records import Identity
 from swarm_agent.objects.stored.policy_records import PolicySpec, StackPolicy
 from swarm_agent.policy.admission import describe_violations
 from swarm_agent.policy.audit import audit_policies
@@ -34,6 +35,12 @@ async def set_(backend: Leader, command: SetPolicies) -> Response:
             break
     if new := [stack for stack in changed if stack not in before and get_policy(store, stack)]:
         audit.warnings.extend(await _audit_again(backend, new))
+    audit.warnings.extend(
+        f"the deployer {identity.id} can no longer change stack {stack}, which needs a policy for that"
+        for identity in store.tables[Identity].all()
+        for stack in identity.stacks
+        if identity.role == "deployer" and stack in changed and changed[stack] is None
+    )
     verbs = {stack: "removed" if spec is None else "changed" for stack, spec in changed.items()}
     changes = [f"policy of stack {s} {verbs[s] if s in before else 'created'}" for s in sorted(changed)]
     return json_response({"Changes": changes, "Warnings": list(dict.fromkeys(audit.warnings))})

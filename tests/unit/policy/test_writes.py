@@ -308,6 +308,14 @@ def test_backup_target_cannot_use_a_restricted_secret(tmp_path):
         ("Shop", {}, "lower-case"),
         ("shop", {"image": ["nginx"]}, "did you mean images?"),
         ("shop", {"images": ["nginx:1"]}, "without a tag"),
+        ("shop", {"images": ["postgres:15.2"]}, "has a tag, but a policy allows whole repositories"),
+        ("shop", {"images": ["ghcr.io/acme/web:1"]}, "without a tag or digest, as ghcr.io/acme/web"),
+        ("shop", {"images": ["r.example.com:5000/web:1"]}, "as r.example.com:5000/web"),
+        ("shop", {"images": [f"ghcr.io/acme/web@sha256:{'0' * 64}"]}, "has a digest"),
+        ("shop", {"bind_mounts": ["/etc/localtime:ro"]}, "only the host path, /etc/localtime."),
+        ("shop", {"bind_mounts": ["/srv/www:/usr/share/www:ro"]}, "only the host path, /srv/www."),
+        ("shop", {"bind_mounts": ["/srv/*"]}, "list each path"),
+        ("shop", {"max_memory": 512}, "512 bytes are less than the 4M"),
         ("shop", {"images": [""]}, "images"),
         ("shop", {"ports": ["80:8080"]}, "not a published port"),
         ("shop", {"ports": [70000]}, "not a published port"),
@@ -355,5 +363,33 @@ def test_swarmctl_shows_a_policy_that_it_can_set_again(tmp_path, capsys):
         assert await swarmctl("set", "shop", str(file)) == "the policy is unchanged\n"
         assert "0 B of 2G" in await swarmctl("ls")
         assert await swarmctl("rm", "shop") == "policy of stack shop removed\n"
+
+    run(tmp_path, story)
+
+
+def test_registry_ports_and_colons_in_paths_are_accepted(tmp_path):
+    images = ["localhost:5000", "r.example.com:5000", "registry:5000/shop"]
+    paths = ["/sys/bus/pci/devices/0000:00:1f.0"]
+
+    async def story(swarm):
+        await swarm.restrict(images=images, bind_mounts=paths, max_memory="4M")
+        (policy,) = swarm.store.tables[StackPolicy].all()
+        assert (list(policy.spec.images), list(policy.spec.bind_mounts)) == (images, paths)
+
+    run(tmp_path, story)
+
+
+def test_deployer_without_a_policy_causes_a_warning(tmp_path):
+    async def story(swarm):
+        await swarm.restrict()
+        ci = {"Role": "deployer", "Stacks": ["shop", "shpo"], "Expires": "2090-01-01"}
+        for _ in range(2):
+            (warning,) = (await swarm.post("admin", "/swarm-agent/identities/ci", ci))["Warnings"]
+            assert warning.startswith("stack shpo has no policy, so the deployer ci cannot change it")
+        viewer = await swarm.post("admin", "/swarm-agent/identities/support", ci | {"Role": "viewer"})
+        assert viewer["Warnings"] == []
+        warnings = (await swarm.post("admin", POLICIES, {"Policies": {"shop": None}}))["Warnings"]
+        assert any(one.startswith("the deployer ci can no longer change stack shop") for one in warnings)
+        assert not any("support" in one for one in warnings)
 
     run(tmp_path, story)

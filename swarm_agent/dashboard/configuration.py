@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from swarm_agent.manager.overview import image_name
 from swarm_agent.objects.durations import duration_text
+from swarm_agent.objects.images import shorten_digest
 from swarm_agent.objects.samples import get_resources
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.specs import STACK_LABEL, Limits, Reservations
+from swarm_agent.objects.spec.specs import STACK_LABEL, Limits, Reservations, TaskTemplate
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.units import format_bytes
 from swarm_agent.store import View
@@ -25,7 +25,7 @@ def describe_service(view: View, service: Service) -> dict[str, list[str]]:
         "Environment": [", ".join(one.partition("=")[0] for one in container.env)] if container.env else [],
     }
     return {
-        "Image": [image_name(template)],
+        "Image": [describe_image(template)],
         "Ports": [
             f"{port.published_port or 'any'} → {port.target_port}/{defaults.protocol(port)}"
             f" ({defaults.publish_mode(port)})"
@@ -48,6 +48,10 @@ def describe_service(view: View, service: Service) -> dict[str, list[str]]:
         ],
         **{label: lines for label, lines in optional.items() if lines},
     }
+
+
+def describe_image(template: TaskTemplate) -> str:
+    return shorten_digest(defaults.container(template).image or "")
 
 
 def _name_network(view: View, target: str) -> str:

@@ -20,14 +20,13 @@ from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.revisions import up_to_date
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import live
-from swarm_agent.dashboard.configuration import describe_service
+from swarm_agent.dashboard.configuration import describe_image, describe_service
 from swarm_agent.dashboard.plots import Bar
 from swarm_agent.manager.overview import (
     Fact,
     ServiceFact,
     TaskFact,
     host_name,
-    image_name,
     node_name,
     reason_text,
     service_fact,
@@ -36,7 +35,9 @@ from swarm_agent.manager.overview import (
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.findings import Finding
 from swarm_agent.objects.labels import encryption
+from swarm_agent.objects.labels.http_routes import list_urls
 from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.conditions import get_effect
 from swarm_agent.objects.stored.records import Node, Service, Task
 from swarm_agent.objects.stored.scaling_records import ScalingDecision
@@ -80,6 +81,8 @@ class ServiceStory(Fact, frozen=True):
     findings: tuple[Finding, ...]
     attempts: tuple[PastTaskFact, ...]  # tasks that have ended, newest first
     scalings: tuple[ScalingDecision, ...] = ()  # oldest first
+    urls: tuple[str, ...] = ()  # of its route
+    stack: str = ""
 
 
 class TaskStory(Fact, frozen=True):
@@ -141,10 +144,14 @@ def service(
         service=service_fact(store, found, running, now),
         notes=tuple(n for n in drop_repeated(told.notes, selected) if not n.endswith(decided)),
         scalings=scalings,
+        urls=tuple(list_urls(found.spec.labels)),
+        stack=found.spec.labels.get(STACK_LABEL, ""),
         tasks=tuple(rows),
         updated=sum(task.status.state == TaskState.RUNNING and up_to_date(store, task) for task in tasks),
         revision=present.number if present is not None else 0,
-        revisions=tuple(RevisionFact(one.number, one.created_at, image_name(one.template)) for one in kept),
+        revisions=tuple(
+            RevisionFact(one.number, one.created_at, describe_image(one.template)) for one in kept
+        ),
         has_previous=found.previous_spec is not None,
         course=tuple(_course(store, found, now)),
         configuration=describe_service(store, found),
@@ -198,7 +205,7 @@ def task(store: Store, found: Task, now: int) -> TaskStory:
     revision = store.revisions.get(found.revision_id)
     return TaskStory(
         task=task_fact(store, found, now),
-        image=image_name(revision.template) if revision is not None else "",
+        image=describe_image(revision.template) if revision is not None else "",
         addresses=tuple(one.address for one in found.networks if one.address),
         moments=tuple((what, at) for what, at in moments if at),
         exit_code=status.container.exit_code

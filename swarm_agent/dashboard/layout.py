@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from datetime import UTC, datetime
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 from urllib.parse import quote
 
 import jinja2
 
 from swarm_agent.dashboard import charts, status
 from swarm_agent.manager.overview import SwarmFacts
+from swarm_agent.objects.images import shorten_digest
 from swarm_agent.objects.labels.handover import DOCKER_NODE_ID
 from swarm_agent.objects.units import format_bytes, format_cores, format_rate
 
@@ -19,8 +20,27 @@ MOST_ROWS: Final = 200  # on one page
 PATH: Final = "/swarm-agent/dashboard"
 
 
+class PageAccess(NamedTuple):
+    """What the caller may open, so that a page offers nothing that would be refused. It grants nothing."""
+
+    denied: frozenset[str] = frozenset()  # pages, such as "network" or "plan"
+    is_admin: bool = True
+    sees_all_stacks: bool = True
+
+
+class CallerFacts(SwarmFacts, frozen=True, kw_only=True):
+    """The facts for one request."""
+
+    access: PageAccess
+
+
+def get_access(facts: SwarmFacts | None) -> PageAccess:
+    return facts.access if isinstance(facts, CallerFacts) else PageAccess()
+
+
 def render(template: str, facts: SwarmFacts | None, **values: Any) -> bytes:
     """Call this in a thread: a template is compiled on first use, and large pages take long."""
+    values.setdefault("access", get_access(facts))
     page = _ENVIRONMENT.get_template(f"{template}.html").render(facts=facts, **values)
     return page.encode(errors="replace")
 
@@ -37,8 +57,8 @@ def filter_rows(
 
 
 def build_url(page: str, name: str = "") -> str:
-    # A node's page is a query, because released versions of swarmctl forward only the paths that they know.
-    separator = "?node=" if page == "nodes" else "/"
+    # These pages are queries, because released versions of swarmctl forward only the paths that they know.
+    separator = {"nodes": "?node=", "stacks": "?stack="}.get(page, "/")
     return f"{PATH}/{page}{separator}{quote(name, safe='')}" if name else f"{PATH}/{page}"
 
 
@@ -82,5 +102,6 @@ _ENVIRONMENT.filters.update(
     node_state=status.get_node_state,
     plural=count,
     rate=format_rate,
+    short_image=shorten_digest,
     tone=status.get_tone,
 )

@@ -1,4 +1,4 @@
-"""Prepares the pages about the swarm itself: stacks, network, managers and history. Pure."""
+"""Prepares the pages about the swarm itself: network, managers and history. Pure."""
 
 from __future__ import annotations
 
@@ -27,12 +27,6 @@ LISTED: Final = 50  # changes on the page Time
 MATRIX: Final = 30  # hosts whose paths are shown as a matrix
 SAMPLES: Final = 200  # of a day, in its plot
 MINUTE: Final = 60 * SECOND
-
-
-def stacks(found: Sequence[Json], facts: SwarmFacts) -> bytes:
-    """``found``: as ``GET /swarm-agent/stacks/{id}`` answers."""
-    failing = {one.name: one.summary for one in facts.services if one.cause}
-    return render("stacks", facts, stacks=found, failing=failing)
 
 
 def network(networks: Sequence[NetworkFact], diagnosis: Json, facts: SwarmFacts) -> bytes:

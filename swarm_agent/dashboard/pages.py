@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from swarm_agent.dashboard import plots
@@ -28,6 +28,16 @@ class PageUsage(NamedTuple):
 
     def get_value(self, id_: str, field: str) -> float | None:
         return getattr(self.stats.get(id_), field, None)
+
+
+def add_histories(histories: Iterable[Sequence[UsagePoint]]) -> list[UsagePoint]:
+    """Sum the histories of one query, whose points have the same age for the same minute. Oldest first."""
+    totals: dict[int, tuple[float, int]] = {}
+    for history in histories:
+        for point in history:
+            cpu, memory = totals.get(point.age, (0.0, 0))
+            totals[point.age] = cpu + point.cpu, memory + point.memory
+    return [UsagePoint(age, *totals[age]) for age in sorted(totals, reverse=True)]
 
 
 def render_overview(facts: SwarmFacts, usage: PageUsage, events: Sequence[RecentEvent]) -> bytes:

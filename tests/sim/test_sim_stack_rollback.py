@@ -163,3 +163,25 @@ def test_impossible_rollback_is_reported():
         assert (code, "cannot be restored: network back not found" in text) == (2, True), text
 
     play(story)
+
+
+def test_history_names_the_clients_of_followers_and_the_leader():
+    async def story(c):
+        path = "/swarm-agent/stacks/shop"
+        first, second = (host for host, _ in c.managers() if host is not c.leader())
+        for image in ("web:1", "web:2"):
+            await first.api("POST", f"{path}/deploy", {"Spec": {"Services": [service("web", image)]}})
+        plan = await first.api("POST", f"{path}/rollback", {"DryRun": True})
+        request = {"To": 1, "Fingerprint": plan["Fingerprint"]}
+        await second.api("POST", f"{path}/rollback", request)
+        with pytest.raises(Exception, match="has changed since the preview"):
+            await second.api("POST", f"{path}/rollback", request)
+        assert (await wait(c, await deploy(c, service("web", "crash:1"))))[1] == 3
+        deployments = (await second.api("GET", path))["Deployments"]
+        clients = [f"this process on {host.name}" for host in (first, first, second, c.leader())]
+        assert [one["By"] for one in deployments] == [*clients, "the leader"]
+        assert [one["Images"] for one in deployments] == [
+            [image] for image in ("web:1", "web:2", "web:1", "crash:1", "web:1")
+        ]
+
+    play(story, managers=3)

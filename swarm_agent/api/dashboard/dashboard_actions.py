@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import shlex
 from collections.abc import Mapping
 from urllib.parse import parse_qsl, quote
 
@@ -16,12 +17,13 @@ import msgspec
 from swarm_agent.access.route_classes import RouteClass, require
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.dashboard.serving import answered_with_a_page, headed, is_read_only, respond_with_error
-from swarm_agent.api.extensions import what_if
+from swarm_agent.api.extensions import stacks, what_if
 from swarm_agent.api.leader.execute import at_leader
 from swarm_agent.api.leader.revision_writes import check_overlap
 from swarm_agent.api.leader.service_writes import list_rollback_warnings
 from swarm_agent.api.resolve import resolve
-from swarm_agent.dashboard.layout import PATH, count, render, slot
+from swarm_agent.dashboard.layout import PATH, build_url, count, render, slot
+from swarm_agent.dashboard.stack_pages import describe_fields
 from swarm_agent.http.server import HttpError, Request, Response
 from swarm_agent.manager.overview import SwarmFacts, node_name
 from swarm_agent.objects.commands import (
@@ -30,6 +32,7 @@ from swarm_agent.objects.commands import (
     PlanService,
     Rebalance,
     RollBackService,
+    RollBackStack,
     UpdateNode,
     UpdateService,
 )
@@ -56,6 +59,7 @@ _COUNTED = {
     "keep": "kept",
 }  # tasks, by what happens to them
 _ON_NODES = {"drain": "drain", "activate": "active"}
+_ON_STACK = "stack-rollback"
 
 
 class PlannedStep(msgspec.Struct, frozen=True):
@@ -68,15 +72,25 @@ class PlannedStep(msgspec.Struct, frozen=True):
     why: str = ""
 
 
+class PlannedChange(msgspec.Struct, frozen=True):
+    """What would happen to one object of a stack. ``tasks``: how many are affected, and how."""
+
+    name: str
+    action: str
+    tasks: str
+    fields: tuple[str, ...]
+
+
 class ActionPlan(msgspec.Struct, frozen=True):
     summary: str
     button: str
-    fields: dict[str, str]  # what the form sends
+    fields: dict[str, str]  # what the form sends; empty if there is nothing to confirm
     back: str  # the page to return to
     steps: tuple[PlannedStep, ...] = ()
     docker: str = ""  # the equivalent command
     ansible: str = ""
     warnings: tuple[str, ...] = ()
+    changes: tuple[PlannedChange, ...] = ()
 
 
 @answered_with_a_page
@@ -88,6 +102,8 @@ async def show_plan(backend: Reader, request: Request, facts: SwarmFacts) -> Res
         found = await _of_service(backend, request, form)
     elif do in _ON_NODES:
         found = await _of_node(backend, request, form)
+    elif do == _ON_STACK:
+        found = await _plan_stack_rollback(backend, request, form)
     elif do == "rebalance":
         found = await _of_rebalancing(backend, request)
     else:
@@ -107,12 +123,12 @@ async def carry_out(backend: Reader, request: Request, facts: SwarmFacts) -> Res
     except SwarmError as err:
         refused = err.http_status < 500 or str(OutOfSequence()) in str(err)
         said = "Nothing was changed" if refused else "The outcome is unknown"
-        return await respond_with_error(f"{said}: {err}", err.http_status, back)
+        return await respond_with_error(request, f"{said}: {err}", err.http_status, back)
     return Response(303, b"", (("Location", f"{PATH}/{back}"),))
 
 
 def _check_role(request: Request, do: str) -> None:
-    if request.identity is not None and do not in _ON_SERVICES:
+    if request.identity is not None and do not in (*_ON_SERVICES, _ON_STACK):
         require(request.identity, RouteClass.ADMIN, "this action")
 
 
@@ -121,6 +137,11 @@ def _command(backend: Reader, form: Form) -> tuple[AnyCommand, str]:
     do = form.get("do", "")
     if do == "rebalance":
         return Rebalance(apply=True), "nodes"
+    if do == _ON_STACK:
+        command = _parse_stack_rollback(backend, form)
+        if not form.get("fingerprint"):
+            raise HttpError(400, "the form has no fingerprint: preview the rollback first")
+        return msgspec.structs.replace(command, fingerprint=form["fingerprint"]), _to_stack_page(command.name)
     if do in _ON_NODES:
         node = resolve(backend.store, Node, form.get("node", ""))
         spec = msgspec.structs.replace(node.spec, availability=_ON_NODES[do])
@@ -135,6 +156,17 @@ def _command(backend: Reader, form: Form) -> tuple[AnyCommand, str]:
     if do == "rollback":
         return RollBackService(service.id, version), back
     return UpdateService(service.id, version, _changed(backend, service, form)), back
+
+
+def _parse_stack_rollback(backend: Reader, form: Form) -> RollBackStack:
+    stacks.require_fingerprints(backend)
+    if not form.get("stack"):
+        raise HttpError(400, "stack: the name of a stack is required")
+    return RollBackStack(form["stack"], _number(form, "to"))
+
+
+def _to_stack_page(name: str) -> str:
+    return build_url("stacks", name).removeprefix(f"{PATH}/")
 
 
 def _changed(backend: Reader, service: Service, form: Form) -> ServiceSpec:
@@ -173,17 +205,8 @@ async def _of_service(backend: Reader, request: Request, form: Form) -> ActionPl
             docker=f"swarmctl pause {name}",
         )
     told = await _asked(backend, request, PlanService(_changed(backend, service, form)))
-    steps = tuple(
-        PlannedStep(
-            slot(name, step.get("Slot", 0)), step["Action"], step.get("From", ""), step.get("To", ""),
-            "; ".join(f"{why['Text']}: {why['Best']}" if why.get("Best") else why["Text"] for why in step.get("Reasons") or ()),
-        )
-        for step in told["Placement"]
-    )  # fmt: skip
-    counted = ", ".join(
-        f"{told['Tasks'][action]} {word}" for action, word in _COUNTED.items() if action in told["Tasks"]
-    )
-    said = f"{button}: {counted or 'no task changes'}"
+    steps = tuple(_describe_step(name, step) for step in told["Placement"])
+    said = f"{button}: {_count_tasks(told['Tasks']) or 'no task changes'}"
     module, docker = f"- swarm.cluster.swarm_service:\n    name: {name}\n", f"docker service update {name}"
     ansible = ""
     if do == "restart":
@@ -198,6 +221,51 @@ async def _of_service(backend: Reader, request: Request, form: Form) -> ActionPl
         docker = f"docker service rollback {name}"
     warnings = list_rollback_warnings(service) if do == "rollback" else []
     return ActionPlan(said, button, fields, back, steps, docker, ansible, tuple(warnings))
+
+
+def _describe_step(service: str, step: Json) -> PlannedStep:
+    reasons = (
+        f"{why['Text']}: {why['Best']}" if why.get("Best") else why["Text"]
+        for why in step.get("Reasons") or ()
+    )
+    task = slot(service, step.get("Slot", 0))
+    return PlannedStep(task, step["Action"], step.get("From", ""), step.get("To", ""), "; ".join(reasons))
+
+
+def _count_tasks(counts: Mapping[str, int]) -> str:
+    return ", ".join(f"{counts[action]} {word}" for action, word in _COUNTED.items() if action in counts)
+
+
+async def _plan_stack_rollback(backend: Reader, request: Request, form: Form) -> ActionPlan:
+    command = _parse_stack_rollback(backend, form)
+    plan = await _asked(backend, request, msgspec.structs.replace(command, dry_run=True))
+    name, number, changes = command.name, plan["To"], plan["Changes"]
+    button = f"Roll back {name} to deployment {number}"
+    fields = {"do": _ON_STACK, "stack": name, "to": str(number), "fingerprint": plan["Fingerprint"]}
+    return ActionPlan(
+        summary=f"{button} ({count(len(changes), 'change') if changes else 'nothing would change'})",
+        button=button,
+        fields=fields if changes else {},
+        back=_to_stack_page(name),
+        steps=tuple(
+            _describe_step(change["Name"], step)
+            for change in changes
+            for step in change.get("Placement") or ()
+            if step["Action"] != "keep"
+        ),
+        docker=f"swarmctl stack rollback {shlex.quote(name)} --to {number}",
+        ansible=f"- swarm.cluster.swarm_stack:\n    name: {name}\n    state: rolled_back\n    deployment: {number}",
+        warnings=tuple(plan["Warnings"]),
+        changes=tuple(
+            PlannedChange(
+                f"{one['Kind']} {one['Name']}",
+                one["Action"],
+                _count_tasks(one.get("Tasks") or {}),
+                tuple(describe_fields(one)),
+            )
+            for one in changes
+        ),
+    )
 
 
 async def _of_node(backend: Reader, request: Request, form: Form) -> ActionPlan:
@@ -259,5 +327,5 @@ def _number(form: Form, name: str) -> int:
 
 
 def _unknown(do: str) -> HttpError:
-    known = ", ".join((*_ON_SERVICES, *_ON_NODES, "rebalance"))
+    known = ", ".join((*_ON_SERVICES, _ON_STACK, *_ON_NODES, "rebalance"))
     return HttpError(400, f"unknown action {do[:40]!r}: the actions are {known}")

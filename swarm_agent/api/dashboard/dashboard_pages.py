@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -19,11 +20,12 @@ from swarm_agent.api.dashboard.serving import (
 from swarm_agent.api.extensions import stacks, what_if
 from swarm_agent.api.leader.execute import at_leader
 from swarm_agent.api.resolve import resolve
-from swarm_agent.dashboard import details, operations, pages
+from swarm_agent.dashboard import details, operations, pages, stack_pages
 from swarm_agent.dashboard.events import summarize_events
-from swarm_agent.dashboard.layout import render
+from swarm_agent.dashboard.layout import get_access, render
 from swarm_agent.http.server import HttpError, Request, Response
 from swarm_agent.manager.overview import SwarmFacts
+from swarm_agent.objects import features
 from swarm_agent.objects.commands import Examine
 from swarm_agent.objects.errors import strip_rpc_prefix
 from swarm_agent.objects.samples import ALL_TASKS
@@ -37,7 +39,8 @@ async def overview(backend: Reader, request: Request, facts: SwarmFacts) -> Resp
     changes = backend.past().view().until(backend.now(), RECENT_CHANGES)
     hosts = {node.id: node.name for node in facts.nodes}
     events = summarize_events(changes, backend.audited(), hosts, pages.OVERVIEW_ROWS)
-    usage = await fetch_resources(backend, ALL_TASKS)
+    ids = [ALL_TASKS] if get_access(facts).sees_all_stacks else [one.id for one in facts.services]
+    usage = await fetch_resources(backend, *ids)
     return headed(await asyncio.to_thread(pages.render_overview, facts, usage, events))
 
 
@@ -106,12 +109,21 @@ async def losses(backend: Reader, request: Request, facts: SwarmFacts) -> Respon
 
 
 @answered_with_a_page
-async def all_stacks(backend: Reader, request: Request, facts: SwarmFacts) -> Response:  # noqa: ARG001
+async def all_stacks(backend: Reader, request: Request, facts: SwarmFacts) -> Response:
+    if name := request.query.get("stack"):
+        page = partial(
+            stack_pages.render_stack,
+            facts,
+            stacks.described(backend.store, name),
+            is_recorded=backend.store.feature_level >= features.LEVEL_10,
+            read_only=is_read_only(request),
+        )
+        return headed(await asyncio.to_thread(page))
     found = []
     for name in stacks.known(backend.store):
         found.append(stacks.described(backend.store, name))
         await asyncio.sleep(0)  # a large one takes long
-    return headed(await asyncio.to_thread(operations.stacks, found, facts))
+    return headed(await asyncio.to_thread(stack_pages.render_stacks, facts, found))
 
 
 @answered_with_a_page

@@ -16,20 +16,23 @@ from importlib import resources
 from typing import Final
 from weakref import WeakKeyDictionary
 
+from msgspec.structs import astuple
+
+from swarm_agent.access.route_classes import RouteClass, is_allowed
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.extensions.stats import run_in_slices
 from swarm_agent.api.identities.scoped_backend import get_unscoped
 from swarm_agent.api.readiness import current, must_be_manager, without_leader
 from swarm_agent.control.scheduler.usage import ClusterUsage
-from swarm_agent.dashboard.layout import render
-from swarm_agent.dashboard.pages import PageUsage
+from swarm_agent.dashboard.layout import CallerFacts, PageAccess, render
+from swarm_agent.dashboard.pages import PageUsage, add_histories
 from swarm_agent.http.server import HttpError, Request, Response, Streamed, json_response
 from swarm_agent.manager import overview
 from swarm_agent.manager.overview import SwarmFacts
 from swarm_agent.manager.stats import collect_stats
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.findings import FindingSet
-from swarm_agent.objects.limits import DASHBOARD_VIEWERS
+from swarm_agent.objects.limits import DASHBOARD_VIEWERS, USAGE_HISTORIES
 from swarm_agent.rpc.messages import UsageQuery, UsageResponse
 from swarm_agent.store import Store
 from swarm_agent.system.waiting import wait_for_event
@@ -54,6 +57,12 @@ _HEADERS: Final = (
     ("Cross-Origin-Resource-Policy", "same-origin"),
     ("Cache-Control", "no-store"),
 )
+_RESTRICTED: Final = {  # as in ``api.routes``, which enforces the classes
+    "network": RouteClass.ADMIN,
+    "managers": RouteClass.VIEWER_OF_ALL,
+    "what-if": RouteClass.VIEWER_OF_ALL,
+    "plan": RouteClass.DEPLOYER,
+}
 _viewers: set[object] = set()
 _shared: WeakKeyDictionary[Store, _Shared] = WeakKeyDictionary()
 
@@ -127,13 +136,15 @@ async def _query_usage(backend: Reader, query: UsageQuery) -> tuple[UsageRespons
         return UsageResponse(), str(err)
 
 
-async def fetch_resources(backend: Reader, history_of: str = "") -> PageUsage:
-    """Resource usage as of the facts, with the history of one id."""
+async def fetch_resources(backend: Reader, *history_of: str) -> PageUsage:
+    """Resource usage as of the facts, with the sum of these ids' histories, unless they are too many."""
     resources = _shared.setdefault(backend.store, _Shared()).resources
-    if not history_of or resources.error:
+    if not 0 < len(history_of) <= USAGE_HISTORIES or resources.error:
         return resources
-    response, error = await _query_usage(backend, UsageQuery((history_of,)))
-    return PageUsage(resources.stats, response.history.get(history_of, ()), error)
+    response, error = await _query_usage(backend, UsageQuery(history_of))
+    return PageUsage(
+        resources.stats, add_histories(response.history.get(id_, ()) for id_ in history_of), error
+    )
 
 
 async def of_swarm(backend: Reader) -> SwarmFacts:
@@ -175,12 +186,21 @@ def is_read_only(request: Request) -> bool:
     return is_viewer or bool(request.header("Swarm-Read-Only"))
 
 
+def _find_access(request: Request) -> PageAccess:
+    identity = request.identity
+    if identity is None:
+        return PageAccess()
+    denied = (page for page, needed in _RESTRICTED.items() if not is_allowed(identity, needed))
+    return PageAccess(frozenset(denied), identity.is_admin, is_allowed(identity, RouteClass.VIEWER_OF_ALL))
+
+
 def headed(page: bytes, status: int = 200) -> Response:
     return Response(status, page, (("Content-Type", "text/html; charset=utf-8"), *_HEADERS))
 
 
-async def respond_with_error(message: str, status: int, back: str = "") -> Response:
-    return headed(await asyncio.to_thread(render, "error", None, headline=message, back=back), status)
+async def respond_with_error(request: Request, message: str, status: int, back: str = "") -> Response:
+    values = {"headline": message, "back": back, "access": _find_access(request)}
+    return headed(await asyncio.to_thread(render, "error", None, **values), status)
 
 
 def answered_with_a_page(write: Callable[..., Awaitable[Response]]) -> Callable[..., Awaitable[Response]]:
@@ -191,10 +211,11 @@ def answered_with_a_page(write: Callable[..., Awaitable[Response]]) -> Callable[
         try:
             await must_be_manager(backend)
             stale = await current(backend)
-            return await write(backend, request, await of_swarm(backend), **wanted)
+            facts = CallerFacts(*astuple(await of_swarm(backend)), access=_find_access(request))
+            return await write(backend, request, facts, **wanted)
         except SwarmError as err:
             said = without_leader(err) if stale else err
-            return await respond_with_error(str(said), said.http_status)
+            return await respond_with_error(request, str(said), said.http_status)
 
     return serve
 

@@ -81,7 +81,7 @@ class RequestGuard:
         if path.startswith("/swarm-agent/dashboard/"):
             from swarm_agent.api.dashboard.serving import respond_with_error  # noqa: PLC0415
 
-            return await respond_with_error(str(err), err.http_status)
+            return await respond_with_error(request, str(err), err.http_status)
         return error_response(err)
 
 

@@ -12,7 +12,15 @@ from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.objects import features
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
-from swarm_agent.objects.stored.records import DeployedService, Deployment, DeploymentAuthor, Service, Stack
+from swarm_agent.objects.stored.records import (
+    Config,
+    DeployedService,
+    Deployment,
+    DeploymentAuthor,
+    Secret,
+    Service,
+    Stack,
+)
 from swarm_agent.store import View
 
 KEPT_DEPLOYMENTS = 20
@@ -80,11 +88,8 @@ def compute_fingerprint(view: View, stack: Stack) -> str:
 
     The progress of tasks and autoscaling do not count. It is made from ids and versions, never from values.
     """
-    contents = (
-        row
-        for row in (*view.secrets.all(), *view.configs.all())
-        if (row.spec.labels or {}).get(STACK_LABEL) == stack.id
-    )
+    rows: list[Secret | Config] = [*view.secrets.all(), *view.configs.all()]
+    contents = (row for row in rows if (row.spec.labels or {}).get(STACK_LABEL) == stack.id)
     state = (
         stack.created_at,
         [one.number for one in stack.deployments],

@@ -92,7 +92,7 @@ def plan_return(view: View, stack: Stack, target: Deployment) -> StackRestoratio
     later = [one for one in stack.deployments if one.number > target.number]
     present = history.capture(view, stack.id)
     wanted: dict[str, DeployedService | None] = dict(target.services)
-    warnings = []
+    warnings = [f"deployment {target.number} had failed"] if _has_failed(target) else []
     for name in sorted(present.keys() - wanted.keys()):
         if any(f"service {name} created" in one.changes for one in later):
             wanted[name] = None

@@ -64,7 +64,9 @@ def rollback(path: str, arguments: argparse.Namespace) -> None:
         return
     if not arguments.yes and sys.stdin.isatty() and not _confirm("roll back? [y/N] "):
         raise Failed("nothing was changed")
-    answer = call(path, "POST", target, {"To": planned["To"]})
+    answer = call(
+        path, "POST", target, {key: planned[key] for key in ("To", "Fingerprint") if key in planned}
+    )
     print_changes(
         {**answer, "Changes": [{**c, "Changes": ()} for c in answer["Changes"]], "Warnings": ()}, would=False
     )

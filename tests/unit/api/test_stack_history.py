@@ -1,5 +1,6 @@
 """The authors, images and addresses in a stack's history, and rollbacks that are bound to their preview."""
 
+import asyncio
 import json
 
 import msgspec
@@ -190,5 +191,22 @@ def test_progress_and_other_stacks_keep_a_preview_valid(shop):  # noqa: F811
         assert (await s.home.ask("POST", f"{STACK}/rollback", request))[0] == 200
         assert list_images(s)["web"] == BUILDS[0]
         assert (await s.home.ask("POST", f"{STACK}/rollback", request))[0] == 409
+
+    shop(story)
+
+
+def test_swarmctl_refuses_a_change_made_during_its_question(shop, monkeypatch):  # noqa: F811
+    async def story(s):
+        def confirm(_question):
+            asyncio.run_coroutine_threadsafe(update_other_service(s), loop).result(60)
+            return "y"
+
+        loop = asyncio.get_running_loop()
+        await deploy_builds(s)
+        monkeypatch.setattr("sys.stdin.isatty", lambda: True)
+        monkeypatch.setattr("builtins.input", confirm)
+        output = await roll_back(s)
+        assert ("has changed since the preview" in output, output.endswith("exit 1")) == (True, True)
+        assert list_images(s)["web"] == BUILDS[1]
 
     shop(story)

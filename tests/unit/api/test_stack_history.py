@@ -70,6 +70,7 @@ def test_history_of_an_older_agent_is_printed(monkeypatch, capsys):
 def test_images_are_limited_and_outlive_the_specs(shop, monkeypatch):  # noqa: F811
     monkeypatch.setattr(history, "MAX_IMAGES", 2)
     monkeypatch.setattr(history, "RESTORABLE", 1)
+    monkeypatch.setattr(history, "ALWAYS_RESTORABLE", 1)
 
     async def story(s):
         await deploy(s, {name: {"image": f"{name[0]}:1"} for name in ("a", "a2", "b", "c")})

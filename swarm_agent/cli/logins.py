@@ -9,6 +9,7 @@ from typing import Any
 from urllib.parse import quote
 
 from swarm_agent.cli.client import Failed, add_command, call
+from swarm_agent.cli.input_files import STANDARD_INPUT, read_text
 from swarm_agent.cli.terminal import print_table
 
 _TARGET = "/swarm-agent/logins"
@@ -17,7 +18,7 @@ _TARGET = "/swarm-agent/logins"
 def log_in(path: str, arguments: argparse.Namespace) -> None:
     """Give the swarm a login, also in place of an earlier one; nodes use it from the next pull on."""
     if arguments.password_stdin:
-        password = sys.stdin.read().rstrip("\r\n")
+        password = read_text(STANDARD_INPUT).rstrip("\r\n")
     elif sys.stdin.isatty():
         password = getpass.getpass()
     else:
@@ -28,7 +29,8 @@ def log_in(path: str, arguments: argparse.Namespace) -> None:
     answer = call(path, "POST", _TARGET, body)
     for warning in answer.get("Warnings", ()):
         print(f"warning: {warning}", file=sys.stderr)
-    print(f"{answer['Server']}: logged in as {arguments.username}")
+    result = "stored the unverified login of" if answer.get("Warnings") else "logged in as"
+    print(f"{answer['Server']}: {result} {arguments.username}")
 
 
 def list_(path: str, arguments: argparse.Namespace) -> None:  # noqa: ARG001

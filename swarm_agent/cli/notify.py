@@ -10,6 +10,7 @@ from typing import Any
 
 from swarm_agent.cli.client import Failed, add_command, call
 from swarm_agent.cli.doctor import parse_length
+from swarm_agent.cli.input_files import STANDARD_INPUT, read_text
 from swarm_agent.cli.terminal import plain, print_table
 
 _TARGET = "/swarm-agent/notifications"
@@ -67,9 +68,11 @@ def unsilence(path: str, arguments: argparse.Namespace) -> None:
 
 def _read_url() -> str:
     """Never an argument, which would show in the process list and the shell's history."""
-    url = (getpass.getpass("URL: ") if sys.stdin.isatty() else sys.stdin.read()).strip()
+    url = (getpass.getpass("URL: ") if sys.stdin.isatty() else read_text(STANDARD_INPUT)).strip()
     if not url:
         raise Failed("the URL is missing: enter it at the prompt, or write it to standard input")
+    if "\n" in url:
+        raise Failed("the input has several lines: give one URL, and nothing else")
     return url
 
 

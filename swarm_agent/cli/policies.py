@@ -5,12 +5,11 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from pathlib import Path
 from typing import Any
 
 from swarm_agent.cli.client import Failed, add_command, call
+from swarm_agent.cli.input_files import read_text
 from swarm_agent.cli.terminal import plain, print_table
-from swarm_agent.objects.text_files import decode_text
 from swarm_agent.objects.units import format_bytes
 
 _TARGET = "/swarm-agent/policies"
@@ -65,12 +64,18 @@ def _change(path: str, target: str, policies: dict[str, Any]) -> None:
 def _read_document(name: str) -> dict[str, Any]:
     import yaml  # noqa: PLC0415 - most commands do not need it
 
+    class Loader(yaml.BaseLoader):
+        def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> Any:
+            mapping, seen = super().construct_mapping(node, deep), set()
+            for key, _ in node.value:
+                if key.value in seen:
+                    raise Failed(f"{name}, line {key.start_mark.line + 1}: the key {key.value} is repeated")
+                seen.add(key.value)
+            return mapping
+
     try:
-        data = sys.stdin.buffer.read() if name == "-" else Path(name).read_bytes()
-        document = yaml.load(decode_text(data), yaml.BaseLoader)  # noqa: S506 - it builds only text
-    except OSError as error:
-        raise Failed(f"cannot read {name}: {error.strerror}") from error
-    except (yaml.YAMLError, UnicodeError, RecursionError) as error:
+        document = yaml.load(read_text(name), Loader)  # noqa: S506 - it builds only text
+    except (yaml.YAMLError, RecursionError) as error:
         raise Failed(f"{name} is not YAML: {error}") from error
     if not isinstance(document, dict):
         raise Failed(f"{name} must have keys such as images and ports; write {{}} for a policy without any")

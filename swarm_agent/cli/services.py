@@ -5,19 +5,18 @@ from __future__ import annotations
 import argparse
 import json
 import sys
-from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode
 
 from swarm_agent.cli.client import Failed, add_command, call
 from swarm_agent.cli.doctor import format_finding
+from swarm_agent.cli.input_files import read_text
 from swarm_agent.cli.progress import left_on, progress, told, wait_for_services, wait_until_empty
 from swarm_agent.cli.tasks import find_tasks
 from swarm_agent.cli.terminal import escape_controls, print_table
 from swarm_agent.cli.watching import add_wait, patience
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec import hidden_values
-from swarm_agent.objects.text_files import decode_text
 
 
 # --- plan ----------------------------------------------------------------------------------------------------------------
@@ -25,11 +24,8 @@ def plan(path: str, arguments: argparse.Namespace) -> None:
     """Show what a change to a service would do, without making it."""
     if arguments.spec:
         try:
-            text = (
-                sys.stdin.read() if arguments.spec == "-" else decode_text(Path(arguments.spec).read_bytes())
-            )
-            spec = json.loads(text)
-        except (OSError, ValueError) as err:
+            spec = json.loads(read_text(arguments.spec))
+        except ValueError as err:
             raise Failed(f"cannot read a ServiceSpec from {arguments.spec}: {err}") from err
         if not isinstance(spec, dict):
             raise Failed(f"{arguments.spec} is not a ServiceSpec: it must be a JSON object")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import re
 from collections.abc import Mapping
 from urllib.parse import quote
@@ -42,7 +43,9 @@ def parse_variables(data: bytes) -> dict[str, str]:
 
 
 def _decode(data: bytes) -> str:
-    text = data.decode("utf-8-sig", errors="replace")
+    """Unlike ``decode_text``, keep line ends, which can be part of a password."""
+    is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    text = data.decode("utf-16" if is_wide else "utf-8-sig", errors="replace")
     if "\0" in text or "\ufffd" in text:
         raise ValueError("it is not UTF-8 text")
     return text

@@ -5,18 +5,18 @@ from __future__ import annotations
 import argparse
 import json
 import re
+import sys
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
 from swarm_agent.cli.client import Failed, add_command, call
 from swarm_agent.cli.doctor import parse_length
+from swarm_agent.cli.input_files import read_text
 from swarm_agent.cli.terminal import plain, print_table
 from swarm_agent.objects.stored.identity_records import ROLES
 
 _TARGET = "/swarm-agent/identities"
-_MAX_KEY_FILE = 1 << 18
 
 
 def list_(path: str, arguments: argparse.Namespace) -> None:
@@ -83,15 +83,14 @@ def _print_result(answer: dict[str, list[str]], unchanged: str) -> None:
         print(plain(line))
 
 
-def _read_keys(file: Path) -> list[str]:
-    try:
-        with file.open("rb") as opened:
-            text = opened.read(_MAX_KEY_FILE).decode(errors="replace")
-    except OSError as err:
-        raise Failed(f"cannot read {file}: {err.strerror}") from err
+def _read_keys(file: str) -> list[str]:
+    text = read_text(file)
     if "PRIVATE KEY" in text:
         raise Failed(f"{file} is a private key: give the file that ends in .pub")
-    return [line for line in map(str.strip, text.splitlines()) if line and not line.startswith("#")]
+    keys = [line for line in map(str.strip, text.splitlines()) if line and not line.startswith("#")]
+    if not keys:
+        print(f"warning: {file} has no key", file=sys.stderr)
+    return keys
 
 
 def _parse_expiry(text: str) -> str:
@@ -127,7 +126,6 @@ def register(commands: Any) -> None:
     setting.add_argument(
         "--ssh-key",
         action="append",
-        type=Path,
         metavar="FILE",
         help="a file of public keys; can be repeated. They replace all of its SSH keys",
     )

@@ -105,7 +105,7 @@ def test_by_swarmctl(
 
     async def story(home: House) -> None:
         home.engine.answers["/auth"] = registry("200 OK", {"IdentityToken": ""})
-        monkeypatch.setattr("sys.stdin", io.StringIO("hush\n"))
+        monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"hush\n")))
         said = await ctl(home, "login", "-u", "ann", "--password-stdin", "reg.example:5000")
         assert said == "reg.example:5000: logged in as ann\n"
         (stored,) = home.backend.store.logins.all()

@@ -23,10 +23,10 @@ def list_silences(home):
 
 def test_swarmctl_adds_tests_lists_and_removes(tmp_path, capsys, monkeypatch):
     async def story(home):
-        monkeypatch.setattr("sys.stdin", io.StringIO(f"{URL}\n"))
+        monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(f"{URL}\n".encode())))
         output = await swarmctl(home, capsys, "notify", "add", "ops")
         assert output == "receiver ops added\nops: test message sent\n"
-        monkeypatch.setattr("sys.stdin", io.StringIO(PING))
+        monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(PING.encode())))
         await swarmctl(home, capsys, "notify", "heartbeat")
         sent = [(one.action, one.url) for one in home.backend.transmitted]
         assert sent == [("check", URL), ("send", URL), ("ping", PING)]

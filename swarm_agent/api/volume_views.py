@@ -118,7 +118,7 @@ class VolumeOperationView(ApiAnswer, frozen=True, kw_only=True):
     """``Transferred``, ``Total``: bytes of the current step. ``LossSeconds``: of a failover, at most.
 
     ``DeletedBackups``: the newest of the ``DeletedCount`` backups that retention deleted after a backup.
-    ``Backup``: the one that it restores or verifies.
+    ``Backup``: the one that it restores or verifies. ``RemovedKeys``: by a rekey with ``RemoveOld``.
     """
 
     id: str = msgspec.field(name="ID")
@@ -136,6 +136,7 @@ class VolumeOperationView(ApiAnswer, frozen=True, kw_only=True):
     omitted: tuple[str, ...] = ()  # paths in the task's container whose data it leaves out
     deleted_backups: list[DeletedBackupView] = []
     deleted_count: int = 0
+    removed_keys: int | None = None
 
 
 class VolumeStartedView(ApiAnswer, frozen=True, kw_only=True):
@@ -222,6 +223,7 @@ def _show_operation(
         finished_at=time_text(operation.finished_at) if operation.finished_at else None,
         deleted_backups=[DeletedBackupView(id=one.id, at=time_text(one.at)) for one in operation.deleted],
         deleted_count=operation.deleted_count,
+        removed_keys=operation.removed_keys,
     )
 
 

@@ -126,6 +126,7 @@ LEVELS: dict[int, Level] = {
             "checks for data outside a managed volume",
             "backups on request that displace no scheduled ones, and a record of deleted backups",
             "listing and fetching the files of a backup",
+            "the number of keys that were removed from a repository",
             "the authors and images of a stack's deployments, and rollbacks that are bound to their preview",
             "manual runs of a job that respect its overlap label",
             "changes of a stack that exceed one log entry, and files and lines in its errors",

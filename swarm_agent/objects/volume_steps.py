@@ -137,5 +137,6 @@ class VolumeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     damage: str = ""  # level 10, like the next: any step has met damage in its repository
     damaged_backups: tuple[str, ...] | None = None  # ``verify``, ``forget``: all of them; None: not examined
     lacks_key: bool = False  # ``back-up-state``: only a former password opens the repository
+    removed_keys: int | None = None  # level 10: how many keys ``rekey`` has removed, if it was asked to
     inaccessible: bool = False  # ``lookup``: the repository exists, but rejects the password
     outside: tuple[OutsideData, ...] | None = None  # None: no running task was inspected

@@ -138,8 +138,11 @@ class _Runner:
     async def look_up(self) -> VolumeReport:
         return await lookup.run(self._step, self._storage, self.repository)
 
-    async def rekey(self) -> None:
-        await (self.repository.remove_former_keys() if self._step.remove_keys else self.repository.add_key())
+    async def rekey(self) -> VolumeReport | None:
+        if self._step.remove_keys:
+            return VolumeReport(id=self._step.id, removed_keys=await self.repository.remove_former_keys())
+        await self.repository.add_key()
+        return None
 
     async def list_backups(self) -> VolumeReport:
         snapshots = await self.repository.list_snapshots()

@@ -49,6 +49,10 @@ _MISSING_FILE = (
     r"conn\.Object: Object Not Found$",  # swift
 )
 _NO_CONFIG = re.compile(f"unable to open config file: ({'|'.join(_MISSING_FILE)})", re.MULTILINE)
+_REFUSED = re.compile(
+    r"unable to open config file: .*(?<![\w./:-])(40[13](?![\w./-])|Unauthorized|Access ?Denied|"
+    r"The (AWS )?Access Key Id you provided|The request signature we calculated)"
+)
 
 
 class RepositoryMissing(VolumeError):
@@ -164,12 +168,15 @@ class ResticRepository:
         self._environment["RESTIC_PASSWORD"], self._untried = self._password, []
         await self._query("cat", "config")
 
-    async def remove_former_keys(self) -> None:
-        """Remove the keys of the earlier passwords, using the current one. Other keys stay."""
+    async def remove_former_keys(self) -> int:
+        """Remove the keys of the earlier passwords, and return their number. Other keys stay."""
         await self.add_key(limit=MAX_KEYS)
+        removed = 0
         for password in self._former:
             while key := await self._find_key(password):
                 await self._run("key", "remove", key)
+                removed += 1
+        return removed
 
     async def _find_key(self, password: str) -> str:
         try:
@@ -409,6 +416,11 @@ class ResticRepository:
             return self._describe_damage(self._damage)
         if "Load(<data/" in text:
             return _PackUnreadable(detail)
+        if _REFUSED.search(text):
+            return VolumeError(
+                f"cannot open repository {self.location}: the storage refuses the credentials. Check the "
+                f"variables in its env secret, and their permissions ({detail})"
+            )
         if "unable to open config file" in text:
             return VolumeError(f"cannot open repository {self.location}: {detail}")
         return VolumeError(detail)

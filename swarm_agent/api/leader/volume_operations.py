@@ -139,6 +139,12 @@ def complete_backup(store: Store, given: BackupPolicy | None, *names: str) -> Ba
         env_secret=given.env_secret or known.env_secret,
     )
     if not backup.repository or not backup.secret:
+        name = names[-1]  # whose backups are wanted
+        if name not in managed.list_names(store) and not managed.list_users(store, name):
+            raise InvalidSpec(
+                f"there is no volume {name}: {managed.suggest_name(store, name)} "
+                "(the backups of a removed volume need a repository and a secret)"
+            )
         raise InvalidSpec(
             f"no service configures backups of volume {names[0]}: give a repository and a secret"
         )

@@ -22,21 +22,22 @@ def _build_target(arguments: argparse.Namespace) -> str:
 
 
 def back_up(path: str, arguments: argparse.Namespace) -> None:
-    if run_operation(path, arguments, "backup", {"NewRepository": True} if arguments.new_repository else {}):
-        volumes = {volume["Name"]: volume for volume in call(path, "GET", "/swarm-agent/volumes")}
-        backup = volumes[arguments.volume]["LastBackup"]
+    body = {"NewRepository": True} if arguments.new_repository else {}
+    if finished := run_operation(path, arguments, "backup", body):
+        volume = finished.volumes[arguments.volume]
+        backup = volume["LastBackup"]
         print(f"stored as {backup['ID']} ({format_bytes(backup['Size'])})")
-        for line in _describe_deleted(volumes, arguments.volume):
+        for line in _describe_deleted(finished.results):
             print(line)
-        warn_of_damage(volumes[arguments.volume])
+        for warning in volume["Warnings"]:  # such as data beside the volume, which no backup has
+            print(f"warning: {warning}", file=sys.stderr)
+        warn_of_damage(volume)
 
 
 def verify(path: str, arguments: argparse.Namespace) -> None:
-    if run_operation(path, arguments, "verify", {"Backup": arguments.backup}):
-        volume = call(path, "GET", _build_target(arguments))
-        result = next(one for one in volume["Results"] if one["Kind"] == "verify")
-        print(f"all data of backup {result['Backup']} was read, and is intact")
-        warn_of_damage(volume)
+    if finished := run_operation(path, arguments, "verify", {"Backup": arguments.backup}):
+        print(f"all data of backup {finished.results[arguments.volume]['Backup']} was read, and is intact")
+        warn_of_damage(finished.volumes[arguments.volume])
 
 
 def warn_of_damage(volume: dict[str, Any]) -> None:
@@ -47,12 +48,9 @@ def warn_of_damage(volume: dict[str, Any]) -> None:
         print(f"warning: {volume['Name']}: these backups lack data: {ids}", file=sys.stderr)
 
 
-def _describe_deleted(volumes: dict[str, Any], name: str) -> Iterator[str]:
-    """Name what retention deleted after the last backup of a volume, and of those backed up with it."""
-    results = {n: r for n, volume in volumes.items() for r in volume["Results"] if r["Kind"] == "backup"}
+def _describe_deleted(results: dict[str, Any]) -> Iterator[str]:
+    """Name what retention deleted after the backup of each volume."""
     for member, result in results.items():
-        if result["ID"] != results[name]["ID"]:
-            continue
         deleted = result.get("DeletedBackups", ())  # released agents do not record them
         if more := result.get("DeletedCount", 0) - len(deleted):
             yield f"{member}: deleted {more} earlier backups, which the log of {result['Node']} names"
@@ -69,7 +67,17 @@ def rekey(path: str, arguments: argparse.Namespace) -> None:
             if err.code != EXIT_FAILED:
                 raise
             print(f"warning: {err}", file=sys.stderr)
-    run_operation(path, arguments, "rekey", {"RemoveOld": arguments.remove_old})
+    finished = run_operation(path, arguments, "rekey", {"RemoveOld": arguments.remove_old})
+    if finished and arguments.remove_old:
+        print(_describe_removal(finished.results[arguments.volume].get("RemovedKeys")))
+
+
+def _describe_removal(count: int | None) -> str:
+    if count is None:  # below feature level 10
+        return "the keys of the secret's earlier versions are removed, if there were any"
+    if not count:
+        return "removed no key: none of the secret's earlier versions opens the repository"
+    return f"removed {count} key{'' if count == 1 else 's'} of the secret's earlier versions"
 
 
 def build_repository_query(arguments: argparse.Namespace) -> dict[str, str | bytes]:
@@ -118,8 +126,8 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
         "EnvSecret": arguments.env_secret,
         "Force": arguments.force,
     } | ({"Alone": True} if arguments.alone else {})
-    if run_operation(path, arguments, "restore", body):
-        copies = call(path, "GET", _build_target(arguments))["Kept"]
+    if finished := run_operation(path, arguments, "restore", body):
+        copies = finished.volumes[arguments.volume]["Kept"]
         if kept := ", ".join(f"{copy['Name']} on {copy['Node']}" for copy in copies if copy["Name"]):
             print(f"earlier data is kept in {kept} until: swarmctl volume prune {arguments.volume} --force")
 

@@ -134,7 +134,9 @@ def fail_over(path: str, arguments: argparse.Namespace) -> None:
 
 
 def prune(path: str, arguments: argparse.Namespace) -> None:
-    run_operation(path, arguments, "prune", {"Node": arguments.node, "Force": arguments.force})
+    finished = run_operation(path, arguments, "prune", {"Node": arguments.node, "Force": arguments.force})
+    for copy in finished.volumes[arguments.volume]["Kept"] if finished else ():
+        print(f"still kept on {copy['Node']}: {copy['Name'] or 'a snapshot'} ({copy['Reason']})")
 
 
 def remove(path: str, arguments: argparse.Namespace) -> None:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import argparse
 import sys
 import time
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import quote
 
 from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.terminal import LiveRows, ProgressRow, is_terminal
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.units import format_bytes
 
 _TARGET = "/swarm-agent/volumes"
@@ -38,45 +39,59 @@ _STEPS = {
 }
 
 
-def run_operation(path: str, arguments: argparse.Namespace, verb: str, body: dict[str, Any]) -> bool:
-    """Start an operation and show its progress. Returns whether it ran to its end; raises Failed."""
+class FinishedOperation(NamedTuple):
+    """The managed volumes when an operation had ended, and its result for each one that took part.
+
+    A command reports from this, because a later request may fail, or show the result of another operation.
+    """
+
+    volumes: dict[str, Json]
+    results: dict[str, Json]
+
+
+def run_operation(
+    path: str, arguments: argparse.Namespace, verb: str, body: dict[str, Any]
+) -> FinishedOperation | None:
+    """Start an operation and show its progress. Returns None unless it ran to its end; raises Failed."""
     name = arguments.volume
     started = call(
         path, "POST", f"{_TARGET}/{quote(name, safe='')}/{verb}", {**body, "DryRun": arguments.dry_run}
     )
     if not started["Changed"]:
         print(f"{name}: already on {started['Node']}" if verb == "move" else f"{name}: nothing to {verb}")
-        return False
+        return None
     where = f" to {started['Node']}" if verb in ("move", "failover", "restore") else ""
     subject = f"{', '.join(started['Volumes'])}: {verb}{where}"
     if arguments.dry_run or arguments.detach:
         print(f"{subject} {'would start' if arguments.dry_run else 'started'}")
-        return False
+        return None
     try:
-        volume = _follow(path, name, started)
+        finished = _follow(path, started["ID"])
     except KeyboardInterrupt:
         print(f"\n{subject} continues; to stop it: swarmctl volume cancel {name}", file=sys.stderr)
         raise
-    if started["ID"] and (volume is not None or verb != "remove"):
-        result = next((r for r in (volume or {}).get("Results", ()) if r["ID"] == started["ID"]), None)
-        if result is None:
-            raise Failed(f"{subject} has ended with an unknown result: see swarmctl volume inspect {name}")
-        if result["Error"]:
-            raise Failed(f"{subject} failed: {result['Error']}")
-    if omitted := _list_omitted(path, started) if verb in ("backup", "move") else ():
+    if started["ID"] and (name in finished.volumes or verb != "remove"):
+        for member in (name, *finished.results):
+            _check_result(finished, member, subject)
+    if omitted := sorted({place for one in finished.results.values() for place in one.get("Omitted", ())}):
         print(f"{subject} has ended, but left out the data in {', '.join(omitted)}: see swarmctl volume ls")
     else:
         print(f"{subject} complete")
-    return True
+    return finished
 
 
-def _list_omitted(path: str, started: dict[str, Any]) -> list[str]:
-    results = (r for volume in _poll(path) for r in volume.get("Results", ()) if r["ID"] == started["ID"])
-    return sorted({place for result in results for place in result.get("Omitted", ())})
+def _check_result(finished: FinishedOperation, name: str, subject: str) -> None:
+    result = finished.results.get(name)
+    if result is None:
+        raise Failed(f"{subject} has ended with an unknown result: see swarmctl volume inspect {name}")
+    if result["Error"]:
+        backup = finished.volumes[name]["LastBackup"]
+        is_stored = result["Kind"] == "backup" and backup and backup["At"] == result["StartedAt"]
+        stored = f"\nThe data of {name} was stored before that, as {backup['ID']}." if is_stored else ""
+        raise Failed(f"{subject} failed: {result['Error']}{stored}")
 
 
-def _follow(path: str, name: str, started: dict[str, Any]) -> dict[str, Any] | None:
-    """Returns the volume once the operation has ended; None if it is no longer managed."""
+def _follow(path: str, id_: str) -> FinishedOperation:
     live = LiveRows() if is_terminal() else None
     shown = ""
     while True:
@@ -85,7 +100,7 @@ def _follow(path: str, name: str, started: dict[str, Any]) -> dict[str, Any] | N
             n: o
             for n, v in volumes.items()
             for o in (v["Operation"], v.get("Verification"))
-            if o and o["ID"] == started["ID"]
+            if o and o["ID"] == id_
         }
         rows = [_format_progress(*item) for item in running.items()]
         if live is not None:
@@ -94,7 +109,8 @@ def _follow(path: str, name: str, started: dict[str, Any]) -> dict[str, Any] | N
             shown = rows[0].text
             print(*(row.text for row in rows), sep="\n", flush=True)
         if not running:
-            return volumes.get(name)
+            results = {n: r for n, volume in volumes.items() for r in volume["Results"] if r["ID"] == id_}
+            return FinishedOperation(volumes, results)
         time.sleep(POLL_S)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import difflib
 from collections.abc import Iterable
 from datetime import UTC, datetime
 from typing import NamedTuple
@@ -24,6 +25,7 @@ from swarm_agent.objects.volumes import (
     TEMPLATED,
     classify_mount,
     has_copy,
+    list_volume_keys,
     resolve_mounts,
 )
 from swarm_agent.store import View, slot_index_key
@@ -399,6 +401,20 @@ def list_owned_by(view: View, node_ids: Iterable[str]) -> list[ManagedVolume]:
 def is_backed_up(view: View, user: VolumeUser, name: str) -> bool:
     backup = backups.resolve_policy(view, user.service)
     return backup is not None and backups.is_selected(user.service, backup.volumes, name, user.mounts[name])
+
+
+def list_names(view: View) -> set[str]:
+    """The volumes that a record, a node or a service has."""
+    names = {*(volume.id for volume in view.volumes.all()), *(c.volume for c in view.volume_claims.all())}
+    names.update(name for node in view.nodes.all() for name in node.description.volumes)
+    return names.union(*map(list_volume_keys, view.services.all())) - {TEMPLATED}
+
+
+def suggest_name(view: View, name: str) -> str:
+    """The next step after a volume was not found. Its stack's prefix is easily left out."""
+    names = sorted(list_names(view) - {name})
+    similar = [one for one in names if one.endswith(f"_{name}")] or difflib.get_close_matches(name, names, 1)
+    return f"did you mean {' or '.join(similar[:3])}?" if similar else "see swarmctl volume ls"
 
 
 def find_backup(view: View, name: str) -> BackupPolicy | None:

@@ -124,6 +124,8 @@ def apply_report(
                 return update(volume, replace(operation, error=refusal))
             if operation.steps[0] == "fetch" and report.backups:
                 volume = _note_fetched(view, volume, operation, report.backups[0])
+            if report.removed_keys is not None and backups.has_level_10(view):
+                changed = replace(changed, removed_keys=report.removed_keys)
             done = replace(changed, done=True, size=max(operation.size, report.total))
             return update(volume, backup_retention.record_deleted(view, done, report))
     return volume

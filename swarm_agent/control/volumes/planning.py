@@ -93,7 +93,7 @@ class VolumePlanner:
             nodes = nodes or set(self._usage.volumes.get(name, ()))
         hosts = ", ".join(sorted(managed.get_hostname(view, node_id) for node_id in nodes))
         if not nodes:
-            raise NotFound(f"no node has a local volume named {name}: see swarmctl volume ls")
+            raise NotFound(f"no node has a local volume named {name}: {managed.suggest_name(view, name)}")
         if source and source not in nodes:
             raise FailedPrecondition(
                 f"volume {name} is on {hosts}, not on {managed.get_hostname(view, source)}"

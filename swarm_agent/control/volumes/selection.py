@@ -24,7 +24,9 @@ def select_claims(store: Store, volume: str, service: str = "", slot: int | None
     ]
     if not found:
         scope = (f" of service {service}" if service else "") + ("" if slot is None else f" in slot {slot}")
-        raise NotFound(f"no task{scope} has used a local volume named {volume}: see swarmctl volume ls")
+        is_known = volume in managed.list_names(store)
+        advice = "see swarmctl volume ls" if is_known else managed.suggest_name(store, volume)
+        raise NotFound(f"no task{scope} has used a local volume named {volume}: {advice}")
     return sorted(found, key=lambda claim: (claim.service, claim.slot))
 
 

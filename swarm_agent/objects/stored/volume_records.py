@@ -134,6 +134,7 @@ class VolumeOperation(_Part, frozen=True, kw_only=True):
     backup_of: str = ""  # restore: the volume's name in the repository
     deleted: tuple[VolumeBackup, ...] = ()  # backup: the newest that retention deleted (feature level 10)
     deleted_count: int = 0  # of all that it deleted
+    removed_keys: int | None = None  # rekey: of earlier passwords; None: unknown (feature level 10)
     loss: int = 0  # failover: the period whose writes may be missing
     size: int = 0  # bytes in the first pass
     source: str = ""  # move: the node to return to if the task cannot start (feature level 6)

@@ -131,7 +131,7 @@ def test_new_password_is_added_and_the_old_one_removed_on_request(node):
     assert sum(key.startswith("db/keys/") for key in node.s3.objects) == 2
     assert node.list_ids(password=b"new") == node.list_ids() == saved
 
-    node.run("rekey", remove_keys=True, **new)
+    assert [node.run("rekey", remove_keys=True, **new).removed_keys for _ in range(2)] == [1, 0]
     assert node.list_ids(password=b"new") == saved
     with pytest.raises(VolumeError, match=r"wrong password .* version of secret password"):
         node.list_ids()

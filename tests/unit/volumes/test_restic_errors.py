@@ -39,3 +39,26 @@ def test_only_a_confirmed_absence_counts_as_missing(tmp_path, monkeypatch, cause
     with pytest.raises(VolumeError) as caught:
         asyncio.run(restic.ResticRepository(str(tmp_path), "db", "secret", {}, tmp_path).list_snapshots())
     assert isinstance(caught.value, restic.RepositoryMissing) is missing
+
+
+@pytest.mark.parametrize(
+    ("cause", "refused"),
+    [
+        ("Stat: 401 ", True),
+        ("unexpected HTTP response (401): 401 Unauthorized", True),
+        ("Stat: Access Denied.", True),
+        ("Stat: b2_download_file_by_name: 403: ", True),
+        ("blob.GetProperties: storage: service returned error: StatusCode=403, ErrorCode=403", True),
+        ("Stat: The AWS Access Key Id you provided does not exist in our records.", True),
+        ('Head "http://nas:401/401/config": dial tcp 192.0.2.1:403: connect: connection refused', False),
+        ("unexpected HTTP response (503): 503 Service Unavailable", False),
+    ],
+)
+def test_refused_credentials_are_named_as_the_cause(tmp_path, monkeypatch, cause, refused):
+    output = f"Fatal: unable to open config file: {cause}\nIs there a repository"
+    (tmp_path / "restic").write_text(f"#!/bin/sh\ncat >&2 <<'END'\n{output}\nEND\nexit 1\n")
+    (tmp_path / "restic").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    with pytest.raises(VolumeError, match="cannot open repository") as caught:
+        asyncio.run(restic.ResticRepository(str(tmp_path), "db", "secret", {}, tmp_path).list_snapshots())
+    assert ("the storage refuses the credentials" in str(caught.value)) is refused

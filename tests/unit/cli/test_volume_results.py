@@ -1,0 +1,120 @@
+"""What ``swarmctl volume`` reports of its own operation. The tests act as the leader and the node."""
+
+import asyncio
+import contextlib
+from pathlib import Path
+
+import pytest
+
+from swarm_agent.cli.volumes import operations as client
+from swarm_agent.control.volumes import operations
+from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeBackup
+from swarm_agent.objects.volume_steps import VolumeReport
+from tests.unit.api.backend_double import play, replace
+from tests.unit.api.test_state_backup_commands import fail
+from tests.unit.api.test_swarmctl_calls import swarmctl
+from tests.unit.api.test_volume_backups import add_node, build_service, deploy
+
+
+async def prepare(home, *names, **fields):
+    owner = add_node(home, "host2", *(f"shop_{name}" for name in names))
+    home.backend.put(replace(home.backend.store.nodes.get(owner), feature_level=10))
+    home.backend.put(*(ManagedVolume(id=f"shop_{name}", owner=owner, **fields) for name in names))
+    assert await deploy(home, build_service(names)) == ""
+    return owner
+
+
+@contextlib.asynccontextmanager
+async def end_operation(home, change):
+    """Finish the next operation on each of its volumes, with the record that ``change`` returns."""
+
+    async def end():
+        while not (busy := [v for v in home.backend.store.volumes.all() if v.operation]):
+            await asyncio.sleep(0.01)
+        changed = map(change, busy)
+        home.backend.put(*(operations.finish(v, v.operation, home.backend.now()) for v in changed))
+
+    task = asyncio.create_task(end())
+    yield
+    assert task.done()
+    await task
+
+
+def store_backup(volume, **fields):
+    backup = VolumeBackup(id="5cbcea09", at=volume.operation.started_at, size=7)
+    return operations.update(replace(volume, last_backup=backup), replace(volume.operation, **fields))
+
+
+@pytest.mark.parametrize(
+    ("level", "count", "line"),
+    [(10, 2, "removed 2 keys of"), (10, 0, "removed no key"), (9, 2, "if there were any")],
+)
+def test_rekey_prints_how_many_keys_it_removed(tmp_path, capsys, level, count, line):
+    async def scenario(home):
+        def report(volume):
+            id_ = operations.make_step_id(volume, volume.operation)
+            done = VolumeReport(id=id_, done=True, removed_keys=count)
+            return operations.apply_report(home.backend.store, volume, volume.owner, done)
+
+        await prepare(home, "data")
+        home.backend.put(replace(home.backend.store.cluster, feature_level=level))
+        async with end_operation(home, report):
+            output = await swarmctl(home, capsys, "volume", "rekey", "shop_data", "--remove-old")
+        assert line in output.splitlines()[-1]
+
+    play(tmp_path, scenario)
+
+
+def test_backup_names_omitted_data_and_needs_no_request_after_its_end(tmp_path, capsys, monkeypatch):
+    follow = client._follow
+
+    async def scenario(home):
+        def follow_and_lose_the_agent(*arguments):
+            finished = follow(*arguments)
+            Path(home.path).unlink()
+            return finished
+
+        monkeypatch.setattr(client, "_follow", follow_and_lose_the_agent)
+        await prepare(home, "data")
+        async with end_operation(home, lambda volume: store_backup(volume, omitted=("/data/db",))):
+            output = await swarmctl(home, capsys, "volume", "backup", "shop_data")
+        assert "left out the data in /data/db" in output
+        assert ("complete" in output, output.splitlines()[-1]) == (False, "stored as 5cbcea09 (7 B)")
+
+    play(tmp_path, scenario)
+
+
+def test_backup_fails_with_any_of_its_volumes_and_names_what_it_stored(tmp_path, capsys):
+    async def scenario(home):
+        await prepare(home, "data", "logs")
+        errors = {"shop_data": "", "shop_logs": "forget on host2: locked"}
+        async with end_operation(home, lambda volume: store_backup(volume, error=errors[volume.id])):
+            error = await fail(home, capsys, "volume", "backup", "shop_data")
+        assert "backup failed: forget on host2: locked" in error
+        assert "shop_logs was stored before that, as 5cbcea09" in error
+
+    play(tmp_path, scenario)
+
+
+def test_prune_names_the_copies_that_it_keeps(tmp_path, capsys):
+    async def scenario(home):
+        other = add_node(home, "host3", "shop_data", "shop_data.kept-1")
+        moved = KeptCopy(node_id=other, name="shop_data", reason="moved")
+        diverged = KeptCopy(node_id=other, name="shop_data.kept-1", reason="diverged")
+        await prepare(home, "data", copies=(moved, diverged))
+        async with end_operation(home, lambda volume: replace(volume, copies=(diverged,))):
+            output = await swarmctl(home, capsys, "volume", "prune", "shop_data")
+        assert output.splitlines()[-1] == "still kept on host3: shop_data.kept-1 (diverged)"
+
+    play(tmp_path, scenario)
+
+
+@pytest.mark.parametrize("verb", ["backup", "backups", "restore", "files", "verify", "rm", "accept"])
+def test_mistyped_volume_gets_a_suggestion(tmp_path, capsys, verb):
+    async def scenario(home):
+        await prepare(home, "data")
+        for name in ("shop_dta", "data"):
+            assert "did you mean shop_data?" in await fail(home, capsys, "volume", verb, name)
+        assert "see swarmctl volume ls" in await fail(home, capsys, "volume", verb, "unrelated")
+
+    play(tmp_path, scenario)

@@ -9,13 +9,14 @@ import json
 import math
 import os
 import select
+import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from swarm_agent.cli.client import EXIT_FAILED, ApiConnection, Failed, add_command, call
+from swarm_agent.cli.client import EXIT_FAILED, ApiConnection, Failed, add_command, call, describe_refusal
 from swarm_agent.cli.images.restore import add_target_options, open_repository
 from swarm_agent.cli.terminal import ProgressRow
 from swarm_agent.cli.watching import EXIT_INTERRUPTED, EXIT_TIMED_OUT, ProgressDisplay, Sight, watch
@@ -57,9 +58,15 @@ def store_in_target(path: str) -> None:
             raise Failed("no backup was made: the backup target no longer has state_secret")
         if status["AttemptedIndex"] < index:
             return sight
+        stored = status["LastBackup"]
+        if status["Error"] and status["StoredIndex"] >= index:
+            raise Failed(
+                f"the swarm's state is stored as {stored['ID']}, but with an error: {status['Error']}"
+            )
         if status["Error"]:
             raise Failed(f"the backup of the swarm's state failed: {status['Error']}")
-        stored = status["LastBackup"]
+        if status["Damage"]:
+            print(f"warning: {status['Damage']}", file=sys.stderr)
         return sight._replace(ended=f"stored the swarm's state as {stored['ID']} in {status['Repository']}")
 
     # The leader ends each attempt after the target's timeout.
@@ -82,22 +89,28 @@ def print_status(path: str) -> None:
 
 def _write_file(path: str, arguments: argparse.Namespace) -> None:
     """Write an encrypted backup of the whole swarm to a file. If that fails, no incomplete file is left."""
-    key = _backup_key(arguments.key_file, make=True)
     target = Path(arguments.file)
-    connection = ApiConnection(path)
+    if target.is_dir():
+        raise Failed(f"{target} is a directory: name the file to write")
     partial = target.with_name(target.name + ".partial")
+    if Path(arguments.key_file).resolve() in (target.resolve(), partial.resolve()):
+        raise Failed("the backup would overwrite its own key: give --key-file another file")
+    key = _backup_key(arguments.key_file, make=True)
+    connection = ApiConnection(path)
     display, began, size = ProgressDisplay(), time.monotonic(), 0
     try:
         display.show([ProgressRow("taking a snapshot of the swarm's state")], {})
         connection.request("POST", "/swarm-agent/backup", json.dumps({"Key": key}))
         answer = connection.getresponse()
         if answer.status >= 400:
-            raise Failed(json.loads(answer.read())["message"])
+            raise Failed(describe_refusal(answer.status, answer.read()))
         with open(os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
             while piece := answer.read(PIECE):
                 file.write(piece)
                 size += len(piece)
                 display.show([ProgressRow(f"{_mib(size)} written, {time.monotonic() - began:.0f} s")], {})
+            if answer.length:  # read() does not raise for a response that ends before its Content-Length
+                raise http.client.IncompleteRead(b"", answer.length)
             file.flush()
             os.fsync(file.fileno())
         partial.replace(target)

@@ -20,6 +20,10 @@ EXIT_FAILED = 2
 PATIENCE_S = 30.0
 SSH = "ssh://"
 CONTEXT = "context://"
+OUTCOME_UNKNOWN = "The request may have arrived: check whether it took effect before you repeat it."
+UNKNOWN_ROUTE = (
+    "this server does not know the command: upgrade swarm-agent there, or connect to a host that runs it"
+)
 _SSH_FAILED = 255  # any other exit code is the remote command's
 _EXIT_WAIT_S = 1.0
 _tunnels: list[subprocess.Popen[bytes]] = []  # each ends with its connection
@@ -59,7 +63,7 @@ class ApiConnection(http.client.HTTPConnection):
         self.sock.settimeout(self.timeout)
         self.sock.connect(self._path)
 
-    def describe_failure(self, err: OSError) -> str:
+    def describe_failure(self, err: OSError | http.client.HTTPException) -> str:
         """Return the message for a failed request. If ssh itself failed, it has printed the cause."""
         subject = f"cannot reach swarm-agent at {self._path}"
         if self._tunnel is not None and self._path.startswith(SSH):
@@ -114,7 +118,10 @@ def call(path: str, method: str, target: str, body: Any = None, patience_s: floa
         Failed: the agent cannot be reached, or it refused.
     """
     data = exchange(path, method, target, body, patience_s)
-    return json.loads(data) if data.strip() else None
+    try:
+        return json.loads(data) if data.strip() else None
+    except ValueError as err:
+        raise Failed(f"the response of {path} is not JSON: is swarm-agent listening there?") from err
 
 
 def fetch(path: str, target: str) -> str:
@@ -124,16 +131,18 @@ def fetch(path: str, target: str) -> str:
 
 def exchange(path: str, method: str, target: str, body: Any = None, patience_s: float = PATIENCE_S) -> bytes:
     """The answer's body as it is. Raises Failed."""
-    connection = ApiConnection(path, patience_s)
+    connection, is_sent = ApiConnection(path, patience_s), False
     try:
         if body is None:
             connection.request(method, target)
         else:
             connection.request(method, target, json.dumps(body), {"Content-Type": "application/json"})
+        is_sent = True
         answer = connection.getresponse()
         data = answer.read()
-    except OSError as err:
-        raise Failed(connection.describe_failure(err)) from err
+    except (OSError, http.client.HTTPException) as err:
+        doubt = f"\n{OUTCOME_UNKNOWN}" if is_sent and method != "GET" else ""
+        raise Failed(connection.describe_failure(err) + doubt) from err
     finally:
         connection.close()
     stale = answer.getheader("Swarm-Stale")
@@ -146,9 +155,19 @@ def exchange(path: str, method: str, target: str, body: Any = None, patience_s: 
             file=sys.stderr,
         )
     if answer.status >= 400:
-        refusal = json.loads(data) if data.strip() else None
-        raise Failed(refusal["message"] if isinstance(refusal, dict) else str(data))
+        raise Failed(describe_refusal(answer.status, data))
     return data
+
+
+def describe_refusal(status: int, body: bytes) -> str:
+    """Return the message of an error response, which may come from a proxy or an engine instead."""
+    try:
+        message = str(json.loads(body)["message"])
+    except (ValueError, LookupError, TypeError):
+        return f"the server responded with status {status}: {body[:200].decode(errors='replace').strip()!r}"
+    return (
+        UNKNOWN_ROUTE if message == "page not found" else message
+    )  # agents pass unknown paths to the engine
 
 
 def add_command(

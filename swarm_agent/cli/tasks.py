@@ -21,7 +21,7 @@ from collections.abc import Iterator
 from typing import Any
 from urllib.parse import parse_qsl, quote, urlencode
 
-from swarm_agent.cli.client import ApiConnection, Failed, add_command, call
+from swarm_agent.cli.client import ApiConnection, Failed, add_command, call, describe_refusal
 from swarm_agent.objects.durations import parse_duration
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels.options import EXEC
@@ -57,6 +57,8 @@ def find_tasks(path: str, wanted: str) -> list[Json]:
 def execute(path: str, arguments: argparse.Namespace) -> None:
     """Run a command in a task on any node, and exit with its code."""
     if arguments.allow or arguments.forbid:
+        if arguments.task:
+            raise Failed("--allow and --forbid run no command: leave out the task, or the option")
         _allow(path, allowed=arguments.allow)
         return
     words = arguments.words[1:] if arguments.words[:1] == ["--"] else arguments.words
@@ -119,7 +121,7 @@ def _started(path: str, target: str, body: Json) -> tuple[socket.socket, http.cl
         answer = http.client.HTTPResponse(sock, method="POST")
         answer.begin()
         if answer.status >= 400:
-            raise Failed(json.loads(answer.read())["message"])
+            raise Failed(describe_refusal(answer.status, answer.read()))
     except (OSError, http.client.HTTPException) as err:
         raise Failed(f"the command was not started: {err}") from err
     sock.settimeout(None)
@@ -178,7 +180,7 @@ def logs(path: str, arguments: argparse.Namespace) -> None:
         connection.request("GET", f"/{subject}/logs?{urlencode(options)}")
         answer = connection.getresponse()
         if answer.status >= 400:
-            raise Failed(json.loads(answer.read())["message"])
+            raise Failed(describe_refusal(answer.status, answer.read()))
         connection.sock.settimeout(None)
         framed = answer.getheader("Content-Type") == MULTIPLEXED
         origins = _Origins(path)

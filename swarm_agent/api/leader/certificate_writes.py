@@ -9,7 +9,7 @@ from swarm_agent.api.certificate_views import AcmeChangedView
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects.commands import ConfigureAcme, RenewCertificate
 from swarm_agent.objects.errors import FailedPrecondition, NotFound
-from swarm_agent.objects.labels.http_routes import ANY_HOST
+from swarm_agent.objects.labels.http_routes import ANY_HOST, SECRET
 from swarm_agent.objects.stored.certificate_records import ISSUERS_ID, CertificateIssuers, SiteCertificate
 from swarm_agent.reverse_proxy.certificates import outcomes, settings
 from swarm_agent.reverse_proxy.certificates.sources import select_source
@@ -37,6 +37,11 @@ async def renew(backend: Leader, command: RenewCertificate) -> Response:
             raise NotFound(f"no route has the host name {host[:253]}; see swarmctl route ls")
         if source.error:
             raise FailedPrecondition(source.error)
+        if source.kind == SECRET:
+            raise FailedPrecondition(
+                f"the certificate of {host} comes from secret {source.name}, so the swarm cannot renew it: "
+                f"store a new one with swarmctl secret set {source.name}"
+            )
         record = store.certificates.get(host) or SiteCertificate(id=host)
         group = Group(host, (Put(outcomes.request_renewal(record, backend.now()), record.version),))
         if (await backend.propose((group,))).accepted[0]:

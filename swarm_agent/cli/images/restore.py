@@ -61,6 +61,8 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
         raise Failed(f"cannot restore the images: {err}") from err
     for image in restored:
         print(f"restored {image}")
+    if not restored and not incomplete:
+        print("the managers lack no image, so none was restored")
     if needed := [f"{image}: {cause}" for image, cause in incomplete if image.current]:
         raise Failed(f"cannot restore {'; '.join(needed)}")
 

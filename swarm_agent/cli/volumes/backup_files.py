@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import IO, Any
 from urllib.parse import quote, unquote_to_bytes, urlencode
 
-from swarm_agent.cli.client import ApiConnection, Failed, add_command
+from swarm_agent.cli.client import UNKNOWN_ROUTE, ApiConnection, Failed, add_command, describe_refusal
 from swarm_agent.cli.terminal import escape_controls
 from swarm_agent.cli.volumes.backups import add_repository_arguments, build_repository_query
 from swarm_agent.objects.units import format_bytes
@@ -99,12 +99,12 @@ def _request(path: str, arguments: argparse.Namespace, what: str) -> Iterator[ht
         try:
             connection.request("GET", target)
             response = connection.getresponse()
-        except OSError as err:
+        except (OSError, http.client.HTTPException) as err:
             raise Failed(connection.describe_failure(err)) from err
         with response:
             if response.status >= 400:
-                message = json.loads(_read(response, 1 << 20))["message"]
-                if message == "page not found":  # the engine's response
+                message = describe_refusal(response.status, _read(response, 1 << 20))
+                if message == UNKNOWN_ROUTE:
                     message = "this agent cannot read the files of a backup: upgrade it"
                 raise Failed(escape_controls(message))
             yield response

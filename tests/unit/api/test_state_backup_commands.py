@@ -67,7 +67,8 @@ def test_backup_succeeds_only_with_a_complete_new_backup(tmp_path, capsys):
         assert "swarm state: not backed up yet" in await swarmctl(home, capsys, "volume", "ls")
         record(home, STORED)
         async with answer_request(home, replace(STORED, error="an image is missing")):
-            assert "an image is missing" in await fail(home, capsys, "backup")
+            error = await fail(home, capsys, "backup")
+            assert "is stored as 5cbcea09, but with an error: an image is missing" in error
         async with answer_request(home, STORED):
             assert "as 5cbcea09 in s3:s3.example.com/b/_swarm" in await swarmctl(home, capsys, "backup")
         assert " ago, not verified" in await swarmctl(home, capsys, "volume", "ls")

@@ -69,12 +69,13 @@ def test_history_of_an_older_agent_is_printed(monkeypatch, capsys):
 
 def test_images_are_limited_and_outlive_the_specs(shop, monkeypatch):  # noqa: F811
     monkeypatch.setattr(history, "MAX_IMAGES", 2)
-    monkeypatch.setattr(history, "RESTORABLE", 1)
+    monkeypatch.setattr(history, "RESTORABLE", 2)
     monkeypatch.setattr(history, "ALWAYS_RESTORABLE", 1)
 
     async def story(s):
         await deploy(s, {name: {"image": f"{name[0]}:1"} for name in ("a", "a2", "b", "c")})
-        await deploy(s, {"a": {"image": "a:2"}})
+        for image in ("a:2", "a:3"):
+            await deploy(s, {"a": {"image": image}})
         assert not (await s.home.get(STACK))["Deployments"][0]["Restorable"]
         assert "images: a:1, b:1 and 1 more\n" in await s.ctl("history", "shop")
 
@@ -207,7 +208,7 @@ def test_swarmctl_refuses_a_change_made_during_its_question(shop, monkeypatch): 
         monkeypatch.setattr("sys.stdin.isatty", lambda: True)
         monkeypatch.setattr("builtins.input", confirm)
         output = await roll_back(s)
-        assert ("has changed since the preview" in output, output.endswith("exit 1")) == (True, True)
+        assert output.endswith("has changed since the preview: review the rollback again\nexit 2"), output
         assert list_images(s)["web"] == BUILDS[1]
 
     shop(story)

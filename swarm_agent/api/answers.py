@@ -124,9 +124,12 @@ class LeftTaskView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class DrainView(ApiAnswer, frozen=True, kw_only=True):
+    """``MovingVolumes``: those whose move still needs the node, even if their tasks have stopped."""
+
     node: str
     availability: str
     left: list[LeftTaskView]
+    moving_volumes: list[str]
 
 
 class PastTaskView(ApiAnswer, frozen=True, kw_only=True):

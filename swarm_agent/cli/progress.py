@@ -237,7 +237,14 @@ def told(answer: Json) -> list[str]:
     return [
         f"{answer['Node']} is {answer['Availability']}, {count} task{'' if count == 1 else 's'} left",
         *(f"  {task['Service']}.{task['Slot'] or answer['Node']}  {task['Says']}" for task in answer["Left"]),
+        *_describe_moves(answer),
     ]
+
+
+def _describe_moves(answer: Json) -> list[str]:
+    return [
+        f"  volume {name}  is moving" for name in answer.get("MovingVolumes", ())
+    ]  # released agents: none
 
 
 def wait_until_empty(path: str, node: str, timeout: float) -> None:
@@ -262,7 +269,8 @@ def emptying(answer: Json, most: int, elapsed: float) -> Sight:
     name, left = answer["Node"], answer["Left"]
     head, *lines = told(answer)
     # tasks whose turn has not come have nothing to say
-    moving = {task["TaskID"]: line for task, line in zip(left, lines, strict=True) if task["Says"] != "runs"}
+    moving = {task["TaskID"]: line for task, line in zip(left, lines, strict=False) if task["Says"] != "runs"}
+    moving |= {line: line for line in _describe_moves(answer)}
     steps = {"": head, **moving}
     rows = [
         ProgressRow(head, bar=(most - len(left), most), note=f"{elapsed:.0f} s"),
@@ -272,6 +280,8 @@ def emptying(answer: Json, most: int, elapsed: float) -> Sight:
     if answer["Availability"] != "drain":
         said = f"{name} is {answer['Availability']}, so it keeps its tasks: docker node update --availability drain {name} moves them"
         return Sight(rows, steps, ended=said, code=EXIT_FAILED)
+    if not left and answer.get("MovingVolumes"):
+        return Sight(rows, steps, "its volumes are still moving: see swarmctl volume ls")
     if not left:
         return Sight(rows, steps, ended=f"{name} is empty")
     return Sight(rows, steps, f"swarmctl why {left[0]['Service']} says what keeps the first of its tasks")

@@ -10,7 +10,7 @@ from swarm_agent.api.docker import services
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.diagnostics import mutes
 from swarm_agent.control.diagnostics.explain import history
-from swarm_agent.control.volumes.managed import moves_with_data
+from swarm_agent.control.volumes.managed import list_leaving, moves_with_data
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.objects.commands import Examine, ExplainService, PlanService, TraceRequest
 from swarm_agent.objects.stored.records import Node, Task
@@ -86,7 +86,12 @@ async def why_node(backend: Reader, request: Request, wanted: str) -> Response: 
                 said += f": {successor.status.err}"
         out.append({"Service": task.service_name, "Slot": task.slot or None, "TaskID": task.id, "Says": said})
     return json_response(
-        {"Node": node.description.hostname, "Availability": node.spec.availability, "Left": out}
+        {
+            "Node": node.description.hostname,
+            "Availability": node.spec.availability,
+            "Left": out,
+            "MovingVolumes": list_leaving(backend.store, node.id),
+        }
     )
 
 

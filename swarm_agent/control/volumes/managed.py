@@ -154,6 +154,12 @@ def moves_with_data(view: View, task: Task, node: Node | None) -> bool:
     return any((policy := find_policy(view, v.id)) and policy.on_drain == "move" for v in owned)
 
 
+def list_leaving(view: View, node_id: str) -> list[str]:
+    """The volumes that are moving off a node, or that may yet return there."""
+    moves = ((v, v.operation) for v in view.volumes.all() if v.operation and v.operation.kind == "move")
+    return sorted(v.id for v, move in moves if node_id in (v.owner, move.source) and node_id != move.target)
+
+
 def list_mounted(view: View, task: Task) -> list[ManagedVolume]:
     return list(filter(None, map(view.volumes.get, claims.get_mounts(view, task))))
 

@@ -8,7 +8,7 @@ import pytest
 
 from swarm_agent.cli.volumes import operations as client
 from swarm_agent.control.volumes import operations
-from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeBackup
+from swarm_agent.objects.stored.volume_records import KeptCopy, ManagedVolume, VolumeBackup, VolumeOperation
 from swarm_agent.objects.volume_steps import VolumeReport
 from tests.unit.api.backend_double import play, replace
 from tests.unit.api.test_state_backup_commands import fail
@@ -116,5 +116,21 @@ def test_mistyped_volume_gets_a_suggestion(tmp_path, capsys, verb):
         for name in ("shop_dta", "data"):
             assert "did you mean shop_data?" in await fail(home, capsys, "volume", verb, name)
         assert "see swarmctl volume ls" in await fail(home, capsys, "volume", verb, "unrelated")
+
+    play(tmp_path, scenario)
+
+
+def test_drained_node_is_not_empty_while_its_volume_moves(tmp_path, capsys):
+    async def scenario(home):
+        source, target = add_node(home, "host2", "data"), add_node(home, "host3")
+        node = home.backend.store.nodes.get(source)
+        home.backend.put(replace(node, spec=replace(node.spec, availability="drain")))
+        move = VolumeOperation(id="1", kind="move", target=target, steps=("sync",))
+        home.backend.put(ManagedVolume(id="data", owner=source, operations=(move,)))
+        with pytest.raises(SystemExit, match="4"):
+            await swarmctl(home, capsys, "drain", "host2", "--wait", "--timeout=0")
+        assert "volume data  is moving" in capsys.readouterr().out
+        home.backend.put(replace(home.backend.store.volumes.get("data"), owner=target, operations=()))
+        assert (await swarmctl(home, capsys, "drain", "host2", "--wait")).endswith("host2 is empty\n")
 
     play(tmp_path, scenario)

@@ -25,7 +25,8 @@ from swarm_agent.objects.spec.specs import (
     ServiceSpec,
     TaskTemplate,
 )
-from swarm_agent.objects.stored.records import Deployment, DeploymentAuthor, Revision, Service, Stack, Task
+from swarm_agent.objects.stored.deployment_records import Deployment, DeploymentAuthor
+from swarm_agent.objects.stored.records import Revision, Service, Stack, Task
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 
 HIDDEN: Final = "***"

@@ -14,7 +14,8 @@ from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import ContainerSpec, ServiceSpec
-from swarm_agent.objects.stored.records import Config, Content, ContentRef, Revision, Secret, Service
+from swarm_agent.objects.stored.deployment_records import ContentRef
+from swarm_agent.objects.stored.records import Config, Content, Revision, Secret, Service
 from swarm_agent.store import View
 
 KEPT_VERSIONS = 10  # the latest ones of each owner; older ones are kept only while in use

@@ -17,7 +17,8 @@ from swarm_agent.objects.labels.options import options, wants_discovery
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.spec.specs import USER_MAPS, EndpointSpec, ServiceSpec, TaskTemplate
-from swarm_agent.objects.stored.records import ContentRef, Revision, Service, Task
+from swarm_agent.objects.stored.deployment_records import ContentRef
+from swarm_agent.objects.stored.records import Revision, Service, Task
 from swarm_agent.store import View
 
 _encoder = msgspec.msgpack.Encoder(order="deterministic")

@@ -29,6 +29,10 @@ class Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, tag_
     updated_at: int = 0
 
 
+class Part(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
+    """Base class for the parts of records."""
+
+
 def always(value: Any, name: str | None = None) -> Any:
     """A field that is encoded even at its default."""
     return msgspec.field(default_factory=lambda: value, name=name)

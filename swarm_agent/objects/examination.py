@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 
-from swarm_agent.objects.stored.records import Part
+from swarm_agent.objects.base import Part
 
 REMEMBERED_S = 3600.0
 MOST_REMEMBERED = 100

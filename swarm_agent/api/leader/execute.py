@@ -40,8 +40,9 @@ from swarm_agent.http.server import Request, Response, error_response
 from swarm_agent.objects import commands
 from swarm_agent.objects.commands import AnyCommand
 from swarm_agent.objects.errors import NotLeading, SwarmError
+from swarm_agent.objects.stored.deployment_records import DeploymentAuthor
 from swarm_agent.objects.stored.identity_records import ClientCredential, Identity
-from swarm_agent.objects.stored.records import Config, DeploymentAuthor, Secret
+from swarm_agent.objects.stored.records import Config, Secret
 from swarm_agent.policy.admission import admit
 from swarm_agent.rpc.messages import CommandReply, Order
 from swarm_agent.store import ApplyResult, Group

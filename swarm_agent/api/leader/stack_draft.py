@@ -40,12 +40,10 @@ from swarm_agent.objects.spec.specs import (
     ServiceSpec,
     StackSpec,
 )
+from swarm_agent.objects.stored.deployment_records import ContentRef, DeployedService, Deployment
 from swarm_agent.objects.stored.records import (
     Config,
     Content,
-    ContentRef,
-    DeployedService,
-    Deployment,
     Network,
     Revision,
     Secret,

@@ -8,7 +8,7 @@ from typing import Protocol, TypeVar, cast
 from swarm_agent.api.backend import Leader
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.errors import AlreadyExists, OutOfSequence
-from swarm_agent.objects.stored.records import DeploymentAuthor
+from swarm_agent.objects.stored.deployment_records import DeploymentAuthor
 from swarm_agent.store import Delete, Group, Put, View
 
 R = TypeVar("R", bound=Record)

@@ -12,15 +12,8 @@ from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.objects import features
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
-from swarm_agent.objects.stored.records import (
-    Config,
-    DeployedService,
-    Deployment,
-    DeploymentAuthor,
-    Secret,
-    Service,
-    Stack,
-)
+from swarm_agent.objects.stored.deployment_records import DeployedService, Deployment, DeploymentAuthor
+from swarm_agent.objects.stored.records import Config, Secret, Service, Stack
 from swarm_agent.store import View
 
 KEPT_DEPLOYMENTS = 20

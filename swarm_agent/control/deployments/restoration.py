@@ -33,7 +33,8 @@ from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.diff import service_diff
 from swarm_agent.objects.spec.specs import ServiceSpec
-from swarm_agent.objects.stored.records import DeployedService, Deployment, Service, Stack
+from swarm_agent.objects.stored.deployment_records import DeployedService, Deployment
+from swarm_agent.objects.stored.records import Service, Stack
 from swarm_agent.objects.volumes import list_mounts
 from swarm_agent.store import View
 

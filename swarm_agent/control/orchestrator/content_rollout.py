@@ -13,7 +13,8 @@ from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes import backups
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.stored.records import Config, ContentRef, Revision, Secret, Service
+from swarm_agent.objects.stored.deployment_records import ContentRef
+from swarm_agent.objects.stored.records import Config, Revision, Secret, Service
 from swarm_agent.store import Change, Store, View
 
 

@@ -15,9 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Literal
 
-import msgspec
-
-from swarm_agent.objects.base import Record
+from swarm_agent.objects.base import Part, Record
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.ipv6 import Subnets6
 from swarm_agent.objects.labels.options import PreStart, wants_discovery
@@ -36,6 +34,7 @@ from swarm_agent.objects.spec.specs import (
 )
 from swarm_agent.objects.stored.certificate_records import CertificateIssuers, SiteCertificate
 from swarm_agent.objects.stored.conditions import NodeCondition, decode_legacy, get_effect
+from swarm_agent.objects.stored.deployment_records import ContentRef, Deployment
 from swarm_agent.objects.stored.identity_records import ClientTrust, Identity
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.notification_records import Notifications
@@ -44,10 +43,6 @@ from swarm_agent.objects.stored.scaling_records import ScalingStatus
 from swarm_agent.objects.stored.staging_records import GroupPart
 from swarm_agent.objects.stored.volume_records import ManagedVolume, StateBackup
 from swarm_agent.objects.underlay import DEFAULT_ADDR_POOL, Underlay
-
-
-class Part(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
-    """Base class for the parts of records."""
 
 
 # --- cluster -----------------------------------------------------------------------------------------------------
@@ -253,13 +248,6 @@ class Node(Record, frozen=True, kw_only=True, tag="node"):
 
 
 # --- services ----------------------------------------------------------------------------------------------------
-class ContentRef(Part, frozen=True, kw_only=True):
-    """One version of a secret or config; its Content record has the id ``<owner>.<number>``."""
-
-    owner: str  # id of the secret or config
-    number: int
-
-
 class Revision(Record, frozen=True, kw_only=True, tag="revision"):
     """The immutable template of a service's tasks. ``id`` is ``<service id>.<content digest>``."""
 
@@ -437,43 +425,6 @@ class Task(Record, frozen=True, kw_only=True, tag="task"):
     @property
     def name(self) -> str:
         return f"{self.service_name}.{self.slot or self.preset or self.node_id}.{self.id}"
-
-
-class DeployedService(Part, frozen=True, kw_only=True):
-    """What a rollback of a stack needs of a service. It outlives the service and its revisions."""
-
-    spec: ServiceSpec  # with the names of its networks
-    revision_id: str
-    contents: tuple[ContentRef, ...] = ()
-    tracked: tuple[ContentRef, ...] = ()
-    registry_auth: str = ""
-    held: bool = False  # the revision never ran, because it waited for a job
-
-
-class DeploymentAuthor(Part, frozen=True, kw_only=True):
-    """Who asked for a deployment."""
-
-    client: str  # as the audit log names it, which may include an address
-    deployer: str = ""  # the name of the identity, if it has the role deployer
-
-
-class Deployment(Part, frozen=True, kw_only=True):
-    """One change of a stack by ``swarmctl stack deploy`` or a rollback. Fields with defaults: feature level 8."""
-
-    number: int
-    at: int
-    changes: tuple[str, ...]  # such as "service shop_web updated"
-    services: dict[str, DeployedService] = {}  # by name, as it left them; empty once it cannot be restored
-    contents: tuple[ContentRef, ...] = ()  # the versions of secrets and configs that it created
-    # "rollback", or of one that rolls back on failure: running, succeeded, failed, rolled back, superseded
-    state: str = ""
-    message: str = ""
-    ended_at: int = 0
-    before: dict[str, DeployedService | None] = {}  # while it is running: what it changed; None: it was added
-    # Feature level 10:
-    author: DeploymentAuthor | None = None
-    images: tuple[str, ...] = ()  # of the services that it created or updated; they outlive ``services``
-    omitted_images: int = 0
 
 
 class Stack(Record, frozen=True, kw_only=True, tag="stack"):

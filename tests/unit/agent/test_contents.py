@@ -13,7 +13,8 @@ from swarm_agent.objects.errors import NotFound
 from swarm_agent.objects.gotemplate import TemplateError
 from swarm_agent.objects.spec.normalise import normalise
 from swarm_agent.objects.spec.specs import NodeSpec, TaskTemplate
-from swarm_agent.objects.stored.records import ContentRef, Node, NodeDescription, Revision, Task
+from swarm_agent.objects.stored.deployment_records import ContentRef
+from swarm_agent.objects.stored.records import Node, NodeDescription, Revision, Task
 from swarm_agent.rpc.messages import Piece
 from tests.lib.fake_files import FakeFiles
 

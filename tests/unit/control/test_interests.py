@@ -30,6 +30,7 @@ from swarm_agent.objects.spec.specs import (
     ServiceMode,
 )
 from swarm_agent.objects.stored.certificate_records import CertificateIssuers, SiteCertificate
+from swarm_agent.objects.stored.deployment_records import ContentRef
 from swarm_agent.objects.stored.identity_records import ClientTrust, Identity
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.notification_records import Notifications
@@ -39,7 +40,6 @@ from swarm_agent.objects.stored.records import (
     Attachment,
     Config,
     Content,
-    ContentRef,
     Login,
     Network,
     NodeStatus,

@@ -12,7 +12,8 @@ from swarm_agent.control.revisions import revision_of
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.spec.normalise import normalise
 from swarm_agent.objects.spec.specs import Replicated, SecretSpec, ServiceMode, ServiceSpec, UpdateConfig
-from swarm_agent.objects.stored.records import Content, ContentRef, Secret, Service, Task
+from swarm_agent.objects.stored.deployment_records import ContentRef
+from swarm_agent.objects.stored.records import Content, Secret, Service, Task
 from swarm_agent.store import Delete, Group
 from tests.lib.model_cluster import ModelCluster
 

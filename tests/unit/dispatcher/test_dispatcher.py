@@ -28,11 +28,11 @@ from swarm_agent.objects.spec.specs import (
     TaskDefaults,
     TaskTemplate,
 )
+from swarm_agent.objects.stored.deployment_records import ContentRef
 from swarm_agent.objects.stored.records import (
     AnyRecord,
     Cluster,
     Content,
-    ContentRef,
     JoinTokens,
     NetworkAddress,
     Node,

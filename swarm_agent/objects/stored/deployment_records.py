@@ -1,0 +1,50 @@
+"""What was deployed: the entries of a stack's history, and the versions of secrets and configs in use."""
+
+from __future__ import annotations
+
+from swarm_agent.objects.base import Part
+from swarm_agent.objects.spec.specs import ServiceSpec
+
+
+class ContentRef(Part, frozen=True, kw_only=True):
+    """One version of a secret or config; its Content record has the id ``<owner>.<number>``."""
+
+    owner: str  # id of the secret or config
+    number: int
+
+
+class DeployedService(Part, frozen=True, kw_only=True):
+    """What a rollback of a stack needs of a service. It outlives the service and its revisions."""
+
+    spec: ServiceSpec  # with the names of its networks
+    revision_id: str
+    contents: tuple[ContentRef, ...] = ()
+    tracked: tuple[ContentRef, ...] = ()
+    registry_auth: str = ""
+    held: bool = False  # the revision never ran, because it waited for a job
+
+
+class DeploymentAuthor(Part, frozen=True, kw_only=True):
+    """Who asked for a deployment."""
+
+    client: str  # as the audit log names it, which may include an address
+    deployer: str = ""  # the name of the identity, if it has the role deployer
+
+
+class Deployment(Part, frozen=True, kw_only=True):
+    """One change of a stack by ``swarmctl stack deploy`` or a rollback. Optional fields need level 8."""
+
+    number: int
+    at: int
+    changes: tuple[str, ...]  # such as "service shop_web updated"
+    services: dict[str, DeployedService] = {}  # by name, as it left them; empty once it cannot be restored
+    contents: tuple[ContentRef, ...] = ()  # the versions of secrets and configs that it created
+    # "rollback", or of one that rolls back on failure: running, succeeded, failed, rolled back, superseded
+    state: str = ""
+    message: str = ""
+    ended_at: int = 0
+    before: dict[str, DeployedService | None] = {}  # while it is running: what it changed; None: it was added
+    # Feature level 10:
+    author: DeploymentAuthor | None = None
+    images: tuple[str, ...] = ()  # of the services that it created or updated; they outlive ``services``
+    omitted_images: int = 0

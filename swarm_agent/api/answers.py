@@ -183,11 +183,36 @@ class JobProgressView(ApiAnswer, frozen=True, kw_only=True):
     scheduled: bool
 
 
+class CrashLogView(ApiAnswer, frozen=True, kw_only=True):
+    """The last lines of the task that crashed last. ``error``: why lines may be missing."""
+
+    task_id: str = msgspec.field(name="TaskID")
+    slot: int | None
+    node: str
+    lines: list[str]
+    error: str
+
+
+class OutcomeView(ApiAnswer, frozen=True, kw_only=True):
+    """How one change has ended. ``state``: ``pending``, ``succeeded``, ``failed``, ``rolled back`` or ``superseded``.
+    ``reason``: a code. ``message``: one sentence, once it has ended. ``services``: those that it concerns.
+    ``service`` and ``task_id``: the cause of a failure or delay. ``log``: of that task; while pending, only with ``log=1``."""
+
+    state: str
+    reason: str
+    message: str
+    service: str
+    services: list[str]
+    task_id: str = msgspec.field(name="TaskID")
+    log: CrashLogView | None
+
+
 class ProgressView(ApiAnswer, frozen=True, kw_only=True):
     """``state``: ``converged``, ``starting``, ``updating``, ``paused``, ``rolling back``, ``rolled back`` or ``failed`` (a job, or a service that waits for it
     or for a decision about its volume). ``warnings``: what nodes have found out about its volumes.
     ``waits_for``: its unmet dependency. ``order`` and ``parallelism`` (0: all at once) are those of its updates,
-    or of the rollback under way. ``tasks``: those that start or stop, and the last that failed in each slot where none runs; at most 20."""
+    or of the rollback under way. ``tasks``: those that start or stop, and the last that failed in each slot where none runs; at most 20.
+    ``reason``: a code for the state. ``running`` counts slots with the current ``revision``, and ``outdated`` those that run an earlier one."""
 
     name: str
     image: str
@@ -202,6 +227,10 @@ class ProgressView(ApiAnswer, frozen=True, kw_only=True):
     warnings: list[str]
     job: JobProgressView | None
     tasks: list[TaskFact]
+    reason: str
+    revision: int
+    outdated: int
+    outcome: Maybe[OutcomeView] = UNSET
 
 
 class DeploymentView(ApiAnswer, frozen=True, kw_only=True):
@@ -233,6 +262,7 @@ class StackView(ApiAnswer, frozen=True, kw_only=True):
     deployments: list[DeploymentView]
     urls: dict[str, list[str]] = msgspec.field(name="URLs")
     drift: list[DriftedView]
+    outcome: Maybe[OutcomeView] = UNSET
 
 
 class StackChangeView(ApiAnswer, frozen=True, kw_only=True):
@@ -254,6 +284,7 @@ class StackAppliedView(ApiAnswer, frozen=True, kw_only=True):
     warnings: list[str]
     deployment: int
     to: Maybe[int] = UNSET
+    change: Maybe[str] = UNSET  # for the query that gets its outcome
     fingerprint: Maybe[str] = UNSET  # only in the plan of a rollback
 
 

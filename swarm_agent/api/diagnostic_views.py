@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from swarm_agent.api.answers import ApiAnswer, ReasonView
+from swarm_agent.api.answers import ApiAnswer, CrashLogView, ReasonView
 
 
 class TaskExplainedView(ApiAnswer, frozen=True, kw_only=True):
@@ -40,20 +40,11 @@ class FindingView(ApiAnswer, frozen=True, kw_only=True):
     caused_by: str
 
 
-class CrashLogView(ApiAnswer, frozen=True, kw_only=True):
-    """The last lines of the task that crashed last. ``error``: why lines may be missing."""
-
-    task_id: str = msgspec.field(name="TaskID")
-    slot: int | None
-    node: str
-    lines: list[str]
-    error: str
-
-
 class ExplainedView(ApiAnswer, frozen=True, kw_only=True):
     service: str
     findings: list[FindingView]
     log: CrashLogView | None
+    reason: str
     notes: list[str]
     tasks: list[TaskExplainedView]
 

@@ -1,4 +1,4 @@
-"""Reads the end of a task's log within a deadline, for ``why`` and the dashboard."""
+"""Reads the end of a task's log within a deadline, for ``why``, waiting commands and the dashboard."""
 
 from __future__ import annotations
 
@@ -6,12 +6,16 @@ import asyncio
 from contextlib import aclosing
 from typing import NamedTuple
 
+from swarm_agent.api import views
 from swarm_agent.api.backend import Reader
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.manager.log_reading import LogLine, LogQuery
 from swarm_agent.objects.errors import SwarmError
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.stored.records import Task
 
+LOG_LINES = 10
+LOG_TIMEOUT_S = 2.0
 MAX_LINE_LENGTH = 500  # characters that are shown of a line
 
 
@@ -43,6 +47,18 @@ async def read_tail(backend: Reader, task: Task, count: int, timeout_s: float) -
     except SwarmError as err:
         error = str(err)
     return LogTail(lines, error)
+
+
+async def describe_log(backend: Reader, task: Task) -> Json:
+    """Return an ``answers.CrashLogView``."""
+    tail = await read_tail(backend, task, LOG_LINES, LOG_TIMEOUT_S)
+    return {
+        "TaskID": task.id,
+        "Slot": task.slot or None,
+        "Node": views.host_name(backend.store, task.node_id),
+        "Lines": [shorten_line(line.text.decode(errors="replace").rstrip("\r\n")) for line in tail.lines],
+        "Error": tail.error,
+    }
 
 
 def describe_gap(line: LogLine) -> str:

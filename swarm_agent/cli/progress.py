@@ -7,13 +7,16 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final
 from urllib.parse import quote, urlencode
 
-from swarm_agent.cli.client import EXIT_FAILED, call
-from swarm_agent.cli.terminal import ProgressRow
-from swarm_agent.cli.watching import EXIT_ROLLED_BACK, MOST_ROWS, Sight, watch
+from swarm_agent.cli.client import EXIT_FAILED, Failed, call
+from swarm_agent.cli.terminal import ProgressRow, escape_controls
+from swarm_agent.cli.watching import EXIT_INTERRUPTED, EXIT_ROLLED_BACK, MOST_ROWS, Sight, watch
 from swarm_agent.objects.json_types import Json
 
 SETTLED_S = 5.0  # so long all services must stay as declared before a change has succeeded
 _MOVING: Final = frozenset(("starting", "updating", "rolling back", "rebalancing"))
+LOG_EVERY_S = 5.0
+_SETTLED: Final = ("converged", "rolled back")
+_EXIT_CODES: Final = {"pending": 0, "succeeded": 0, "rolled back": EXIT_ROLLED_BACK}
 _COLOURS: Final = {"converged": "green", "paused": "red", "failed": "red", "rolled back": "red"}
 
 
@@ -24,6 +27,85 @@ def progress(path: str, names: Sequence[str]) -> list[Json]:
     return found
 
 
+def wait_for_change(look: Callable[[str], Json], *, done: str, timeout: float) -> bool:
+    """Show the progress of one change until the swarm has judged it. Return False if the agent is too old for that.
+
+    ``look``: gets ``Services`` and ``Outcome``, with its argument added to the query. ``done``: printed if the change
+    has succeeded and the other services work too.
+
+    Raises:
+        Failed: it did not succeed, or took longer than ``timeout`` seconds.
+    """
+    first = [look("")]
+    if not first[0].get("Outcome"):
+        return False
+    warnings: list[str] = []
+    log: list[str] = []  # kept, because a rollback may remove the task
+    task_id, logged_at = "", 0.0
+
+    def see(elapsed: float) -> Sight:
+        nonlocal task_id, logged_at
+        response = first.pop() if first else look("")
+        if not (result := response.get("Outcome")):
+            raise Failed("the agent no longer reports the result; the operation continues, see swarmctl top")
+        due = result["TaskID"] != task_id or elapsed - logged_at >= LOG_EVERY_S or elapsed > timeout
+        if result["State"] == "pending" and result["TaskID"] and due:
+            task_id, logged_at = result["TaskID"], elapsed
+            response = look("&log=1")
+            result = response.get("Outcome") or result
+        if result["Log"] and (result["Log"]["Lines"] or not log):
+            log[:] = format_log(result["Service"], result["Log"])
+        elif not result["TaskID"] and result["State"] == "pending" and result["Reason"] != "rolling_back":
+            log.clear()
+        names = set(result["Services"])
+        own = [service for service in response["Services"] if service["Name"] in names]
+        if result["State"] in ("pending", "succeeded") and result["Reason"] != "rolling_back":
+            own = list(map(_accept_rollback, own))
+        others = [s for s in response["Services"] if s["Name"] not in names and s["State"] not in _SETTLED]
+        warnings[:] = _list_warnings(own) + [f"not part of this change: {step_of(one)}" for one in others]
+        ended = done if result["State"] == "succeeded" and done and not others else result["Message"]
+        if result["State"] == "failed" and result["Service"]:
+            ended += _advise(next((one for one in own if one["Name"] == result["Service"]), None))
+        waiting = [one for one in own if one["State"] != "converged" or one["Name"] == result["Service"]]
+        hint = describe_delay(waiting) if waiting else "its tasks have not yet run for their monitor period"
+        hint += "" if done else "; the swarm still rolls the deployment back if it fails"
+        steps = {service["Name"]: step_of(service) for service in own}
+        return Sight(rows_of(own, elapsed), steps, hint, ended, _EXIT_CODES.get(result["State"], EXIT_FAILED))
+
+    try:
+        _watch_and_warn(see, timeout, warnings)
+    except Failed as err:
+        if log and err.code != EXIT_INTERRUPTED:
+            print("\n".join(map(escape_controls, log)), file=sys.stderr)
+        raise
+    return True
+
+
+def _accept_rollback(service: Json) -> Json:
+    """Show a rollback that was requested, or that ended earlier, as no failure."""
+    return {**service, "State": "converged", "Message": ""} if service["State"] == "rolled back" else service
+
+
+def _advise(service: Json | None) -> str:
+    if service is None:
+        return ""
+    again = f", and run it again with swarmctl run {service['Name']}" if service["Job"] else ""
+    return f"; see swarmctl why {service['Name']}{again}"
+
+
+def format_log(service: str, log: Json) -> list[str]:
+    task = f"{service}.{log['Slot']}" if log["Slot"] else service
+    subject = f"{task} on {log['Node']} (swarmctl logs {log['TaskID']})"
+    if not log["Lines"]:
+        return [
+            f"cannot read the log of {subject}: {log['Error']}"
+            if log["Error"]
+            else f"no log lines from {subject}"
+        ]
+    lines = [f"last log lines of {subject}:", *(f"    | {line}" for line in log["Lines"])]
+    return [*lines, f"    lines are missing: {log['Error']}"] if log["Error"] else lines
+
+
 def wait_for_services(
     look: Callable[[], list[Json]],
     *,
@@ -32,7 +114,7 @@ def wait_for_services(
     changed: Collection[str] = (),
     what: str = "update",
 ) -> None:
-    """Show the progress of services until all have stayed as declared for a while.
+    """Show the progress of services until all have stayed as declared for a while. Only older agents need this for a change.
 
     ``look``: gives it; ``done``: said at the end; ``changed``: services for which a rollback is a failure, while others were rolled back before, or are meant to be.
 
@@ -45,12 +127,7 @@ def wait_for_services(
 
     def see(elapsed: float) -> Sight:
         nonlocal steady_since, hint
-        services = [
-            {**service, "State": "converged", "Message": ""}
-            if service["State"] == "rolled back" and service["Name"] not in changed
-            else service
-            for service in look()
-        ]
+        services = [one if one["Name"] in changed else _accept_rollback(one) for one in look()]
         warnings[:] = _list_warnings(services)
         waiting = [service for service in services if service["State"] != "converged"]
         hint = describe_delay(waiting) if waiting else hint  # a crashing service converges now and then
@@ -125,7 +202,14 @@ def _summarize(service: Json) -> tuple[str, int, int]:
 def step_of(service: Json) -> str:
     state, done, total = _summarize(service)
     message = service["Message"] or service.get("WaitsFor")
-    return f"{service['Name']}  {state}  {done}/{total}" + (f": {message}" if message else "")
+    return f"{service['Name']}  {state}  {done}/{total}{_count_old(service)}" + (
+        f": {message}" if message else ""
+    )
+
+
+def _count_old(service: Json) -> str:
+    count = service.get("Outdated", 0)
+    return f" ({count} old task{' still runs' if count == 1 else 's still run'})" if count else ""
 
 
 def rows_of(services: list[Json], elapsed: float) -> list[ProgressRow]:
@@ -140,7 +224,7 @@ def rows_of(services: list[Json], elapsed: float) -> list[ProgressRow]:
     for service in shown:
         state = service["State"]
         word, done, total = _summarize(service)
-        text, bar = f"{service['Name']:{width}}  {word} {done}/{total}", (done, total)
+        text, bar = f"{service['Name']:{width}}  {word} {done}/{total}{_count_old(service)}", (done, total)
         rows.append(ProgressRow(text, _COLOURS.get(state, ""), bar, _pace(service, elapsed)))
         if state != "converged":
             rows += list(_tasks(service))[:room]
@@ -167,7 +251,7 @@ def _tasks(service: Json) -> Iterator[ProgressRow]:
         yield ProgressRow(f"  {slot:4} {task['Node'] or '-':{width}}  {state}  {task['Why']}".rstrip())
 
 
-# --- stacks ----------------------------------------------------------------------------------------------------------------
+# --- stacks, on older agents -----------------------------------------------------------------------------------------------
 def wait_for_rollback(look: Callable[[], Json], changed: Collection[str], done: str, timeout: float) -> None:
     """Wait for the services that a rollback changed; a failed job may remain. ``look`` inspects the stack."""
 

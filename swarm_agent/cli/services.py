@@ -11,7 +11,15 @@ from urllib.parse import quote, urlencode
 from swarm_agent.cli.client import Failed, add_command, call
 from swarm_agent.cli.doctor import format_finding
 from swarm_agent.cli.input_files import read_text
-from swarm_agent.cli.progress import left_on, progress, told, wait_for_services, wait_until_empty
+from swarm_agent.cli.progress import (
+    format_log,
+    left_on,
+    progress,
+    told,
+    wait_for_change,
+    wait_for_services,
+    wait_until_empty,
+)
 from swarm_agent.cli.tasks import find_tasks
 from swarm_agent.cli.terminal import escape_controls, print_table
 from swarm_agent.cli.watching import add_wait, patience
@@ -151,23 +159,10 @@ def explained(answer: Json) -> list[str]:
         lines += _reasons(task)
         lines += (f"    {note}" for note in task["Notes"])
     if log := answer.get("Log"):
-        lines += _format_log(answer["Service"], log)
+        lines += format_log(answer["Service"], log)
     return list(map(escape_controls, lines)) or [
         f"every task of {answer['Service']} that should run is running"
     ]
-
-
-def _format_log(service: str, log: Json) -> list[str]:
-    task = f"{service}.{log['Slot']}" if log["Slot"] else service
-    subject = f"{task} on {log['Node']} (swarmctl logs {log['TaskID']})"
-    if not log["Lines"]:
-        return [
-            f"cannot read the log of {subject}: {log['Error']}"
-            if log["Error"]
-            else f"no log lines from {subject}"
-        ]
-    lines = [f"last log lines of {subject}:", *(f"    | {line}" for line in log["Lines"])]
-    return [*lines, f"    lines are missing: {log['Error']}"] if log["Error"] else lines
 
 
 def _reasons(task: Json) -> list[str]:
@@ -225,12 +220,15 @@ def rollback(path: str, arguments: argparse.Namespace) -> None:
     call(path, "POST", f"/swarm-agent/services/{quote(arguments.service, safe='')}/rollback?{query}")
     print(f"{arguments.service} is being rolled back to revision {arguments.to}")
     if timeout is not None:
-        wait_for_services(
-            lambda: progress(path, [arguments.service]),
-            done=f"{arguments.service} is at revision {arguments.to}",
-            timeout=timeout,
-            what="rollback",
-        )
+        query = urlencode({"services": arguments.service, "revision": arguments.to})
+
+        def look(more: str) -> Json:
+            (service,) = call(path, "GET", f"/swarm-agent/progress?{query}{more}")
+            return {"Services": [service], "Outcome": service.get("Outcome")}
+
+        done = f"{arguments.service} is at revision {arguments.to}"
+        if not wait_for_change(look, done=done, timeout=timeout):
+            wait_for_services(lambda: look("")["Services"], done=done, timeout=timeout, what="rollback")
 
 
 def pause(path: str, arguments: argparse.Namespace) -> None:
@@ -282,8 +280,9 @@ def rebalance(path: str, arguments: argparse.Namespace) -> None:
     if timeout is not None and answer["Moves"]:
         names = sorted({move["Service"] for move in answer["Moves"]})
         wait_for_services(
+            # The flag lasts until the moved tasks run. What else is wrong with a service is not the moves' fault.
             lambda: [
-                {**service, "State": "rebalancing"} if service["Rebalancing"] else service
+                {**service, "State": "rebalancing" if service["Rebalancing"] else "converged"}
                 for service in progress(path, names)
             ],
             done=f"{', '.join(names)}: nothing is left to move",

@@ -10,12 +10,11 @@ import msgspec
 from msgspec.structs import astuple
 
 from swarm_agent.control.diagnostics import mutes
+from swarm_agent.control.diagnostics.service_state import ServiceState, classify_service, find_culprit
+from swarm_agent.control.diagnostics.slots import CRASH_LOOP, StateReason, count_failures
 from swarm_agent.control.impairment import is_impaired
-from swarm_agent.control.orchestrator.restart import ended_at, ran_long
 from swarm_agent.control.scheduler.usage import ClusterUsage
-from swarm_agent.control.slot_counts import count_slots, is_on_timer, list_current_run, summarize_run
 from swarm_agent.control.tasks import live, lost_node
-from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.findings import Finding
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import TaskTemplate
@@ -23,8 +22,13 @@ from swarm_agent.objects.stored.records import Node, Reason, Service, Task
 from swarm_agent.store import Change, Store
 from swarm_agent.system.supervision import guard_request
 
-CRASH_LOOP_FAILURES: Final = 2
 _SLICE: Final = 100  # tasks between two pauses
+_UPDATE_WORDS: Final[dict[StateReason | None, str]] = {
+    StateReason.UPDATING: "updating",
+    StateReason.ROLLING_BACK: "updating",
+    StateReason.PAUSED: "paused",
+    StateReason.UPDATE_FAILED: "paused",
+}
 
 
 class Fact(msgspec.Struct, frozen=True, rename="pascal"):
@@ -89,6 +93,7 @@ class ServiceFact(Fact, frozen=True):
     cause: str = ""  # of missing or crashing tasks, with details that ``why`` lacks
     warning: str = ""
     summary: str = ""  # the state as our views show it, such as "crash loop"
+    reason: str = ""  # a ``StateReason``
 
     @property
     def is_good(self) -> bool:
@@ -196,7 +201,7 @@ def task_fact(store: Store, task: Task, now: int = 0) -> TaskFact:
     node = store.nodes.get(task.node_id)
     status, revision = task.status, store.revisions.get(task.revision_id)
     state = "lost" if task.node_id and lost_node(node) else status.state.word
-    failures = _count_failures(store, task, now or store.now)
+    failures = count_failures(store, task, now or store.now)
     return TaskFact(
         task.id,
         task.service_name,
@@ -213,37 +218,21 @@ def task_fact(store: Store, task: Task, now: int = 0) -> TaskFact:
     )
 
 
-def _count_failures(store: Store, task: Task, now: int) -> int:
-    return task.failures if task.failures and not ran_long(task, now) and not is_on_timer(store, task) else 0
-
-
 def _get_warning(task: Task) -> str:
     return "; ".join(reason.text for reason in task.reasons if reason.code == "volume-moved")
 
 
-def _find_cause(store: Store, service: Service, tasks: list[Task], now: int) -> str:
-    """``tasks``: those that should run. Failures count only in slots that have not recovered."""
-    for task in tasks:
-        if not task.node_id and task.reasons:
-            return "; ".join(map(reason_text, task.reasons))
-        if task.status.err:
-            return task.status.err
-    recovered = {task.slot_key for task in tasks if task.ready and not _count_failures(store, task, now)}
-    if service.update_status is not None and service.update_status.state.endswith("paused"):
-        recovered = set()  # with start-first, the old task still runs in the slot
-    ended = (
-        task
-        for task in list_current_run(service, store.tasks.by("service", service.id))
-        if task.status.state in (TaskState.COMPLETE, TaskState.FAILED, TaskState.REJECTED)
-        and not (service.job and task.status.state == TaskState.COMPLETE)
-        and task.revision_id == service.revision_id
-        and task.slot_key not in recovered
-    )
-    if last := max(ended, key=ended_at, default=None):
-        return (
-            f"{last.status.err or 'exited with code 0'} (on {host_name(store, last.node_id) or last.node_id})"
-        )
-    return ""
+def _find_cause(store: Store, service: Service, state: ServiceState) -> str:
+    for slot in state.slots:
+        if slot.reason == StateReason.NO_NODE:
+            return "; ".join(map(reason_text, slot.task.reasons))
+        if slot.task.status.err and not slot.task.status.state.terminal:
+            return slot.task.status.err
+    if (task := find_culprit(store, service, state)) is None:
+        return ""
+    ended = task.status.state.terminal
+    text = task.status.err or ("exited with code 0" if ended else task.status.message)
+    return f"{text} (on {host_name(store, task.node_id) or task.node_id})"
 
 
 def _node(node: Node, usage: ClusterUsage, tasks: list[TaskFact]) -> NodeFact:
@@ -267,28 +256,16 @@ def _node(node: Node, usage: ClusterUsage, tasks: list[TaskFact]) -> NodeFact:
 
 
 def service_fact(store: Store, service: Service, tasks: list[Task], now: int) -> ServiceFact:
-    spec, job = service.spec, defaults.is_job(service.spec)
-    works = [
-        task
-        for task in tasks
-        if task.status.state == TaskState.RUNNING and not lost_node(store.nodes.get(task.node_id))
-    ]
-    running, wanted = len({task.slot_key for task in works}), len({task.slot_key for task in tasks})
-    idle = 0
-    if not job:
-        running, wanted, idle = count_slots(store, service)
-    short = running + idle < wanted
-    state = service.update_status.state if service.update_status is not None else ""
+    """``tasks``: those that should run."""
+    spec, job, state = service.spec, defaults.is_job(service.spec), classify_service(store, service, now)
+    running, wanted = state.running, len({task.slot_key for task in tasks}) if job else state.desired
+    idle = sum(slot.reason == StateReason.IDLE for slot in state.slots)
+    good = running + (idle if job or defaults.is_global(spec) else state.resting)
+    short = good < wanted
     if job:
-        word = "working" if wanted else "done"
-        if not wanted and summarize_run(service, store.tasks.by("service", service.id)).failure:
-            word = "failed"
-    elif state in ("paused", "rollback_paused"):
-        word = "paused"
-    elif state in ("updating", "rollback_started"):
-        word = "updating"
+        word = "working" if wanted else "failed" if state.failure else "done"
     else:
-        word = "healthy" if not short else "degraded" if running + idle else "down"
+        word = _UPDATE_WORDS.get(state.update) or ("healthy" if not short else "degraded" if good else "down")
     why = (
         next((fact.why for fact in (task_fact(store, task) for task in tasks) if fact.why), "")
         if short
@@ -298,7 +275,7 @@ def service_fact(store: Store, service: Service, tasks: list[Task], now: int) ->
         f"{port.published_port or '?'}:{port.target_port}/{port.protocol or 'tcp'}"
         for port in (service.endpoint.ports if service.endpoint is not None else ())
     )
-    crash_looping = sum(_count_failures(store, task, now) >= CRASH_LOOP_FAILURES for task in tasks)
+    crash_looping = sum(slot.is_in_crash_loop for slot in state.slots)
     unhealthy = crash_looping or word in ("paused", "failed") or (short and (why or not job))
     return ServiceFact(
         service.id,
@@ -311,9 +288,10 @@ def service_fact(store: Store, service: Service, tasks: list[Task], now: int) ->
         ", ".join(ports),
         why,
         crash_looping,
-        _find_cause(store, service, tasks, now) if unhealthy else "",
-        next((_get_warning(task) for task in works if task.reasons), ""),
+        _find_cause(store, service, state) if unhealthy else "",
+        next((_get_warning(s.running) for s in state.slots if s.running and s.running.reasons), ""),
         _summarize_service(word, running, wanted, crash_looping),
+        state.reason.value,
     )
 
 
@@ -328,7 +306,7 @@ def _summarize_service(word: str, running: int, wanted: int, crash_looping: int)
 def _summarize_task(state: str, failures: int) -> str:
     """Docker's task state "ready" means "not started yet", which is where a crashing task mostly is."""
     starting = state in ("assigned", "accepted", "preparing", "ready", "starting")
-    if failures >= CRASH_LOOP_FAILURES and (starting or state == "running"):
+    if failures >= CRASH_LOOP and (starting or state == "running"):
         return "crash loop"
     if starting:
         return "restarting" if failures else "starting"

@@ -9,6 +9,8 @@ from tests.lib.sim_checks import ClusterChecks
 from tests.lib.sim_cluster import service_spec, simulation
 
 SECOND = 10**9
+CHANGES = {}  # by the number of their deployment
+CODES = {"succeeded": 0, "rolled back": 3, "failed": 2, "superseded": 2}
 NEVER = {"RestartPolicy": {"Condition": "none"}}
 
 
@@ -28,16 +30,20 @@ def gated(image):
 
 async def deploy(c, *services, guarded=True):
     body = {"Spec": {"Services": services}, "RollbackOnFailure": guarded, "Prune": True}
-    return (await c.api("POST", "/swarm-agent/stacks/shop/deploy", body))["Deployment"]
+    response = await c.api("POST", "/swarm-agent/stacks/shop/deploy", body)
+    CHANGES[response["Deployment"]] = response["Change"]
+    return response["Deployment"]
 
 
 async def wait(c, number):
     """Return the text and the exit code of swarmctl."""
     for _ in range(120):
         await asyncio.sleep(1)
-        ended = judge_deployment(await c.api("GET", "/swarm-agent/stacks/shop"), number)
-        if ended[0]:
-            return ended
+        stack = await c.api("GET", "/swarm-agent/stacks/shop", query=f"change={CHANGES[number]}")
+        outcome = stack["Outcome"]
+        if outcome["State"] != "pending":
+            assert judge_deployment(stack, number)[1] == CODES[outcome["State"]], "an older swarmctl agrees"
+            return outcome["Message"], CODES[outcome["State"]]
     raise AssertionError("the deployment does not end")
 
 

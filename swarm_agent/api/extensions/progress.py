@@ -2,97 +2,128 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+import re
 from typing import Final
 
 import msgspec
 
 from swarm_agent.api import views
 from swarm_agent.api.backend import Reader
+from swarm_agent.api.log_tail import describe_log
 from swarm_agent.api.resolve import resolve
+from swarm_agent.control.deployments.outcome import (
+    ChangeOutcome,
+    get_revision_number,
+    judge_deployment,
+    judge_revision,
+)
 from swarm_agent.control.diagnostics import volume_data
+from swarm_agent.control.diagnostics.service_state import classify_service, find_culprit, is_slot_settled
+from swarm_agent.control.diagnostics.slots import StateReason
 from swarm_agent.control.orchestrator import dependencies
-from swarm_agent.control.orchestrator.jobs import finished, waits_for_its_time
-from swarm_agent.control.orchestrator.slot import completed, decisive
 from swarm_agent.control.revisions import up_to_date
-from swarm_agent.control.slot_counts import count_slots, list_current_run, summarize_run
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.manager.overview import task_fact
-from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import IMAGE_LABEL
-from swarm_agent.objects.stored.records import Service, Task
+from swarm_agent.objects.stored.records import Service
 from swarm_agent.store import Store
 
 MOST_TASKS: Final = 20  # of a service, in an answer: a terminal shows no more
 _STATES: Final = {
-    "updating": "updating",
-    "paused": "paused",
-    "rollback_started": "rolling back",
-    "rollback_paused": "paused",
-    "rollback_completed": "rolled back",
+    StateReason.UPDATING: "updating",
+    StateReason.PAUSED: "paused",
+    StateReason.UPDATE_FAILED: "paused",
+    StateReason.ROLLING_BACK: "rolling back",
+    StateReason.ROLLED_BACK: "rolled back",
+    StateReason.DEPENDENCY_FAILED: "failed",
+    StateReason.VOLUME_DECISION: "failed",
 }
 
 
 async def of_services(backend: Reader, request: Request) -> Response:
-    """``services``: names or ids, separated by commas."""
+    """``services``: names or ids, separated by commas. With ``revision``, one service and that change's outcome."""
     names = [name for name in request.query.get("services", "").split(",") if name]
     if not names:
         raise HttpError(400, "name services: /swarm-agent/progress?services=web,db")
-    store = backend.store
-    return json_response([progress_of(store, resolve(store, Service, name)) for name in names])
+    store, now = backend.store, backend.now()
+    services = [resolve(store, Service, name) for name in names]
+    found = [progress_of(store, service, now) for service in services]
+    if (revision := request.query.get("revision")) is not None:
+        if len(services) > 1 or not re.fullmatch(r"[0-9]{1,9}", revision):
+            raise HttpError(400, "revision must be the number of a revision of one service")
+        outcome = judge_revision(store, services[0], int(revision), now)
+        found[0]["Outcome"] = await _describe_outcome(backend, request, outcome)
+    return json_response(found)
 
 
-def progress_of(store: Store, service: Service) -> Json:
+async def describe_change(backend: Reader, request: Request, name: str) -> Json:
+    """Return the ``answers.OutcomeView`` of the query's ``change`` of a stack."""
+    match = re.fullmatch(r"([0-9]{1,9})-([0-9]{1,20})", request.query["change"])
+    if match is None:
+        raise HttpError(400, "change must be the value of Change in the response to a deployment or rollback")
+    stack = backend.store.stacks.get(name)
+    if stack is None or not stack.deployments:
+        raise HttpError(404, f"stack {name} has no deployment {match[1]}: the stack was removed")
+    outcome = judge_deployment(backend.store, stack, int(match[1]), int(match[2]), backend.now())
+    return await _describe_outcome(backend, request, outcome)
+
+
+async def _describe_outcome(backend: Reader, request: Request, outcome: ChangeOutcome) -> Json:
+    task = outcome.task
+    wants_log = outcome.state != "pending" or request.query.get("log") == "1"
+    return {
+        "State": outcome.state,
+        "Reason": outcome.reason,
+        "Message": outcome.message,
+        "Service": outcome.service,
+        "Services": outcome.services,
+        "TaskID": task.id if task is not None else "",
+        "Log": await describe_log(backend, task) if wants_log and task and task.status.container else None,
+    }
+
+
+def progress_of(store: Store, service: Service, now: int = 0) -> Json:
     """An ``answers.ProgressView``."""
-    tasks = list_current_run(service, store.tasks.by("service", service.id))
+    found = classify_service(store, service, now or store.now)
+    tasks = list(store.tasks.by("service", service.id))
     status = service.update_status
-    current = [t for t in tasks if up_to_date(store, t)]
-    running = sum(1 for t in current if t.ready)
-    job, failure = None, ""
+    running = [up_to_date(store, slot.running) for slot in found.slots if slot.running is not None]
+    state = _STATES.get(found.reason) or ("converged" if found.is_settled else "starting")
+    job, failure, wanted = None, found.obstacle, found.desired
     if service.job is not None:
         wanted = views.service_status(service, store)["DesiredTasks"]
-        done = waits_for_its_time(service) or finished(service, tasks)
-        run, scheduled = summarize_run(service, tasks), options(service.spec.labels).schedule is not None
-        job = {"Completed": run.completed, "Total": run.total, "Scheduled": scheduled}
-        if run.failure is not None:
-            failure = run.failure.status.err or run.failure.status.message
-    else:
-        wanted = count_slots(store, service).desired
-        ended = _completed(store, service, tasks)
-        missing = wanted - running - (0 if defaults.is_global(service.spec) else ended)
-        done = missing <= 0 and bool(running or ended or not defaults.replicas(service.spec))
-    state = _STATES.get(status.state, "") if status is not None else ""
-    if not state or (state == "rolled back" and not done):
-        state = "converged" if done else "starting"
-    if state == "starting" and (failure := dependencies.describe_failure(store, service)):
-        state = "failed"
-    elif state in ("starting", "updating") and (decision := volume_data.describe_decision(store, service)):
-        state, failure = "failed", decision
-    elif failure and job is not None and job["Scheduled"]:  # a deployment neither starts nor awaits its runs
-        failure = f"the last run failed: {failure}"
-    elif failure:
-        state = "failed"
+        scheduled = options(service.spec.labels).schedule is not None
+        job = {"Completed": found.resting, "Total": found.desired, "Scheduled": scheduled}
+        if found.failure is not None:
+            failure = found.failure.status.err or found.failure.status.message
+            # a deployment neither starts nor awaits the runs of a scheduled job
+            state, failure = (state, f"the last run failed: {failure}") if scheduled else ("failed", failure)
     spec = service.spec
     pace = defaults.update(spec.rollback_config if state == "rolling back" else spec.update_config)
-    works = {t.slot_key for t in current if t.ready or (job and t.status.state == TaskState.COMPLETE)}
-    errors = (t for t in current if t.status.err and t.slot_key not in works)
+    unsettled = [slot for slot in found.slots if not is_slot_settled(store, slot)]
+    failed = [slot.exit for slot in unsettled if slot.exit is not None and slot.exit.status.err]
+    if found.update == StateReason.UPDATE_FAILED and (culprit := find_culprit(store, service, found)):
+        failed += [culprit] if culprit.status.state.terminal and culprit not in failed else []
+    errors = (
+        t for t in (*failed, *(slot.task for slot in unsettled)) if t.status.err and up_to_date(store, t)
+    )
     latest = max(errors, key=lambda t: t.status.timestamp, default=None)
     message = (status.message if status is not None else "") or (latest.status.err if latest else "")
-    failed = {
-        t.slot_key: t
-        for t in sorted(current, key=lambda t: t.created_at)
-        if t.status.err and t.status.state.terminal and t.slot_key not in works
-    }
-    moving = [*failed.values(), *(t for t in tasks if not t.status.state.terminal and not t.ready)]
+    if state in ("starting", "updating"):
+        message = next((slot.task.status.message for slot in unsettled if slot.task.awaits_port), message)
+    moving = [*failed, *(t for t in tasks if not t.status.state.terminal and not t.ready)]
     return {
         "Name": spec.name,
         "Image": spec.labels.get(IMAGE_LABEL) or defaults.container(spec.task_template).image or "",
-        "Running": running,
+        "Revision": get_revision_number(store, service),
+        "Running": sum(running),
+        "Outdated": running.count(False),
         "Wanted": wanted,
         "State": state,
+        "Reason": found.reason,
         "Message": failure or (message if state != "converged" else ""),
         "WaitsFor": dependencies.unmet(store, service) if state in ("starting", "updating") else "",
         "Warnings": [one.what for one in volume_data.find_problems(store, service) if one.what != failure],
@@ -105,13 +136,3 @@ def progress_of(store: Store, service: Service) -> Json:
             for task in sorted(moving, key=lambda t: (t.slot, t.created_at))[:MOST_TASKS]
         ],
     }
-
-
-def _completed(store: Store, service: Service, tasks: list[Task]) -> int:
-    """How many slots have completed and are not started again, as with ``restart: "no"``."""
-    slots: defaultdict[int | str, list[Task]] = defaultdict(list)
-    for task in tasks:
-        slots[task.slot_key].append(task)
-    return sum(
-        1 for of in slots.values() if completed(service, of) and up_to_date(store, decisive(service, of))
-    )

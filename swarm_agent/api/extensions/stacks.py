@@ -16,7 +16,7 @@ from swarm_agent.api import views
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.extensions.build_platforms import assign_platforms
 from swarm_agent.api.extensions.images import resolve as resolve_uploaded
-from swarm_agent.api.extensions.progress import progress_of
+from swarm_agent.api.extensions.progress import describe_change, progress_of
 from swarm_agent.api.identities.scoped_backend import open_for_image
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.stack_draft import list_of_stack, with_ids
@@ -289,11 +289,14 @@ def known(store: Store) -> dict[str, int]:
     return dict(sorted(names.items()))
 
 
-async def inspect(backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG001
-    return json_response(described(backend.store, wanted))
+async def inspect(backend: Reader, request: Request, wanted: str) -> Response:
+    found = described(backend.store, wanted, backend.now())
+    if "change" in request.query:
+        found["Outcome"] = await describe_change(backend, request, wanted)
+    return json_response(found)
 
 
-def described(store: Store, wanted: str) -> Json:
+def described(store: Store, wanted: str, now: int = 0) -> Json:
     """A stack's services with their progress, its deployments, and what was changed since by other means."""
     stack = store.stacks.get(wanted)
     services = sorted(list_of_stack(store, Service, wanted), key=lambda service: service.spec.name or "")
@@ -301,7 +304,7 @@ def described(store: Store, wanted: str) -> Json:
         raise HttpError(404, f"stack {wanted} not found")
     return {
         "Name": wanted,
-        "Services": [progress_of(store, service) for service in services],
+        "Services": [progress_of(store, service, now) for service in services],
         **{
             f"{kind.__name__}s": sorted(row.spec.name for row in list_of_stack(store, kind, wanted))
             for kind in (Network, Secret, Config)

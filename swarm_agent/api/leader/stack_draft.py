@@ -75,6 +75,7 @@ class StackDraft:
         self.networks: list[Network] = []  # new ones
         self.removed: list[Service] = []
         self._number = 0  # of the new deployment
+        self._change = ""  # with which the client asks for the outcome
 
     def deploy(self, command: ApplyStack, early: Iterable[Json] = ()) -> None:
         """``early``: changes of this deployment that were made before."""
@@ -112,6 +113,7 @@ class StackDraft:
         stack = msgspec.structs.replace(stored or Stack(id=self._name, spec=bare), spec=bare)
         if self.changes or last is None:
             stack = self._append(stack, "running" if command.rollback_on_failure else "")
+        self._follow(stack)
         self.view.put(stack)
 
     def restore(self, stack: Stack, plan: StackRestoration, message: str, *, always: bool = False) -> None:
@@ -130,11 +132,15 @@ class StackDraft:
                     f"service {service.spec.name} {wanted}, and the rollback will not change that"
                 )
         if not (self.changes or always):
+            if stack.deployments[-1].state == "rollback":
+                self._follow(stack)
             return
         specs = {spec.name: spec for spec in stack.spec.services if spec.name not in plan.removed}
         specs |= {one.spec.name: one.spec for one in plan.restored}
         spec = msgspec.structs.replace(stack.spec, services=tuple(specs.values()))
-        self.view.put(self._append(msgspec.structs.replace(stack, spec=spec), "rollback", message))
+        stack = self._append(msgspec.structs.replace(stack, spec=spec), "rollback", message)
+        self._follow(stack)
+        self.view.put(stack)
 
     def check(self, *, without_contents: bool = False) -> None:
         """Raise what a commit would raise, and refuse what the store would reject at every attempt.
@@ -174,6 +180,7 @@ class StackDraft:
             "Changes": changes,
             "Warnings": list(dict.fromkeys(self.warnings)),
             "Deployment": self._number,
+            **({"Change": self._change} if self._change else {}),
         }
 
     def count_tasks(self) -> int:
@@ -191,6 +198,11 @@ class StackDraft:
                 self._note("remove", "service", service.spec.name)
                 self.view.delete(service)
                 self.removed.append(service)
+
+    def _follow(self, stack: Stack) -> None:
+        """Have the client wait for the latest deployment, which a request without changes repeats."""
+        last = stack.deployments[-1]
+        self._change = f"{last.number}-{last.at if self._number else max(self._backend.now(), last.at + 1)}"
 
     def _warn(self) -> None:
         for service, _ in self.services:  # only at the end, because one service may free what another needs

@@ -2,21 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from swarm_agent.api import views
 from swarm_agent.api.backend import Reader
-from swarm_agent.api.log_tail import read_tail, shorten_line
+from swarm_agent.api.log_tail import describe_log
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.diagnostics import mutes
-from swarm_agent.control.diagnostics.explain import drop_repeated, find_crash, select_findings, standing
+from swarm_agent.control.diagnostics.explain import drop_repeated, select_findings, standing
 from swarm_agent.control.transaction import Key, KeyKind
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects.commands import ExplainService
-from swarm_agent.objects.stored.records import Service, Task
-
-LOG_LINES = 10
-LOG_TIMEOUT_S = 2.0
+from swarm_agent.objects.stored.records import Service
 
 
 async def explain(backend: Reader, command: ExplainService) -> Response:
@@ -29,10 +24,11 @@ async def explain(backend: Reader, command: ExplainService) -> Response:
     report = standing(store, controllers.usage, service, now, quarantined)
     unmuted, _ = mutes.apart(current.findings, store.cluster, now)
     findings = select_findings(store, controllers.usage, service, unmuted)
-    crashed = find_crash(store, service, now)
+    crashed = report.culprit
     return json_response(
         {
             "Service": service.spec.name,
+            "Reason": report.reason,
             "Findings": findings,
             "Notes": [*(one.what for one in findings), *drop_repeated(report.notes, findings)],
             "Tasks": [
@@ -50,17 +46,6 @@ async def explain(backend: Reader, command: ExplainService) -> Response:
                 }
                 for t, reasons, notes in report.tasks
             ],
-            "Log": await _read_log(backend, crashed) if crashed is not None else None,
+            "Log": await describe_log(backend, crashed) if crashed and crashed.status.container else None,
         }
     )
-
-
-async def _read_log(backend: Reader, task: Task) -> dict[str, Any]:
-    tail = await read_tail(backend, task, LOG_LINES, LOG_TIMEOUT_S)
-    return {
-        "TaskID": task.id,
-        "Slot": task.slot or None,
-        "Node": views.host_name(backend.store, task.node_id),
-        "Lines": [shorten_line(line.text.decode(errors="replace").rstrip("\r\n")) for line in tail.lines],
-        "Error": tail.error,
-    }

@@ -7,7 +7,12 @@ import json
 import sys
 
 from swarm_agent.cli.client import Failed, call
-from swarm_agent.cli.progress import wait_for_deployment, wait_for_rollback, wait_for_services
+from swarm_agent.cli.progress import (
+    wait_for_change,
+    wait_for_deployment,
+    wait_for_rollback,
+    wait_for_services,
+)
 from swarm_agent.cli.services import hide_in_change
 from swarm_agent.cli.stacks.changes import print_changes
 from swarm_agent.cli.stacks.files import load_project
@@ -37,15 +42,19 @@ def deploy(path: str, arguments: argparse.Namespace) -> None:
         raise Failed("--rollback-on-failure needs feature level 8: upgrade all managers")
     answer = call(path, "POST", to_stack_path(name, "deploy"), body)
     print_changes(answer, would=False, show_values=arguments.show_values)
-    if not arguments.detach and arguments.rollback_on_failure and answer["Deployment"]:
+    is_watched = arguments.rollback_on_failure and answer["Deployment"]
+    done = f"stack {name} is as declared"
+    if arguments.detach or _wait(path, name, answer, "" if is_watched else done, arguments.timeout):
+        return
+    if is_watched:
         wait_for_deployment(
             lambda: call(path, "GET", to_stack_path(name)), answer["Deployment"], arguments.timeout
         )
-    elif not arguments.detach:
+    else:
         changed = {change["Name"] for change in answer["Changes"] if change["Kind"] == "service"}
         wait_for_services(
             lambda: call(path, "GET", to_stack_path(name))["Services"],
-            done=f"stack {name} is as declared",
+            done=done,
             timeout=arguments.timeout,
             changed=changed,
         )
@@ -60,7 +69,10 @@ def rollback(path: str, arguments: argparse.Namespace) -> None:
     planned = call(path, "POST", target, {"To": arguments.to or 0, "DryRun": True})
     print(f"rollback of stack {name} to deployment {planned['To']}:")
     print_changes(planned, would=True, show_values=arguments.show_values)
+    done = f"stack {name} is back at deployment {planned['To']}"
     if arguments.dry_run or not planned["Changes"]:
+        if not (arguments.dry_run or arguments.detach):  # an earlier try may still be pending, or have failed
+            _wait(path, name, planned, done, arguments.timeout)
         return
     if not arguments.yes and sys.stdin.isatty() and not _confirm("roll back? [y/N] "):
         raise Failed("nothing was changed")
@@ -70,10 +82,17 @@ def rollback(path: str, arguments: argparse.Namespace) -> None:
     print_changes(
         {**answer, "Changes": [{**c, "Changes": ()} for c in answer["Changes"]], "Warnings": ()}, would=False
     )
-    if not arguments.detach:
+    if not arguments.detach and not _wait(path, name, answer, done, arguments.timeout):
         changed = {change["Name"] for change in answer["Changes"]}
-        done = f"stack {name} is back at deployment {planned['To']}"
         wait_for_rollback(lambda: call(path, "GET", to_stack_path(name)), changed, done, arguments.timeout)
+
+
+def _wait(path: str, name: str, response: Json, done: str, timeout: float) -> bool:
+    """Wait for the outcome of a request. Return False if the swarm names none, as older agents do."""
+    target = f"{to_stack_path(name)}?change={response.get('Change')}"
+    return "Change" in response and wait_for_change(
+        lambda more: call(path, "GET", target + more), done=done, timeout=timeout
+    )
 
 
 def _confirm(question: str) -> bool:

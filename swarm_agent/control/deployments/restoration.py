@@ -21,6 +21,7 @@ from msgspec import to_builtins
 from msgspec.structs import replace
 
 from swarm_agent.control.deployments import history
+from swarm_agent.control.diagnostics.service_state import has_rolled_itself_back
 from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.references import Reference, references, versions
 from swarm_agent.control.replica_count import keep_live_count
@@ -103,7 +104,12 @@ def plan_return(view: View, stack: Stack, target: Deployment) -> StackRestoratio
     for restored in plan.restored:
         name = restored.spec.name or ""
         now, deployed = present.get(name), stack.deployments[-1].services.get(name)
-        if now and deployed and _differ(now.spec, deployed.spec) and _differ(now.spec, restored.spec):
+        if (
+            now
+            and deployed
+            and specs_differ(now.spec, deployed.spec)
+            and specs_differ(now.spec, restored.spec)
+        ):
             warnings.append(f"service {name} was changed since its last deployment, and loses that change")
     return plan._replace(warnings=warnings + plan.warnings)
 
@@ -136,12 +142,8 @@ def was_changed_since(deployment: Deployment, name: str, service: Service | None
     )
 
 
-def has_rolled_itself_back(service: Service) -> bool:
-    status = service.update_status
-    return status is not None and status.state.startswith("rollback") and service.previous_spec is None
-
-
-def _differ(one: ServiceSpec, other: ServiceSpec) -> bool:
+def specs_differ(one: ServiceSpec, other: ServiceSpec) -> bool:
+    """Ignore forced updates and the number of replicas that autoscaling has set."""
     forced = replace(one.task_template, force_update=other.task_template.force_update)
     return bool(service_diff(replace(one, task_template=forced), keep_live_count(other, one)))
 
@@ -165,7 +167,7 @@ def _plan(view: View, stack: Stack, wanted: Mapping[str, DeployedService | None]
         elif service is None and runs_once(state.spec, awaited):
             plan.warnings.append(f"job {name} stays removed, because creating it would run it")
         elif service is not None and (runs_once(state.spec, awaited) or _has_completed(view, service)):
-            if _differ(history.with_network_names(view, service.spec), state.spec):
+            if specs_differ(history.with_network_names(view, service.spec), state.spec):
                 plan.warnings.append(f"job {name} stays as it is, and what it did is not undone")
         else:
             spec = _keep_volume_labels(state.spec, service, plan.warnings)

@@ -1,156 +1,235 @@
-"""Judges a running deployment by the services that it changed. Pure.
+"""Judges a change by the services that it concerns: applies thresholds to their states. Pure.
 
-It has failed as soon as one of them has, and has succeeded once all have. For each, the first rule decides:
+It has failed as soon as one service has, and has succeeded once all have. For each, the first rule decides:
 
-1. A client has changed its containers or removed it since, or it is a job with a schedule: it does not count.
+1. It is a job with a schedule: it does not count.
 2. Its update was paused because of failures, or rolled itself back: failed.
-3. Its update is in progress, or was paused on request: pending.
-4. A job that it waits for has failed: failed.
-5. More slots than its ``max_failure_ratio`` allows have failed: failed. A slot fails when its restart policy
-   gives up, after ``MAX_FAILURES`` early exits in a row, or if it does not run by the progress deadline.
+3. A job that it waits for has failed: failed.
+4. Its update is in progress or was paused on request, or its volume needs a decision: pending.
+5. All slots have failed, or more than its ``max_failure_ratio`` allows: failed. A slot fails when its restart
+   policy gives up, after ``MAX_FAILURES`` early exits in a row, or if it does not run by its deadline.
 6. Its new tasks have run for its ``monitor`` period or, in a job, have completed: succeeded.
 
+Programs often exit until their database is up, so a new service's exits count once the others have started.
 All times come from the store, so a new leader reaches the same verdict.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from swarm_agent.control.deployments import history
-from swarm_agent.control.deployments.restoration import (
+from swarm_agent.control.deployments.restoration import list_awaited, runs_once, was_changed_since
+from swarm_agent.control.diagnostics.service_state import (
+    ServiceState,
+    classify_service,
+    find_culprit,
     has_rolled_itself_back,
-    list_awaited,
-    runs_once,
-    was_changed_since,
 )
-from swarm_agent.control.diagnostics import slots
-from swarm_agent.control.orchestrator import dependencies, jobs
-from swarm_agent.control.orchestrator.slot import newest
+from swarm_agent.control.diagnostics.slots import (
+    SlotState,
+    StateReason,
+    classify_slot,
+    describe_exit,
+    has_failed,
+)
+from swarm_agent.control.orchestrator import global_
+from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.update import is_unfinished
+from swarm_agent.control.orchestrator.update_budget import get_start_deadline
 from swarm_agent.control.orchestrator.update_placement import UNPLACED
-from swarm_agent.control.orchestrator.update_progress import PAUSED
 from swarm_agent.control.revisions import up_to_date
-from swarm_agent.control.slot_counts import TIMER_DELAY, list_current_run
-from swarm_agent.control.tasks import at_work, group_by_slot, live
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.stored.records import Service, Stack, Task
-from swarm_agent.store import View
+from swarm_agent.objects.stored.records import PAUSED_ON_REQUEST, TASK_ENDED, Service, Stack, Task
+from swarm_agent.store import View, slot_index_key
 
-MAX_FAILURES = 3  # unless the restart policy has a limit; new programs often exit until their database is up
+MAX_FAILURES = 3  # unless the restart policy has a limit
 MIN_MONITOR = 5 * defaults.SECOND
+_STARTING = (StateReason.STARTING, StateReason.NOT_LISTENING, StateReason.PULL_STALLED)
 
 
 class DeploymentVerdict(NamedTuple):
-    """``failure``: its cause; "" if there is none."""
+    """``failure``: its cause, if any. ``task``: the one whose log may explain a failure or a delay."""
 
+    reason: StateReason = StateReason.RUNNING
     pending: bool = False
     failure: str = ""
-
-
-_PENDING = DeploymentVerdict(pending=True)
-_SUCCEEDED = DeploymentVerdict()
+    task: Task | None = None
+    service: str = ""
+    obstacle: str = ""  # what stays pending until a person acts
+    started_at: int = 0  # of the last task that has started
 
 
 def judge(view: View, stack: Stack, now: int) -> DeploymentVerdict:
-    """Judge the latest deployment of a stack, which must be running."""
+    """Judge a stack's running deployment, except for services whose containers were changed since."""
     deployment = stack.deployments[-1]
     services = history.list_services(view, stack.id)
+    own = [
+        service
+        for service in services
+        if (name := service.spec.name or "") in deployment.before
+        and not was_changed_since(deployment, name, service)
+    ]
     awaited = list_awaited(stack.id, (service.spec for service in services))
-    pending = now < deployment.at + MIN_MONITOR
+    verdict = judge_services(view, own, awaited, deployment.at, now)
+    early = now < deployment.at + MIN_MONITOR and not verdict.failure
+    return verdict._replace(pending=verdict.pending or early)
+
+
+def judge_services(
+    view: View, services: Iterable[Service], awaited: set[str], since: int, now: int, asked_at: int = 0
+) -> DeploymentVerdict:
+    """``awaited``: see ``list_awaited``; ``since``: the time of the change.
+
+    ``asked_at``: the time of a later request that repeats it. A rollback before that is no failure.
+    """
+    judged = []
     # Jobs come first, because other services may have failed because of them.
     for service in sorted(services, key=lambda s: (not runs_once(s.spec, awaited), s.spec.name)):
-        name = service.spec.name or ""
-        if name not in deployment.before or was_changed_since(deployment, name, service):
-            continue
-        if options(service.spec.labels).schedule is not None:
-            continue
-        once = runs_once(service.spec, awaited)
-        verdict = _judge_update(view, service) or _judge_tasks(view, service, deployment.at, now, once=once)
-        if verdict.failure:
-            return DeploymentVerdict(failure=f"{'job' if once else 'service'} {name}: {verdict.failure}")
-        pending = pending or verdict.pending
-    return DeploymentVerdict(pending)
+        if options(service.spec.labels).schedule is None:
+            name, once = service.spec.name or "", runs_once(service.spec, awaited)
+            if was_undone(service, max(since, asked_at)):
+                verdict = explain_stopped_update(view, service, classify_service(view, service, now))
+            else:
+                verdict = _judge_service(view, service, since, now, once=once)
+            failure = verdict.failure and f"{'job' if once else 'service'} {name}: {verdict.failure}"
+            judged.append((service, verdict._replace(service=name, failure=failure)))
+    starting = any(v.pending and v.reason in _STARTING for _, v in judged)
+    started_at = max((v.started_at for _, v in judged if not v.failure), default=0)
+    waiting = []
+    for service, verdict in judged:
+        loops = verdict.reason == StateReason.CRASH_LOOP and service.update_status is None
+        excused = loops and verdict.task is not None and (starting or ended_at(verdict.task) < started_at)
+        if verdict.failure and not excused:
+            return verdict
+        if verdict.pending or verdict.failure:
+            waiting.append(verdict._replace(pending=True, failure=""))
+    return min(
+        waiting,
+        key=lambda v: (not v.obstacle, v.task is None, v.reason == StateReason.DEPENDENCY),
+        default=DeploymentVerdict(),
+    )
 
 
-def _judge_update(view: View, service: Service) -> DeploymentVerdict | None:
+def was_undone(service: Service, since: int) -> bool:
     status = service.update_status
-    if status is None:
-        return None
-    paused = status.state in PAUSED and status.message != "paused on request"
-    if paused or has_rolled_itself_back(service):
-        tasks = view.tasks.by("service", service.id)
-        failed = [task for task in tasks if task.id in status.message and slots.has_failed(task)]
-        return DeploymentVerdict(failure=slots.describe_exit(view, failed[0]) if failed else status.message)
-    return _PENDING if is_unfinished(service) else None
+    return status is not None and status.started_at >= since and has_rolled_itself_back(service)
 
 
-def _judge_tasks(view: View, service: Service, since: int, now: int, *, once: bool) -> DeploymentVerdict:
-    if failure := dependencies.describe_failure(view, service):
-        return DeploymentVerdict(failure=failure)
-    tasks = list_current_run(service, view.tasks.by("service", service.id))
-    tasks = [task for task in tasks if task.desired_state != TaskState.REMOVE]
-    by_slot = group_by_slot(tasks).values()
-    verdicts = [_judge_slot(view, service, slot, since, now, once=once) for slot in by_slot]
-    failures = [verdict.failure for verdict in verdicts if verdict.failure]
+def explain_stopped_update(view: View, service: Service, state: ServiceState) -> DeploymentVerdict:
+    """Name the cause of an update that was paused by failures, or has rolled itself back."""
+    message = service.update_status.message if service.update_status is not None else ""
+    task = find_culprit(view, service, state)
+    if (
+        task is not None
+        and has_failed(task)
+        and (TASK_ENDED in message or state.update == StateReason.ROLLED_BACK)
+    ):
+        return DeploymentVerdict(StateReason.TASK_FAILED, failure=describe_exit(view, task), task=task)
+    return DeploymentVerdict(classify_stalled(view, task), failure=message, task=task)
+
+
+def classify_stalled(view: View, task: Task | None) -> StateReason:
+    """Return why an update failed whose task did not exit. A stopped task has lost its message."""
+    if task is not None and not task.node_id:
+        return StateReason.NO_NODE
+    if task is None or task.status.container is None or task.status.started_at or has_failed(task):
+        return StateReason.UPDATE_FAILED
+    revision = view.revisions.get(task.revision_id)
+    was_waiting = task.status.state.terminal and revision is not None and revision.http_port
+    return StateReason.NOT_LISTENING if task.awaits_port or was_waiting else StateReason.UPDATE_FAILED
+
+
+def _judge_service(view: View, service: Service, since: int, now: int, *, once: bool) -> DeploymentVerdict:
+    state = classify_service(view, service, now)
+    if state.update == StateReason.UPDATE_FAILED:
+        return explain_stopped_update(view, service, state)
+    if state.reason == StateReason.DEPENDENCY_FAILED:
+        return DeploymentVerdict(state.reason, failure=state.obstacle)
+    if state.reason == StateReason.VOLUME_DECISION:
+        return DeploymentVerdict(state.reason, pending=True, obstacle=state.obstacle)
+    if state.update == StateReason.PAUSED:
+        return DeploymentVerdict(state.reason, pending=True, obstacle=f"its update was {PAUSED_ON_REQUEST}")
+    if is_unfinished(service):
+        return DeploymentVerdict(state.reason, pending=True, task=find_culprit(view, service, state))
+    if state.failure is not None:
+        cause = describe_exit(view, state.failure, state.failure.failures + 1)
+        return DeploymentVerdict(StateReason.GIVEN_UP, failure=cause, task=state.failure)
+    return _judge_slots(view, service, state, since, now, once=once)
+
+
+def _judge_slots(
+    view: View, service: Service, state: ServiceState, since: int, now: int, *, once: bool
+) -> DeploymentVerdict:
+    slots = [_select_own(view, service, slot, since, now) for slot in state.slots]
+    # A slot that had no node before the change either does not count, if another one can serve.
+    placed = [s for s in slots if s.task.node_id or (s.task.cause != UNPLACED and s.task.created_at >= since)]
+    current = [slot for slot in placed or slots if up_to_date(view, slot.working or slot.task)]
+    verdicts = [_judge_slot(view, service, slot, since, now, once=once) for slot in current]
+    failed = [verdict for verdict in verdicts if verdict.failure]
     tolerated = 0 if once else defaults.update(service.spec.update_config).max_failure_ratio
-    if len(failures) > tolerated * len(verdicts):
-        return DeploymentVerdict(failure=failures[0])
-    if service.job is not None:
-        unfinished = not jobs.finished(service, tasks)
-    else:
-        unfinished = not defaults.is_global(service.spec) and len(by_slot) < defaults.replicas(service.spec)
-    return DeploymentVerdict(unfinished or any(verdict.pending for verdict in verdicts))
+    if failed and (len(failed) > tolerated * len(slots) or len(failed) == len(verdicts)):
+        return failed[0]
+    if waiting := [verdict for verdict in verdicts if verdict.pending]:
+        return min(waiting, key=lambda verdict: verdict.task is None)
+    if slots and not current:  # the update has not begun, or has left out every slot
+        deadline = options(service.spec.labels).progress_deadline
+        if service.update_status is None and not 0 < deadline <= now - since:
+            return DeploymentVerdict(StateReason.NOT_APPLIED, pending=True)
+        return DeploymentVerdict(StateReason.NOT_APPLIED, failure="no task was replaced")
+    if _lacks_tasks(view, service, state):
+        return DeploymentVerdict(StateReason.NO_TASK, pending=True)
+    return DeploymentVerdict(started_at=max((verdict.started_at for verdict in verdicts), default=0))
+
+
+def _lacks_tasks(view: View, service: Service, state: ServiceState) -> bool:
+    if defaults.is_global(service.spec):
+        return not state.slots and next(global_.slot_keys(view, service), None) is not None
+    return not state.is_settled if service.job is not None else len(state.slots) < state.desired
+
+
+def _select_own(view: View, service: Service, slot: SlotState, since: int, now: int) -> SlotState:
+    """Leave out an earlier revision's task that still runs, so that it hides no failure of the new ones."""
+    if slot.running is None or up_to_date(view, slot.running):
+        return slot
+    tasks = view.tasks.by("slot", slot_index_key(service.id, slot.task.slot_key))
+    own = [task for task in tasks if task.created_at >= since and up_to_date(view, task)]
+    return classify_slot(view, service, own, now) if own else slot
 
 
 def _judge_slot(
-    view: View, service: Service, slot: list[Task], since: int, now: int, *, once: bool
+    view: View, service: Service, slot: SlotState, since: int, now: int, *, once: bool
 ) -> DeploymentVerdict:
-    task = newest([one for one in slot if live(one)] or slot)
-    if not up_to_date(view, task):  # the update has not begun, or has left the slot out
-        return DeploymentVerdict(
-            service.update_status is None and at_work(task) and now < since + MIN_MONITOR
-        )
-    if task.status.state == TaskState.COMPLETE or task.cause == UNPLACED:
-        return _SUCCEEDED
-    if task.created_at < since and task.status.state >= TaskState.RUNNING and not (once and at_work(task)):
-        return _SUCCEEDED  # the deployment did not replace it
-    if task.status.state.terminal:
-        # A rejected task stays live until its restart is due.
-        if live(task) and not _is_in_crash_loop(service, task.failures + 1):
-            return _PENDING
-        failure = slots.describe_exit(view, task, task.failures + 1) if slots.has_failed(task) else ""
-        return DeploymentVerdict(failure=failure)
-    if task.status.state == TaskState.RUNNING:
-        monitor = max(MIN_MONITOR, defaults.update(service.spec.update_config).monitor)
-        # A task that has failed before must outlive its predecessors.
-        steady = now - task.status.started_at >= monitor and slots.is_working(view, task, slot, now)
-        return DeploymentVerdict(once or not steady)
-    return _judge_waiting(view, service, task, slot, since, now)
+    task, last = slot.working or slot.task, slot.exit
+    if slot.is_resting or (once and last is not None and last.status.state == TaskState.COMPLETE):
+        return DeploymentVerdict()
+    if slot.working is not None:
+        pending = once or (task.created_at >= since and not _is_steady(service, task, now))
+        return DeploymentVerdict(pending=pending, started_at=task.status.started_at)
+    limited = defaults.restart(service.spec.task_template).max_attempts
+    loops = slot.failures >= MAX_FAILURES and not limited and slot.running is None
+    # The change, such as new credentials, may end an earlier crash loop.
+    is_recent = last is not None and (ended_at(last) >= since or now >= since + MIN_MONITOR)
+    if last is not None and (slot.reason == StateReason.GIVEN_UP or (loops and is_recent)):
+        return DeploymentVerdict(slot.reason, failure=describe_exit(view, last, slot.failures), task=last)
+    culprit = task if task.awaits_port or (task.status.err and last is None) else last
+    began = max(task.created_at, task.start_after)
+    deadline = get_start_deadline(service, task)
+    if deadline is None or slot.running is not None or now < deadline + max(0, since - began):
+        return DeploymentVerdict(slot.reason, pending=True, task=culprit)
+    allowed = duration_text((deadline - began) // defaults.SECOND * defaults.SECOND)
+    cause = f": {slot.fault.cause}" if slot.fault is not None else ""
+    return DeploymentVerdict(
+        slot.reason, failure=f"a task did not start within {allowed}{cause}", task=culprit
+    )
 
 
-def _is_in_crash_loop(service: Service, failures: int) -> bool:
-    return failures >= MAX_FAILURES and not defaults.restart(service.spec.task_template).max_attempts
-
-
-def _judge_waiting(
-    view: View, service: Service, task: Task, slot: list[Task], since: int, now: int
-) -> DeploymentVerdict:
-    policy = defaults.restart(service.spec.task_template)
-    ended = [one for one in slot if one.status.state.terminal and one.revision_id == task.revision_id]
-    last = newest(ended) if ended else None
-    if last is not None and last.status.state == TaskState.COMPLETE and policy.delay >= TIMER_DELAY:
-        return _SUCCEEDED  # the restart delay serves as a timer
-    if last is not None and _is_in_crash_loop(service, task.failures):
-        return DeploymentVerdict(failure=slots.describe_exit(view, last, task.failures))
-    if task.created_at < since and not dependencies.unmet(view, service) and not task.failures:
-        return _SUCCEEDED if not task.node_id else _PENDING  # it had no node before the deployment either
-    deadline = options(service.spec.labels).progress_deadline
-    if not deadline or now < max(since, task.created_at, task.start_after) + deadline:
-        return _PENDING
-    fault = slots.find_fault(view, service, slot, now)
-    cause = f": {fault.cause}" if fault is not None else ""
-    return DeploymentVerdict(failure=f"a task did not start within {duration_text(deadline)}{cause}")
+def _is_steady(service: Service, task: Task, now: int) -> bool:
+    """A node's report may be late and its clock may be off, so the time of storing it counts too."""
+    back = service.update_status is not None and service.update_status.state.startswith("rollback")
+    monitor = defaults.update(service.spec.rollback_config if back else service.spec.update_config).monitor
+    return now - task.status.started_at >= monitor and now - task.updated_at >= MIN_MONITOR

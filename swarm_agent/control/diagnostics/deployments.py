@@ -6,12 +6,17 @@ from collections.abc import Iterator
 
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.diagnostics.services import ROLLBACK_REMEMBERED
+from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.store import View
 
 
 def find_failures(view: View, now: int) -> Iterator[Finding]:
-    """Report a failed deployment for an hour, or until a client deploys the stack again."""
-    for stack in view.stacks.all():
+    """Report a failed deployment for an hour, or until a client deploys the stack again.
+
+    ``docker stack rm`` removes only the services, so a stack without any is left out.
+    """
+    present = {service.spec.labels.get(STACK_LABEL) for service in view.services.all()}
+    for stack in (one for one in view.stacks.all() if one.id in present):
         for back, state, outcome in ((1, "failed", "failed"), (2, "rolled back", "was rolled back")):
             one = stack.deployments[-back] if len(stack.deployments) >= back else None
             if one is not None and one.state == state and now - one.ended_at < ROLLBACK_REMEMBERED:

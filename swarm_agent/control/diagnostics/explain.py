@@ -3,7 +3,6 @@ state of the nodes."""
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
@@ -12,17 +11,22 @@ from msgspec.structs import replace
 from swarm_agent.control import impairment
 from swarm_agent.control.admission import held_ingress
 from swarm_agent.control.diagnostics import autoscaling, managed_volumes, volumes
-from swarm_agent.control.diagnostics.slots import has_failed
+from swarm_agent.control.diagnostics.service_state import (
+    ServiceState,
+    classify_service,
+    find_culprit,
+    list_current_run,
+)
+from swarm_agent.control.diagnostics.slots import StateReason, count_failures, has_exited, has_failed
 from swarm_agent.control.diagnostics.update_forecast import describe_obstacle
 from swarm_agent.control.orchestrator import dependencies, global_, jobs
-from swarm_agent.control.orchestrator.restart import ended_at, ran_long
-from swarm_agent.control.orchestrator.retry import has_given_up, is_backing_off
+from swarm_agent.control.orchestrator.restart import ended_at
+from swarm_agent.control.orchestrator.retry import is_backing_off
 from swarm_agent.control.orchestrator.update import ROLLED_BACK_BECAUSE, is_unfinished
 from swarm_agent.control.scheduler.feasibility import demand_of, options_of, preferences_of
 from swarm_agent.control.scheduler.rejections import ADDRESS, Explanation, explain, refusal_of
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.scheduler.volume_affinity import choose_node, list_binding
-from swarm_agent.control.slot_counts import list_current_run, summarize_run
 from swarm_agent.control.tasks import at_work, draining, live, lost_node, moved_from
 from swarm_agent.control.volumes import claims
 from swarm_agent.control.work_queue import Quarantine
@@ -51,6 +55,8 @@ class ServiceReport(NamedTuple):
 
     notes: tuple[str, ...]
     tasks: tuple[TaskReport, ...]
+    reason: StateReason
+    culprit: Task | None  # whose log may show the cause
 
 
 class HistoryEntry(NamedTuple):
@@ -69,7 +75,7 @@ def standing(
     seen: dict[tuple[str, str, str], Explanation] = {}
     for task in tasks:
         status = task.status
-        settled = status.state == TaskState.RUNNING and not (task.failures and not ran_long(task, now))
+        settled = status.state == TaskState.RUNNING and not count_failures(view, task, now)
         if not live(task) or (settled and not task.reasons and not status.err and "; " not in status.message):
             continue
         if task.status.state == TaskState.COMPLETE:
@@ -79,7 +85,8 @@ def standing(
         if found is not None and found.fits:
             notes.append(f"{found.fits} node{'' if found.fits == 1 else 's'} would accept it now")
         told.append(TaskReport(task, task.reasons if found is None else found.reasons, tuple(notes)))
-    notes = _service(view, service, tasks, now)
+    state = classify_service(view, service, now)
+    notes = _service(view, service, state, tasks, now)
     unplaced = service.update_status is not None and any(live(t) and not t.node_id for t in tasks)
     if (unplaced or is_unfinished(service)) and (obstacle := describe_obstacle(view, usage, service)):
         notes.append(obstacle)
@@ -88,7 +95,7 @@ def standing(
         for node, one in _list_conditions(view, usage, service, tasks)
     ]
     notes += _list_holds(view, tasks, now)
-    notes += _offer_retry(view, service, tasks, now)
+    notes += _offer_retry(service, state, tasks, now)
     if quarantine is not None:
         rest = max(0, quarantine.until - now) // defaults.SECOND * defaults.SECOND
         notes.insert(
@@ -96,7 +103,7 @@ def standing(
             f"reconciliation is paused for another {duration_text(rest)} after an internal error in the controller,"
             f" see the leader's log: {quarantine.error}",
         )
-    return ServiceReport(tuple(notes), tuple(told))
+    return ServiceReport(tuple(notes), tuple(told), state.reason, find_culprit(view, service, state))
 
 
 def select_findings(
@@ -120,33 +127,6 @@ def select_findings(
 def drop_repeated(notes: Iterable[str], findings: Sequence[Finding]) -> list[str]:
     """Leave out the notes that a finding already states."""
     return [note for note in notes if not any(note in f.what or note.endswith(f.what) for f in findings)]
-
-
-def find_crash(view: View, service: Service, now: int) -> Task | None:
-    """Return the last task whose container failed, unless its slot has recovered since.
-
-    A slot has not recovered while it has no stable task, or while the failure keeps an update from applying.
-    """
-    tasks = list_current_run(service, view.tasks.by("service", service.id))
-    stable = {t.slot_key for t in tasks if t.ready and (not t.failures or ran_long(t, now))}
-    if service.job is not None:
-        stable |= {t.slot_key for t in tasks if t.status.state == TaskState.COMPLETE}
-    unstable = {t.slot_key for t in tasks if t.desired_state != TaskState.REMOVE} - stable
-    restarted = {t.slot_key for t in tasks if live(t) and t.failures} - stable
-    update = service.update_status.state if service.update_status is not None else ""
-
-    def is_relevant(task: Task) -> bool:
-        if task.status.container is None:
-            return False
-        if task.status.state == TaskState.COMPLETE:  # a server that exits with 0 again and again
-            return service.job is None and task.slot_key in restarted
-        if task.status.state != TaskState.FAILED or not has_failed(task):
-            return False
-        if task.revision_id != service.revision_id:
-            return update.startswith("rollback")
-        return task.slot_key in unstable or update.endswith("paused")
-
-    return _newest(list(filter(is_relevant, tasks)))
 
 
 def _explained(
@@ -174,12 +154,12 @@ def _explained(
     return seen[key]
 
 
-def _service(view: View, service: Service, tasks: list[Task], now: int) -> list[str]:
+def _service(view: View, service: Service, state: ServiceState, tasks: list[Task], now: int) -> list[str]:
     out = []
     failed = [t for t in list_current_run(service, tasks) if has_failed(t)]
     last: Task | None = None  # whose failure explains what follows
     status = service.update_status
-    if status is not None and status.state == "rollback_completed":
+    if status is not None and state.update == StateReason.ROLLED_BACK:
         last = _newest([t for t in failed if t.revision_id != service.revision_id])
         if ROLLED_BACK_BECAUSE in status.message:
             out.append(
@@ -188,9 +168,9 @@ def _service(view: View, service: Service, tasks: list[Task], now: int) -> list[
             last = None
         elif last is not None:
             out.append("the last update was rolled back")
-    elif status is not None and status.state != "completed":
+    elif status is not None and state.update is not None:
         out.append(f"{status.state}: {status.message}")
-        last = _newest(failed) if status.state != "updating" else None
+        last = _newest(failed) if state.update != StateReason.UPDATING else None
     waits = dependencies.unmet(view, service)
     if waits:
         out.append(waits)
@@ -202,14 +182,14 @@ def _service(view: View, service: Service, tasks: list[Task], now: int) -> list[
     out += managed_volumes.list_notes(view, service, now)
     alive = [t for t in tasks if at_work(t)]
     if defaults.is_job(service.spec):
-        out += _job(service, tasks, now)
-        last = last or summarize_run(service, tasks).failure
+        out += _job(service, state, now)
+        last = last or state.failure
     elif defaults.is_global(service.spec):
         if not alive and next(global_.slot_keys(view, service), None) is None:
             out.append("no eligible node: none is active and meets its constraints")
     else:
         wanted = defaults.replicas(service.spec)
-        given_up = _slots_given_up(tasks)
+        given_up = sum(slot.reason in (StateReason.GIVEN_UP, StateReason.COMPLETED) for slot in state.slots)
         if given_up:
             out.append(
                 f"{given_up} of {wanted} slots will not be restarted: the restart policy does not allow it"
@@ -237,13 +217,7 @@ def _failure(view: View, task: Task, now: int) -> str:
     return f"{duration_text(ago)} ago on {where}: {task.status.err or task.status.message}"
 
 
-def _slots_given_up(tasks: list[Task]) -> int:
-    slot_keys = {t.slot_key for t in tasks if live(t)}
-    ended = {t.slot_key for t in tasks if t.desired_state == TaskState.SHUTDOWN}
-    return len(ended - slot_keys)
-
-
-def _job(service: Service, tasks: list[Task], now: int) -> list[str]:
+def _job(service: Service, state: ServiceState, now: int) -> list[str]:
     out = []
     wanted = options(service.spec.labels).schedule
     job = service.job
@@ -258,11 +232,9 @@ def _job(service: Service, tasks: list[Task], now: int) -> list[str]:
     if jobs.waits_for_its_time(service):
         return out
     iteration = job.iteration if job is not None else 0
-    mine = [t for t in tasks if t.iteration == iteration]
-    done = sum(1 for t in mine if t.status.state == TaskState.COMPLETE)
     if not defaults.is_global(service.spec):
-        out.append(f"{done} of {defaults.job(service.spec).total} tasks completed in run {iteration}")
-    lost = _slots_given_up(mine)
+        out.append(f"{state.resting} of {state.desired} tasks completed in run {iteration}")
+    lost = sum(slot.reason == StateReason.GIVEN_UP for slot in state.slots)
     if lost:
         count, pronoun = ("1 task", "it") if lost == 1 else (f"{lost} tasks", "they")
         out.append(
@@ -284,7 +256,7 @@ def _task(view: View, task: Task, now: int) -> list[str]:
         for t in view.tasks.by("service", task.service_id)
         if t.slot_key == task.slot_key and t.id != task.id
     ]
-    before = _newest([t for t in others if t.status.state == TaskState.COMPLETE or has_failed(t)])
+    before = _newest([t for t in others if has_exited(t)])
     if before is not None and task.failures:
         word = "ended" if before.status.state == TaskState.COMPLETE else "failed"
         often = f"{task.failures} times in a row, last" if task.failures > 1 else "once,"
@@ -389,12 +361,9 @@ def _list_holds(view: View, tasks: list[Task], now: int) -> list[str]:
     ]
 
 
-def _offer_retry(view: View, service: Service, tasks: list[Task], now: int) -> list[str]:
-    slots: defaultdict[int | str, list[Task]] = defaultdict(list)
-    for task in tasks:
-        slots[task.slot_key].append(task)
-    waiting = any(is_backing_off(task, now) for task in tasks)
-    if waiting or any(has_given_up(view, service, slot) for slot in slots.values()):
+def _offer_retry(service: Service, state: ServiceState, tasks: list[Task], now: int) -> list[str]:
+    given_up = service.job is None and any(slot.reason == StateReason.GIVEN_UP for slot in state.slots)
+    if given_up or any(is_backing_off(task, now) for task in tasks):
         return [f"once the cause is fixed, retry without waiting: swarmctl retry {service.spec.name}"]
     return []
 

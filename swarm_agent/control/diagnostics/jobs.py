@@ -15,11 +15,10 @@ from msgspec.structs import replace
 
 from swarm_agent.control.diagnostics import services, slots
 from swarm_agent.control.diagnostics.findings import Finding
-from swarm_agent.control.diagnostics.services import summarize
-from swarm_agent.control.diagnostics.slots import CRASH_LOOP, GRACE, SlotFault
+from swarm_agent.control.diagnostics.services import list_due, summarize
+from swarm_agent.control.diagnostics.slots import GRACE, SlotFault, StateReason
 from swarm_agent.control.orchestrator import dependencies, jobs
-from swarm_agent.control.orchestrator.restart import ended_at
-from swarm_agent.control.tasks import at_work, group_by_slot
+from swarm_agent.control.tasks import group_by_slot
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.findings import INFO
 from swarm_agent.objects.labels.options import options
@@ -38,7 +37,7 @@ def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
     if not failed and not jobs.finished(service, current):
         earlier = [t for t in tasks if t.iteration < job.iteration and t.revision_id == service.revision_id]
         last = max((task.iteration for task in earlier), default=0)
-        failed = _list_failures(view, [task for task in earlier if task.iteration == last])
+        failed, _ = _judge_run(view, service, [task for task in earlier if task.iteration == last], now)
     if failed:
         yield summarize("JOB_FAILED", name, f"job {name} has failed", failed)
     elif late := late or _check_schedule(service, current, now):
@@ -67,35 +66,12 @@ def find_service_problems(view: View, service: Service, now: int) -> Iterator[Fi
 
 
 def _judge_run(
-    view: View, service: Service, current: list[Task], now: int
+    view: View, service: Service, run: list[Task], now: int
 ) -> tuple[list[SlotFault], list[SlotFault]]:
     """Return the slots that have failed or keep failing, and those that cannot start."""
-    failed, late = _list_failures(view, current), []
-    for slot in _list_incomplete(current):
-        fault = slots.find_fault(view, service, slot, now)
-        if fault is not None and fault.is_due(now):
-            failures = max((task.failures for task in slot if at_work(task)), default=0)
-            if failures >= CRASH_LOOP:
-                failed.append(fault)
-            elif not failures:
-                late.append(fault)
-    return failed, late
-
-
-def _list_incomplete(run: list[Task]) -> list[list[Task]]:
-    by_slot = group_by_slot(run).values()
-    return [slot for slot in by_slot if all(task.status.state != TaskState.COMPLETE for task in slot)]
-
-
-def _list_failures(view: View, run: list[Task]) -> list[SlotFault]:
-    """Return the slots of one run that ended with a failure."""
-    ended = (slot for slot in _list_incomplete(run) if all(t.status.state.terminal for t in slot))
-    last = (max(slot, key=ended_at) for slot in ended)
-    return [
-        SlotFault(ended_at(task), slots.describe_exit(view, task))
-        for task in last
-        if slots.has_failed(task) and task.desired_state == TaskState.SHUTDOWN
-    ]
+    states = [slots.classify_slot(view, service, slot, now) for slot in group_by_slot(run).values()]
+    failed = (slot for slot in states if slot.reason == StateReason.GIVEN_UP or slot.is_in_crash_loop)
+    return list_due(failed, now), list_due((slot for slot in states if not slot.failures), now)
 
 
 def _check_schedule(service: Service, current: list[Task], now: int) -> list[SlotFault]:

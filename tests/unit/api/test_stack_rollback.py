@@ -5,7 +5,6 @@ import json
 import pytest
 
 from swarm_agent.api.resolve import content_of
-from swarm_agent.cli import progress
 from swarm_agent.control.deployments import history
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.stored.records import TaskStatus
@@ -95,9 +94,7 @@ def test_changed_added_and_pruned_services_return_in_one_entry(shop):  # noqa: F
     shop(story)
 
 
-def test_rollback_waits_for_its_services(shop, monkeypatch):  # noqa: F811
-    monkeypatch.setattr(progress, "SETTLED_S", 0)
-
+def test_rollback_waits_for_its_services(shop):  # noqa: F811
     async def story(s):
         await deploy(s, {"web": {"image": "web:1"}})
         await deploy(s, {"web": {"image": "web:2"}})

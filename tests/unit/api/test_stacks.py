@@ -15,7 +15,6 @@ from swarm_agent import cli
 from swarm_agent.api.leader import stack_writes
 from swarm_agent.api.leader.service_rows import with_known_digest
 from swarm_agent.api.resolve import content_of
-from swarm_agent.cli import progress
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.spec.specs import (
     ContainerSpec,
@@ -404,7 +403,7 @@ def test_a_stack_of_the_docker_command_is_remembered_once_it_is_deployed(shop: R
 def test_a_service_that_runs_once_is_done_when_it_has_completed(
     shop: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(progress, "SETTLED_S", 0)
+    monkeypatch.setattr("swarm_agent.control.deployments.verdict._is_steady", lambda *_: True)
 
     async def story(s: Shop) -> None:
         s.write(
@@ -422,7 +421,7 @@ def test_a_service_that_runs_once_is_done_when_it_has_completed(
 
 
 def test_an_old_rollback_is_no_failure_of_this_deployment(shop: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(progress, "SETTLED_S", 0)
+    monkeypatch.setattr("swarm_agent.control.deployments.verdict._is_steady", lambda *_: True)
 
     async def story(s: Shop) -> None:
         await s.deploy()

@@ -4,7 +4,6 @@ import asyncio
 
 import pytest
 
-from swarm_agent.api.leader import why
 from swarm_agent.cli.top import TopView, screen
 from swarm_agent.manager.log_reading import LogLine
 from swarm_agent.objects.enums import TaskState
@@ -54,7 +53,7 @@ def test_last_lines_of_a_crash_are_shown_as_text_until_the_slot_is_stable(tmp_pa
 
 @pytest.mark.parametrize(("hangs", "cause"), [(True, "did not respond within 0.05 s"), (False, "no session")])
 def test_unreadable_log_is_reported_with_the_rest(tmp_path, capsys, monkeypatch, hangs, cause):
-    monkeypatch.setattr(why, "LOG_TIMEOUT_S", 0.05)
+    monkeypatch.setattr("swarm_agent.api.log_tail.LOG_TIMEOUT_S", 0.05)
 
     async def logs(query):
         yield []

@@ -145,6 +145,7 @@ def waiting(
 ) -> Callable[[Callable[[House, Wait], Awaitable[None]]], None]:
     """A swarm whose controllers decide after each change of a command, and that command with its exit code and what it printed."""
     monkeypatch.setattr(progress, "SETTLED_S", 0)
+    monkeypatch.setattr("swarm_agent.control.deployments.verdict.MIN_MONITOR", 0)
 
     def run(story: Callable[[House, Wait], Awaitable[None]]) -> None:
         async def told(home: House) -> None:
@@ -312,7 +313,7 @@ def test_colours(tmp_path: Path) -> None:
             home.backend.put(
                 replace(found, update_status=UpdateStatus(state="rollback_paused", message="a task failed"))
             )
-            seen = await asyncio.to_thread(until, terminal.end, "swarmctl why web says more")
+            seen = await asyncio.to_thread(until, terminal.end, "see swarmctl why web")
             assert ("\x1b[31mweb  paused" in seen) == colour
             assert await asyncio.to_thread(terminal.code) == 2
             await update(home, image("web:2"))

@@ -46,7 +46,7 @@ def test_a_task_that_runs_between_two_failures(cluster: ModelCluster) -> None:
     assert told.task.status.state == TaskState.RUNNING
     assert told.notes == (f"has failed 3 times in a row, last 40s ago on n1: {WORDS}",)
     cluster.advance(60)
-    assert why(cluster, sid) == ((), ()), "it has come to rest"
+    assert why(cluster, sid) == ((), (), "running", None), "it has come to rest"
 
 
 def test_slots_that_are_given_up_have_last_words(cluster: ModelCluster) -> None:

@@ -1,0 +1,219 @@
+"""Decides how one client's change has ended, for the commands and modules that wait for it. Pure.
+
+A deployment concerns only the services that it changed. The first rule decides:
+
+1. The leader watches it, because it rolls back on failure: the leader's result, once a rollback is over.
+2. A later deployment or another client has changed one of these services: superseded.
+3. ``verdict`` judges them. One that rolls itself back is awaited, and so are the others meanwhile.
+
+A request that changed nothing repeats the latest deployment, so that a second try of a failed one fails too.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from swarm_agent.control.deployments import history
+from swarm_agent.control.deployments.restoration import list_awaited, specs_differ
+from swarm_agent.control.deployments.verdict import (
+    MIN_MONITOR,
+    DeploymentVerdict,
+    classify_stalled,
+    explain_stopped_update,
+    judge_services,
+    was_undone,
+)
+from swarm_agent.control.diagnostics.service_state import (
+    classify_service,
+    classify_update,
+    has_rolled_itself_back,
+)
+from swarm_agent.control.diagnostics.slots import StateReason, has_exited
+from swarm_agent.control.orchestrator.restart import ended_at
+from swarm_agent.control.orchestrator.update import going
+from swarm_agent.objects.spec.specs import STACK_LABEL
+from swarm_agent.objects.stored.records import Deployment, Service, Stack, Task
+from swarm_agent.store import View
+
+
+class ChangeOutcome(NamedTuple):
+    """``state``: pending, succeeded, failed, rolled back or superseded. See ``answers.OutcomeView``."""
+
+    state: str
+    reason: StateReason
+    message: str
+    service: str = ""
+    task: Task | None = None
+    services: tuple[str, ...] = ()
+
+
+def judge_deployment(view: View, stack: Stack, number: int, asked_at: int, now: int) -> ChangeOutcome:
+    """``asked_at``: the request's time, which is after the deployment's if the request changed nothing."""
+    subject = f"deployment {number} of stack {stack.id}"
+    deployment = next((one for one in stack.deployments if one.number == number), None)
+    if deployment is None or deployment.at > asked_at:  # it is no longer kept, or the stack is a new one
+        return _supersede(subject, f"deployment {stack.deployments[-1].number}")
+    present = {service.spec.name or "": service for service in history.list_services(view, stack.id)}
+    names = list_changed(deployment)
+    later = [one for one in stack.deployments if one.number > number]
+    is_watched = deployment.state == "running" or deployment.ended_at >= asked_at
+    if is_watched and deployment.state == "superseded":
+        outcome = _supersede(subject, f"deployment {number + 1}")
+    elif is_watched and deployment.state in ("failed", "rolled back"):
+        outcome = _report_failure(view, subject, deployment, later, present, now)
+        names += list_changed(later[0]) if deployment.state == "rolled back" else ()
+    elif deployment.state != "running" and (
+        by := _find_successor(view, stack, deployment, asked_at, present)
+    ):
+        outcome = _supersede(subject, by)
+    elif is_watched and deployment.state == "succeeded":
+        outcome = _conclude(subject, DeploymentVerdict())
+    else:
+        own = [present[name] for name in names if name in present]
+        if asked_at > deployment.at:
+            own = [one for one in own if not one.job or one.job.last_execution <= deployment.at + MIN_MONITOR]
+        awaited = list_awaited(stack.id, (service.spec for service in present.values()))
+        outcome = _judge(view, subject, own, awaited, (deployment.at, asked_at), now)
+        if deployment.state == "running":
+            outcome = outcome._replace(state="pending", message="")
+    return outcome._replace(services=tuple(dict.fromkeys(names)))
+
+
+def judge_revision(view: View, service: Service, number: int, now: int) -> ChangeOutcome:
+    """Judge the change that gave a service the revision with this number."""
+    name, status = service.spec.name or "", service.update_status
+    subject, current = f"revision {number} of service {name}", get_revision_number(view, service)
+    if current == number:
+        since = status.started_at if status is not None else _get_change_time(view, service)
+        awaited = list_awaited(
+            service.spec.labels.get(STACK_LABEL, ""), (s.spec for s in view.services.all())
+        )
+        outcome = _judge(view, subject, [service], awaited, (since, now + 1), now)
+    elif has_rolled_itself_back(service):
+        outcome = _judge(view, subject, [service], set(), (0, 0), now)
+    else:
+        outcome = _supersede(subject, f"revision {current}")
+    return outcome._replace(services=(name,))
+
+
+def get_revision_number(view: View, service: Service) -> int:
+    revision = view.revisions.get(service.revision_id)
+    return revision.number if revision is not None else 0
+
+
+def list_changed(deployment: Deployment) -> list[str]:
+    """Return the names of the services that a deployment created, updated, removed or gave credentials."""
+    changes = (change.split() for change in deployment.changes)
+    return [words[1] for words in changes if words[0] in ("service", "credentials")]
+
+
+def _get_change_time(view: View, service: Service) -> int:
+    """Without an update, the revision's tasks came with it, and each must prove itself."""
+    revision = view.revisions.get(service.revision_id)
+    return revision.created_at if revision is not None else service.updated_at
+
+
+def _judge(
+    view: View, subject: str, services: list[Service], awaited: set[str], times: tuple[int, int], now: int
+) -> ChangeOutcome:
+    """``times``: of the change, and from which on a service's own rollback undoes it."""
+    since, asked_at = times
+    undone = [one for one in services if was_undone(one, asked_at)]
+    others = [one for one in services if one not in undone]
+    verdict = judge_services(view, others, awaited, since, now, asked_at)
+    if verdict.obstacle:  # the leader waits for a person's decision, but a client should not
+        verdict = verdict._replace(failure=f"service {verdict.service}: {verdict.obstacle}")
+    if not undone or (verdict.failure and verdict.reason != StateReason.DEPENDENCY_FAILED):
+        return _conclude(subject, verdict)
+    name = undone[0].spec.name or ""
+    cause = explain_stopped_update(view, undone[0], classify_service(view, undone[0], now))
+    cause = cause._replace(service=name, failure=f"service {name}: {cause.failure}")
+    return _await_rollback(subject, cause, _name_stuck(undone), busy=any(map(going, services)))
+
+
+def _conclude(subject: str, verdict: DeploymentVerdict) -> ChangeOutcome:
+    if verdict.failure:
+        state, message = "failed", f"{subject} failed: {verdict.failure}"
+    else:
+        state, message = ("pending", "") if verdict.pending else ("succeeded", f"{subject} has succeeded")
+    return ChangeOutcome(state, verdict.reason, message, verdict.service, verdict.task)
+
+
+def _supersede(subject: str, by: str) -> ChangeOutcome:
+    return ChangeOutcome("superseded", StateReason.SUPERSEDED, f"{subject} was superseded by {by}")
+
+
+def _name_stuck(services: list[Service]) -> str:
+    return ", ".join(s.spec.name or "" for s in services if classify_update(s) == StateReason.UPDATE_FAILED)
+
+
+def _await_rollback(subject: str, cause: DeploymentVerdict, stuck: str, *, busy: bool) -> ChangeOutcome:
+    """``stuck``: the services whose rollback has failed."""
+    if busy:
+        return ChangeOutcome("pending", StateReason.ROLLING_BACK, "", cause.service, cause.task)
+    if stuck:
+        message = f"{subject} failed ({cause.failure}), and so did the rollback of {stuck}"
+        return ChangeOutcome("failed", cause.reason, message, cause.service, cause.task)
+    message = f"{subject} was rolled back: {cause.failure}"
+    return ChangeOutcome("rolled back", cause.reason, message, cause.service, cause.task)
+
+
+def _report_failure(
+    view: View,
+    subject: str,
+    deployment: Deployment,
+    later: list[Deployment],
+    present: dict[str, Service],
+    now: int,
+) -> ChangeOutcome:
+    cause = _recall_cause(view, deployment, present)
+    if deployment.state == "failed":
+        return _conclude(subject, cause)
+    if len(later) > 1:  # the services' state is no longer that of the rollback
+        return _await_rollback(subject, cause, "", busy=False)
+    restored = [present[name] for name in list_changed(later[0]) if name in present]
+    verdict = judge_services(view, restored, set(), later[0].at, now)
+    # Services that have rolled themselves back are not among the rollback's changes.
+    undone = [
+        present[n] for n in list_changed(deployment) if n in present and has_rolled_itself_back(present[n])
+    ]
+    stuck = verdict.service if verdict.failure else _name_stuck(undone)
+    return _await_rollback(subject, cause, stuck, busy=verdict.pending or any(map(going, undone)))
+
+
+def _recall_cause(view: View, deployment: Deployment, present: dict[str, Service]) -> DeploymentVerdict:
+    """Only the message of a failure is stored, which names the service. Its tasks may be gone."""
+    name = next((name for name in list_changed(deployment) if f" {name}: " in deployment.message), "")
+    tasks = view.tasks.by("service", present[name].id) if name in present else ()
+    own = [task for task in tasks if deployment.at <= task.created_at <= deployment.ended_at]
+    reason, task = StateReason.TASK_FAILED, max(filter(has_exited, own), key=ended_at, default=None)
+    if task is None:
+        task = next((one for one in own if one.status.container and not one.status.started_at), None)
+        reason = classify_stalled(view, task)
+    return DeploymentVerdict(reason, failure=deployment.message, task=task, service=name)
+
+
+def _find_successor(
+    view: View, stack: Stack, deployment: Deployment, asked_at: int, present: dict[str, Service]
+) -> str:
+    """Name what has replaced a part of the deployment; "" if nothing has."""
+    names = list_changed(deployment)
+    for later in (one for one in stack.deployments if one.number > deployment.number):
+        if both := sorted(set(names).intersection(list_changed(later))):
+            return f"deployment {later.number}, which changed {', '.join(both)}"
+    for name in names:
+        service, deployed = present.get(name), deployment.services.get(name)
+        if service is None:
+            if asked_at == deployment.at and f"service {name} removed" not in deployment.changes:
+                return f"the removal of service {name}"
+            continue
+        if deployed is not None and asked_at == deployment.at:
+            changed = specs_differ(history.with_network_names(view, service.spec), deployed.spec)
+        else:  # the specs are not kept, or the request has accepted the ones that it found
+            revision = view.revisions.get(service.revision_id)
+            changed = revision is not None and revision.created_at > max(asked_at, stack.updated_at)
+        if changed and not has_rolled_itself_back(service):
+            return (
+                f"another update of service {name}, which is at revision {get_revision_number(view, service)}"
+            )
+    return ""

@@ -1,0 +1,139 @@
+"""Classifies a service by its slots and its update. Docker's API has its own figures. Pure.
+
+The first rule that applies gives the reason:
+
+1. An update or rollback is paused or, unless a task waits for a decision about its volume, in progress.
+2. A job that it waits for has failed, or a task waits for such a decision.
+3. A slot is not settled: the reason of the one whose fault is most urgent.
+4. Its last update was rolled back.
+5. It runs, has completed or is idle.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from swarm_agent.control.diagnostics import volume_data
+from swarm_agent.control.diagnostics.slots import SlotState, StateReason, classify_slot, has_failed
+from swarm_agent.control.orchestrator import dependencies, jobs
+from swarm_agent.control.orchestrator.restart import ended_at
+from swarm_agent.control.orchestrator.update_progress import PAUSED
+from swarm_agent.control.revisions import up_to_date
+from swarm_agent.control.tasks import group_by_slot
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.stored.records import PAUSED_ON_REQUEST, Service, Task
+from swarm_agent.store import View
+
+_UPDATES = {
+    "updating": StateReason.UPDATING,
+    "rollback_started": StateReason.ROLLING_BACK,
+    "rollback_completed": StateReason.ROLLED_BACK,
+}
+
+
+class ServiceState(NamedTuple):
+    """``desired``: slots or, of a job, completions.
+
+    Unlike in Docker, a node counts for a global service while its task waits for a restart or was given up.
+    """
+
+    reason: StateReason
+    update: StateReason | None  # see ``classify_update``
+    slots: list[SlotState]  # without empty ones; of a job, those of its current run
+    desired: int
+    is_settled: bool  # all slots work or rest with the current revision; of a job: its run is over
+    obstacle: str  # describes rule 2
+    failure: Task | None  # of a job whose run has failed for good: its last failed task
+
+    @property
+    def running(self) -> int:
+        return sum(slot.running is not None for slot in self.slots)
+
+    @property
+    def resting(self) -> int:
+        return sum(slot.is_resting for slot in self.slots)
+
+
+def classify_service(view: View, service: Service, now: int) -> ServiceState:
+    tasks = list_current_run(service, view.tasks.by("service", service.id))
+    every = [classify_slot(view, service, slot, now) for slot in group_by_slot(tasks).values()]
+    slots = [slot for slot in every if slot.reason != StateReason.NO_TASK]
+    is_global, failure = defaults.is_global(service.spec), None
+    if service.job is not None:
+        desired = len(slots) if is_global else defaults.job(service.spec).total
+        unsettled = [slot for slot in slots if not slot.is_resting]
+        is_settled = jobs.waits_for_its_time(service) or jobs.finished(service, tasks)
+        if is_settled and len(slots) - len(unsettled) < desired:
+            ended = (slot.task for slot in every if not slot.is_resting)
+            failure = max(ended, key=lambda task: (has_failed(task), ended_at(task)), default=None)
+    else:
+        unsettled = [slot for slot in slots if not is_slot_settled(view, slot)]
+        desired = defaults.replicas(service.spec)
+        is_settled = len(slots) - len(unsettled) >= desired
+        if is_global:  # a node where it has completed no longer counts
+            unsettled = [slot for slot in unsettled if slot.reason != StateReason.COMPLETED]
+            desired = sum(slot.reason != StateReason.COMPLETED for slot in slots)
+            is_settled = bool(slots) and not unsettled
+    update = classify_update(service)
+    reason, obstacle = _summarize(slots, unsettled, is_settled=is_settled), ""
+    if update is not None and (update != StateReason.ROLLED_BACK or is_settled):
+        reason = update
+    if not is_settled and update in (None, StateReason.ROLLED_BACK):
+        obstacle = dependencies.describe_failure(view, service)
+        reason = StateReason.DEPENDENCY_FAILED if obstacle else reason
+    if not (is_settled or obstacle) and update in (None, StateReason.ROLLED_BACK, StateReason.UPDATING):
+        obstacle = volume_data.describe_decision(view, service)
+        reason = StateReason.VOLUME_DECISION if obstacle else reason
+    return ServiceState(reason, update, slots, desired, is_settled, obstacle, failure)
+
+
+def classify_update(service: Service) -> StateReason | None:
+    """Return None if there was no update, or if it has completed."""
+    status = service.update_status
+    if status is not None and status.state in PAUSED:
+        return StateReason.PAUSED if status.message == PAUSED_ON_REQUEST else StateReason.UPDATE_FAILED
+    return None if status is None else _UPDATES.get(status.state)
+
+
+def has_rolled_itself_back(service: Service) -> bool:
+    """A rollback on request keeps the previous spec."""
+    status = service.update_status
+    return status is not None and status.state.startswith("rollback") and service.previous_spec is None
+
+
+def is_slot_settled(view: View, slot: SlotState) -> bool:
+    task = slot.task if slot.is_resting else slot.working
+    return task is not None and up_to_date(view, task)
+
+
+def find_culprit(view: View, service: Service, state: ServiceState) -> Task | None:
+    """Return the task whose error and log best explain why the service or its last update does not work."""
+    suspects = [slot.exit for slot in state.slots if slot.exit is not None]
+    status = service.update_status
+    if status is not None and (state.update == StateReason.UPDATE_FAILED or has_rolled_itself_back(service)):
+        tasks = list(view.tasks.by("service", service.id))
+        suspects += (task for task in tasks if task.id in status.message)
+        if state.update == StateReason.UPDATE_FAILED:
+            suspects += (t for t in tasks if has_failed(t) and t.revision_id == service.revision_id)
+        else:
+            suspects += (t for t in tasks if has_failed(t) and t.revision_id != service.revision_id)
+    waiting = (slot.task for slot in state.slots if slot.task.awaits_port)
+    return max(suspects, key=ended_at, default=None) or next(waiting, None)
+
+
+def list_current_run(service: Service, tasks: Iterable[Task]) -> list[Task]:
+    """Leave out the tasks that are being removed, and those of a job's earlier runs."""
+    run = service.job.iteration if service.job is not None else None
+    return [t for t in tasks if t.desired_state != TaskState.REMOVE and run in (None, t.iteration)]
+
+
+def _summarize(slots: list[SlotState], unsettled: list[SlotState], *, is_settled: bool) -> StateReason:
+    if faults := [(s.fault.grace, s.fault.since, s.reason) for s in unsettled if s.fault is not None]:
+        return min(faults)[2]
+    if unsettled or not is_settled:
+        return unsettled[0].reason if unsettled else StateReason.NO_TASK
+    if any(slot.running for slot in slots):
+        return StateReason.RUNNING
+    return slots[0].reason if slots else StateReason.IDLE

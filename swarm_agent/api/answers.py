@@ -248,7 +248,10 @@ class DeploymentView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class DriftedView(ApiAnswer, frozen=True, kw_only=True):
+    """With the ``kind`` ``network``, ``service`` is the name of a network."""
+
     service: str
+    kind: Maybe[str] = UNSET
     says: Maybe[str] = UNSET
     changes: Maybe[list[FieldChange]] = UNSET
 

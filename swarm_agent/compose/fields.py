@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from typing import TypeVar
 
 from swarm_agent.compose.budget import count_bytes
@@ -47,6 +47,16 @@ class ComposeFields:
     def place_of(self, key: str) -> Place:
         node = self._nodes.get(key)
         return node.place if node is not None else self.place
+
+    def locate(self, candidates: Iterable[Sequence[str]]) -> tuple[Place, str]:
+        """Return the place and path of the first of these nested fields that exists, or else its own."""
+        for keys in candidates:
+            node: YamlNode | None = YamlNode(self._nodes, self.place)
+            for key in keys:
+                node = None if node is None else node.mapping.get(key)
+            if node is not None:
+                return node.place, self._path(".".join(keys))
+        return self.place, self.path
 
     def error(self, key: str, text: str) -> None:
         self.reading.error(self.place_of(key), self._path(key), text)

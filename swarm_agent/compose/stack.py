@@ -10,7 +10,7 @@ from swarm_agent.compose import resources, services
 from swarm_agent.compose.budget import SERVICE_VALUES, ProjectTooLarge
 from swarm_agent.compose.builds import ServiceBuild, find_build_only_secrets, read_builds
 from swarm_agent.compose.fields import ComposeFields
-from swarm_agent.compose.names import read_names
+from swarm_agent.compose.names import DEFAULT_NETWORK, read_names
 from swarm_agent.compose.nodes import ComposeError
 from swarm_agent.compose.project import load_project
 from swarm_agent.compose.sources import FilesNeeded, Reading, Remark, Sources
@@ -27,6 +27,7 @@ class Project(msgspec.Struct, frozen=True, kw_only=True):
     spec: StackSpec
     warnings: tuple[Remark, ...] = ()
     builds: tuple[ServiceBuild, ...] = ()
+    fields: dict[str, ComposeFields] = {}  # of each object, by "KIND NAME"
 
 
 class BadProject(InvalidSpec):
@@ -91,4 +92,10 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
         configs=resources.configs(names),
     )
     project.finish()
-    return Project(name=name, spec=spec, warnings=tuple(reading.warnings), builds=tuple(builds.values()))
+    fields = {f"network {names.scoped(DEFAULT_NETWORK)}": project.nothing("services")}
+    fields |= {f"service {names.scoped(key)}": entry for key, entry in (entries | jobs).items()}
+    for kind in ("network", "secret", "config"):
+        fields |= {f"{kind} {one.name}": one.fields for one in names.declared[f"{kind}s"].values()}
+    return Project(
+        name=name, spec=spec, warnings=tuple(reading.warnings), builds=tuple(builds.values()), fields=fields
+    )

@@ -12,18 +12,20 @@ import msgspec
 
 from swarm_agent.access.request_limits import check_spec
 from swarm_agent.agent.engine.engine_client import EngineError
-from swarm_agent.api import views
+from swarm_agent.api import readiness, views
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.extensions.build_platforms import assign_platforms
 from swarm_agent.api.extensions.images import resolve as resolve_uploaded
 from swarm_agent.api.extensions.progress import describe_change, progress_of
-from swarm_agent.api.identities.scoped_backend import open_for_image
+from swarm_agent.api.identities.scoped_backend import ScopedBackend, open_for_image
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.stack_draft import list_of_stack, with_ids
+from swarm_agent.compose import validation
 from swarm_agent.compose.budget import MAX_ADMIN_VALUES, MAX_VALUES
 from swarm_agent.compose.export import compose_file
 from swarm_agent.compose.sources import FilesNeeded, Sources
 from swarm_agent.compose.stack import read_stack
+from swarm_agent.control.deployments import networks, stack_warnings
 from swarm_agent.control.deployments.history import with_network_names
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.replica_count import keep_live_count
@@ -87,6 +89,7 @@ async def read(backend: Reader, request: Request) -> Response:
     if not _is_admin(request):  # anchors can multiply a small file
         await asyncio.to_thread(check_spec, project.spec)
     await asyncio.to_thread(stack_checks.check_size, project.name, project.spec, {})
+    await asyncio.to_thread(validation.check_project, project)
     if project.builds:
         if not backend.is_manager:
             raise HttpError(
@@ -110,13 +113,20 @@ async def read(backend: Reader, request: Request) -> Response:
             for service in spec.services
         )
         spec = msgspec.structs.replace(spec, services=services)
+    unmet = []
+    await readiness.wait_for_start(backend)
+    if readiness.is_managing(backend):
+        await backend.staleness()  # waits for recent writes
+        unmet = stack_warnings.list_unmet(backend.store, spec)
+        if backend.store.feature_level >= features.LEVEL_10:
+            spec = msgspec.structs.replace(spec, origins=validation.list_origins(project))
     auth = {service.name: _login(_image(service), given.registries) for service in spec.services}
     return json_response(
         {
             "Name": project.name,
             "Spec": msgspec.to_builtins(spec),
             "RegistryAuth": {name: login for name, login in auth.items() if login},
-            "Warnings": [*map(str, project.warnings), *unknown],
+            "Warnings": [*map(str, project.warnings), *unknown, *unmet],
             **({"Builds": msgspec.to_builtins(project.builds)} if build else {}),
         }
     )
@@ -149,6 +159,8 @@ async def _digests(
         if is_uploaded(image):
             return await resolve_uploaded(backend, image)
         allowed, login = open_for_image(backend, image), _login(image, registries)
+        if isinstance(allowed, ScopedBackend):
+            return {}  # it may not be looked up, and the policy will refuse it
         if not login and backend.is_manager:
             login = login_for(image, allowed.store.logins.get)
         try:
@@ -210,11 +222,13 @@ async def parse_deploy(backend: Reader, request: Request, wanted: str) -> ApplyS
 async def _parse(backend: Reader, request: Request, name: str) -> ApplyStack:
     """``{"Spec": ..., "RegistryAuth": {...}, "Prune": true}``, the first two as ``/swarm-agent/compose`` returned them."""
     command = await _parse_body(request, lambda body: _decode(body, name))
-    if backend.store.feature_level < features.LEVEL_10 and len(await request.body()) > limits.API_BODY:
-        most = f"{limits.API_BODY >> 20} MiB"  # an older leader takes no larger command
-        raise HttpError(
-            501, f"stack {name} has more than {most}, which needs feature level 10: upgrade all managers"
-        )
+    if backend.store.feature_level < features.LEVEL_10:
+        if len(await request.body()) > limits.API_BODY:  # an older leader takes no larger command
+            most = f"{limits.API_BODY >> 20} MiB"
+            raise HttpError(
+                501, f"stack {name} has more than {most}, which needs feature level 10: upgrade all managers"
+            )
+        command = msgspec.structs.replace(command, spec=msgspec.structs.replace(command.spec, origins=None))
     if command.rollback_on_failure:
         _require_rollbacks(backend)
     return command
@@ -342,7 +356,7 @@ async def export(backend: Reader, request: Request, wanted: str) -> Response:  #
 
 
 def _drift(store: Store, stack: Stack, services: list[Service]) -> list[Json]:
-    """How services differ from what was deployed."""
+    """How services and networks differ from what was deployed."""
     there = {service.spec.name: service for service in services}
     out: list[Json] = []
     for deployed in stack.spec.services:
@@ -368,4 +382,6 @@ def _drift(store: Store, stack: Stack, services: list[Service]) -> list[Json]:
                 {"Service": deployed.name, "Changes": [msgspec.to_builtins(change) for change in changes]}
             )
     out += [{"Service": name, "Says": "is not in the files"} for name in there]
+    for name, differences in networks.list_differences(store, stack.spec):
+        out.append({"Service": name, "Kind": "network", "Changes": msgspec.to_builtins(differences)})
     return out

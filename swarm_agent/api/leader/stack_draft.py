@@ -12,7 +12,7 @@ from swarm_agent.api.leader import network_writes, registry_auth, service_rows
 from swarm_agent.api.leader.secret_writes import version_of
 from swarm_agent.api.leader.writes import check_policies, get_author
 from swarm_agent.api.resolve import content_of
-from swarm_agent.control.deployments import history, restoration
+from swarm_agent.control.deployments import history, restoration, stack_warnings
 from swarm_agent.control.deployments.restoration import RestoredService, StackRestoration
 from swarm_agent.control.diagnostics import volumes
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
@@ -40,6 +40,7 @@ from swarm_agent.objects.spec.specs import (
     ServiceSpec,
     StackSpec,
 )
+from swarm_agent.objects.spec.stack_errors import name_errors
 from swarm_agent.objects.stored.deployment_records import ContentRef, DeployedService, Deployment
 from swarm_agent.objects.stored.records import (
     Config,
@@ -86,26 +87,38 @@ class StackDraft:
         stack_checks.check_names(spec)
         spec = stack_checks.drop_repeats(spec)
         for network in spec.networks:
-            self._network(network)
+            with name_errors("network", network):
+                self._network(network)
         for secret in spec.secrets:
-            self.content(Secret, secret)
+            with name_errors("secret", secret):
+                self.content(Secret, secret)
         for config in spec.configs:
-            self.content(Config, config)
+            with name_errors("config", config):
+                self.content(Config, config)
         self._release(wanted, self.before if command.prune else ())
         stored = store.stacks.get(self._name)
         last = stored.deployments[-1] if stored is not None and stored.deployments else None
         after_rollback = last is not None and last.state == "rollback"
-        awaited = restoration.list_awaited(self._name, spec.services)
-        given = [
-            self._deploy_service(one, command, awaited, after_rollback=after_rollback)
-            for one in spec.services
-        ]
+        awaited: set[str] = set()
+        for one in spec.services:
+            with name_errors("service", one):  # the first to parse its labels
+                awaited |= restoration.list_awaited(self._name, [one])
+        given = []
+        for one in spec.services:
+            with name_errors("service", one):
+                given.append(self._deploy_service(one, command, awaited, after_rollback=after_rollback))
+        self.warnings += stack_warnings.list_unmet(self.view, spec)
+        self.warnings += stack_warnings.list_traefik_hints(self.view, spec)
+        for service, _ in self.services:
+            if (before := store.services.get(service.id)) is not None:
+                self.warnings += stack_warnings.list_interruptions(before, service)
         self._warn()
         noted = {(change["Kind"], change["Name"]) for change in self.changes}
         self.changes[:0] = [c for c in early if (c["Kind"], c["Name"]) not in noted]
         bare = msgspec.structs.replace(
             spec,
             services=tuple(given),
+            origins=None,
             secrets=tuple(msgspec.structs.replace(s, data=None) for s in spec.secrets),
             configs=tuple(msgspec.structs.replace(c, data=None) for c in spec.configs),
         )
@@ -206,7 +219,8 @@ class StackDraft:
 
     def _warn(self) -> None:
         for service, _ in self.services:  # only at the end, because one service may free what another needs
-            self.warnings += service_rows.warnings(self.view, self._backend.controllers.usage, service)
+            found = service_rows.warnings(self.view, self._backend.controllers.usage, service)
+            self.warnings += stack_warnings.name_service(service.spec, found)
 
     def _note(self, action: str, kind: str, name: str | None, **more: object) -> None:
         self.changes.append({"Action": action, "Kind": kind, "Name": name, **more})
@@ -234,11 +248,6 @@ class StackDraft:
             self.networks.append(network)
             self.warnings += driver_options.list_network_warnings(spec)
             self._note("create", "network", spec.name)
-        elif _settings(there.spec) != _settings(spec):
-            self.warnings.append(
-                f"network {spec.name} keeps its settings: "
-                "these can only be changed by removing the stack first"
-            )
 
     def content(self, kind: type[Secret | Config], spec: SecretSpec | ConfigSpec) -> None:
         word = kind.__name__.lower()
@@ -336,7 +345,7 @@ class StackDraft:
                     there = msgspec.structs.replace(there, registry_auth=auth)
                     self._note("update", "credentials", spec.name)
                 view.put(there)
-                self.warnings += volumes.list_warnings(view, there)
+                self.warnings += stack_warnings.name_service(there.spec, volumes.list_warnings(view, there))
                 return False
             self._note(
                 "update",
@@ -412,27 +421,9 @@ def _without_ties(spec: ServiceSpec) -> ServiceSpec:
     return msgspec.structs.replace(spec, endpoint_spec=None, labels=labels)
 
 
-def _settings(spec: NetworkCreate) -> tuple[object, ...]:
-    """What a network is; labels and the way of writing defaults aside."""
-    configs = (spec.ipam.config if spec.ipam is not None else None) or ()
-    flags = (spec.internal, spec.attachable, spec.enable_ipv6)
-    return (spec.driver or "overlay", *map(bool, flags), spec.options or {}, configs)
-
-
 def with_ids(view: View, spec: ServiceSpec) -> ServiceSpec:
     """Give references to secrets and configs their ids. Unknown ones keep the name, and are refused later."""
-    container = defaults.container(spec.task_template)
-    secrets = tuple(
-        msgspec.structs.replace(ref, secret_id=_id(view, Secret, ref.secret_name))
-        for ref in container.secrets or ()
-    )
-    configs = tuple(
-        msgspec.structs.replace(ref, config_id=_id(view, Config, ref.config_name))
-        for ref in container.configs or ()
-    )
-    container = msgspec.structs.replace(container, secrets=secrets or None, configs=configs or None)
-    template = msgspec.structs.replace(spec.task_template, container_spec=container)
-    return msgspec.structs.replace(spec, task_template=template)
+    return stack_checks.assign_ids(spec, lambda kind, name: _id(view, kind, name))
 
 
 def find_named(view: View, kind: type[Any], name: str | None) -> Any:

@@ -17,13 +17,16 @@ from swarm_agent.api.leader.stack_draft import StackDraft, find_named, list_of_s
 from swarm_agent.api.resolve import content_of
 from swarm_agent.control.plan import forecast
 from swarm_agent.http.server import HttpError, Response, json_response
+from swarm_agent.images import catalog
 from swarm_agent.objects import features
 from swarm_agent.objects.commands import ApplyStack, RemoveStack
 from swarm_agent.objects.errors import NotFound, SwarmError, UserError
+from swarm_agent.objects.images import is_uploaded
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec.specs import (
     StackSpec,
 )
+from swarm_agent.objects.spec.stack_errors import locate_errors
 from swarm_agent.objects.stored.records import Config, Network, Secret, Service
 from swarm_agent.store import Delete, Group, PendingView, Put
 
@@ -33,6 +36,11 @@ MAX_CONTENTS = 512 << 10  # bytes of secrets and configs in one log entry, below
 async def apply(backend: Leader, command: ApplyStack) -> Response:
     """The changes, made or, with ``dry_run``, forecast."""
     await backend.read_barrier()
+    with locate_errors(command.spec.origins or {}):
+        return await _apply(backend, command)
+
+
+async def _apply(backend: Leader, command: ApplyStack) -> Response:
     size = sum(len(content.data or "") for _, content in _contents(command.spec))
     is_divided = size > MAX_CONTENTS and backend.store.feature_level < features.LEVEL_10
     done: list[Json] = []
@@ -46,6 +54,7 @@ async def apply(backend: Leader, command: ApplyStack) -> Response:
 
     draft = prepare()
     if command.dry_run:
+        _check_uploaded(backend, draft)
         return json_response(draft.describe(forecast_placements(backend, draft)))
     early: list[_EarlyContent] = []
     try:
@@ -61,6 +70,14 @@ async def apply(backend: Leader, command: ApplyStack) -> Response:
         await _take_back(backend, early)
         raise
     return json_response(draft.describe({}))
+
+
+def _check_uploaded(backend: Leader, draft: StackDraft) -> None:
+    """Refuse the plan of an unknown uploaded image. A build is planned by its digest before its upload."""
+    for service, _ in draft.services:
+        stored = backend.store.services.get(service.id)
+        if not any("@" in image for image in catalog.list_images(service.spec) if is_uploaded(image)):
+            catalog.check_uploaded(backend.store, service.spec, stored.spec if stored else None)
 
 
 def forecast_placements(backend: Leader, draft: StackDraft) -> dict[str, Json]:

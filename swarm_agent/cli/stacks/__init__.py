@@ -66,7 +66,7 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
     command.add_argument(
         "--strict",
         action="store_true",
-        help="treat warnings about the files as errors",
+        help="change nothing if the swarm would not do all that the files declare",
     )
     command.add_argument(
         "--resolve-image",

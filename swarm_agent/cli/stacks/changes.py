@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Container
 
 from swarm_agent.cli.services import print_fields
 from swarm_agent.objects.json_types import Json
 
 
-def print_changes(answer: Json, *, would: bool, show_values: bool = False) -> None:
+def print_changes(
+    answer: Json, *, would: bool, show_values: bool = False, known: Container[str] = ()
+) -> None:
+    """``known``: warnings that were printed when the files were read."""
     for warning in answer["Warnings"]:
-        print(f"warning: {warning}", file=sys.stderr)
+        if warning not in known:
+            print(f"warning: {warning}", file=sys.stderr)
     if not answer["Changes"]:
         print("nothing would change" if would else "nothing has changed")
     done = {"create": "created", "update": "updated", "remove": "removed"}

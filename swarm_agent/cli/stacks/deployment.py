@@ -15,7 +15,7 @@ from swarm_agent.cli.progress import (
 )
 from swarm_agent.cli.services import hide_in_change
 from swarm_agent.cli.stacks.changes import print_changes
-from swarm_agent.cli.stacks.files import load_project
+from swarm_agent.cli.stacks.files import STACK_PATIENCE_S, load_project
 from swarm_agent.cli.stacks.paths import to_stack_path
 from swarm_agent.objects.json_types import Json
 
@@ -23,13 +23,15 @@ from swarm_agent.objects.json_types import Json
 def plan(path: str, arguments: argparse.Namespace) -> None:
     """Show what deploying the files would change, and where tasks would run, without changing anything."""
     project = load_project(path, arguments)
-    answer = call(path, "POST", to_stack_path(project["Name"], "plan"), _body(project, arguments))
+    answer = call(
+        path, "POST", to_stack_path(project["Name"], "plan"), _body(project, arguments), STACK_PATIENCE_S
+    )
     if arguments.json:
         if not arguments.show_values:
             answer["Changes"] = [hide_in_change(change) for change in answer["Changes"]]
         print(json.dumps(answer, indent=2))
         return
-    print_changes(answer, would=True, show_values=arguments.show_values)
+    print_changes(answer, would=True, show_values=arguments.show_values, known=project["Warnings"])
 
 
 def deploy(path: str, arguments: argparse.Namespace) -> None:
@@ -40,8 +42,8 @@ def deploy(path: str, arguments: argparse.Namespace) -> None:
     # An older agent would ignore the option.
     if arguments.rollback_on_failure and call(path, "GET", "/info")["Swarm"].get("FeatureLevel", 1) < 8:
         raise Failed("--rollback-on-failure needs feature level 8: upgrade all managers")
-    answer = call(path, "POST", to_stack_path(name, "deploy"), body)
-    print_changes(answer, would=False, show_values=arguments.show_values)
+    answer = call(path, "POST", to_stack_path(name, "deploy"), body, STACK_PATIENCE_S)
+    print_changes(answer, would=False, show_values=arguments.show_values, known=project["Warnings"])
     is_watched = arguments.rollback_on_failure and answer["Deployment"]
     done = f"stack {name} is as declared"
     if arguments.detach or _wait(path, name, answer, "" if is_watched else done, arguments.timeout):
@@ -66,7 +68,7 @@ def rollback(path: str, arguments: argparse.Namespace) -> None:
     Jobs do not run again, and volumes stay as they are.
     """
     name, target = arguments.stack, to_stack_path(arguments.stack, "rollback")
-    planned = call(path, "POST", target, {"To": arguments.to or 0, "DryRun": True})
+    planned = call(path, "POST", target, {"To": arguments.to or 0, "DryRun": True}, STACK_PATIENCE_S)
     print(f"rollback of stack {name} to deployment {planned['To']}:")
     print_changes(planned, would=True, show_values=arguments.show_values)
     done = f"stack {name} is back at deployment {planned['To']}"
@@ -77,7 +79,11 @@ def rollback(path: str, arguments: argparse.Namespace) -> None:
     if not arguments.yes and sys.stdin.isatty() and not _confirm("roll back? [y/N] "):
         raise Failed("nothing was changed")
     answer = call(
-        path, "POST", target, {key: planned[key] for key in ("To", "Fingerprint") if key in planned}
+        path,
+        "POST",
+        target,
+        {key: planned[key] for key in ("To", "Fingerprint") if key in planned},
+        STACK_PATIENCE_S,
     )
     print_changes(
         {**answer, "Changes": [{**c, "Changes": ()} for c in answer["Changes"]], "Warnings": ()}, would=False

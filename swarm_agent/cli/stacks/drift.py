@@ -18,7 +18,7 @@ def diff(path: str, arguments: argparse.Namespace) -> None:
             "so there is nothing to compare it with"
         )
     for entry in answer["Drift"]:
-        print(f"{entry['Service']}{' ' if entry.get('Says') else ''}{entry.get('Says', '')}")
+        print(*filter(None, (entry.get("Kind"), entry["Service"], entry.get("Says"))))
         print_fields(entry, show_values=arguments.show_values)
     if not answer["Drift"]:
         print(f"{arguments.stack} is as it was deployed")

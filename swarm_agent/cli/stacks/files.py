@@ -17,6 +17,7 @@ from swarm_agent.compose.nodes import ComposeError
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.text_files import decode_text
 
+STACK_PATIENCE_S = 300.0  # the largest stack takes a busy manager tens of seconds
 DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 OVERRIDES = {"compose": "compose.override", "docker-compose": "docker-compose.override"}
 
@@ -28,6 +29,7 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
         for name in arguments.compose_file or _default_files()
     ]
     warnings: list[str] = []
+    env_files = [Path(name).absolute() for name in arguments.env_file or [files[0].parent / ".env"]]
     body: Json = {
         "Files": [os.path.normpath(file) for file in files],
         "Contents": {os.path.normpath(file): _content(file) for file in files},
@@ -37,13 +39,15 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
         "Digests": arguments.resolve_image == "always",
     }
     target = f"/swarm-agent/compose?build={'all' if arguments.build else 'missing'}"
-    if (
-        arguments.with_registry_auth
-    ):  # a credential store cannot list its registries, so the images come first
-        services = _read_files(path, target, {**body, "Digests": False})["Spec"].get("Services", ())
-        images = [service["TaskTemplate"]["ContainerSpec"]["Image"] for service in services]
-        body["Registries"] = find_logins(images, warnings, Failed)
-    answer = _read_files(path, target, body)
+    try:
+        if arguments.with_registry_auth:
+            # A credential store cannot list its registries, so the images come first.
+            services = _read_files(path, target, {**body, "Digests": False})["Spec"].get("Services", ())
+            images = [service["TaskTemplate"]["ContainerSpec"]["Image"] for service in services]
+            body["Registries"] = find_logins(images, warnings, Failed)
+        answer = _read_files(path, target, body)
+    finally:  # an error may come from a file that the user did not name
+        _print_files(body, env_files)
     warnings += answer["Warnings"]
     for warning in warnings:
         print(f"warning: {_relative(warning)}", file=sys.stderr)
@@ -53,9 +57,19 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
     return answer
 
 
+def _print_files(body: Json, env_files: list[Path]) -> None:
+    """Name the Compose files, then the files with variables, then those that the project refers to."""
+    found = [name for name, content in body["Contents"].items() if content is not None]
+    variables = [os.path.normpath(file) for file in env_files if file.exists() and not file.is_dir()]
+    ordered = dict.fromkeys([*(name for name in found if name in body["Files"]), *variables, *found])
+    names = ["standard input" if name == str(_standard_input()) else _relative(name) for name in ordered]
+    if names:
+        print(f"files read: {', '.join(names)}", file=sys.stderr)
+
+
 def _read_files(path: str, target: str, body: Json) -> Json:
     """Send the files to the agent, adding those that it needs to the body's ``Contents``."""
-    while needed := (answer := call(path, "POST", target, body)).get("Needed"):
+    while needed := (answer := call(path, "POST", target, body, STACK_PATIENCE_S)).get("Needed"):
         body["Contents"].update({name: _content(Path(name)) for name in needed})
     found: Json = answer
     return found

@@ -260,6 +260,18 @@ def _unknown(key: str) -> str:
         return "it is a label of nodes, not of services"
     if "socket" in key:
         return f"no such option; did you mean {SOCKET_LABEL}"
-    close = difflib.get_close_matches(key, OPTIONS, n=1)
-    hint = f"did you mean {PREFIX}{close[0]}" if close else f"known options are {', '.join(SERVICE_LABELS)}"
-    return f"no such option; {hint}"
+    for close in difflib.get_close_matches(key, OPTIONS):
+        if _is_misspelling(key, close):
+            return f"no such option; did you mean {PREFIX}{close}"
+    family = [label for label in SERVICE_LABELS if label.startswith(f"{PREFIX}{key.partition('.')[0]}.")]
+    return f"no such option; known options are {', '.join(family or SERVICE_LABELS)}"
+
+
+def _is_misspelling(key: str, known: str) -> bool:
+    """Compare without the common family, which makes any two of its short names look alike."""
+    family = key.rpartition(".")[0] + "."
+    if not known.startswith(family):
+        return True
+    key, known = key.removeprefix(family), known.removeprefix(family)
+    is_similar = difflib.SequenceMatcher(None, key, known).ratio() >= 0.8
+    return is_similar or sorted(key) == sorted(known) or known.startswith(key) or key.startswith(known)

@@ -34,18 +34,20 @@ def parse_vni(spec: NetworkCreate) -> int:
     return vni
 
 
-def list_network_warnings(spec: NetworkCreate) -> list[str]:
-    options = spec.options or {}
-    found = [
-        f"option {key} has no effect"
-        for key in options
-        if key not in (VNI_OPTION, MTU_OPTION, encryption.OPTION)
+def list_ignored_options(spec: NetworkCreate) -> list[str]:
+    known = (VNI_OPTION, MTU_OPTION, encryption.OPTION)
+    return [
+        f"network {spec.name}: option {key} has no effect" for key in spec.options or () if key not in known
     ]
+
+
+def list_network_warnings(spec: NetworkCreate) -> list[str]:
+    options, found = spec.options or {}, []
     if spec.ingress and parse_vni(spec) not in (0, NODE_VNI):
         found.append(f"published ports always use vxlan id {NODE_VNI}")
     elif "," in options.get(VNI_OPTION, ""):
         found.append(f"all subnets use the first vxlan id, {parse_vni(spec)}")
-    return [f"network {spec.name}: {text}" for text in found]
+    return list_ignored_options(spec) + [f"network {spec.name}: {text}" for text in found]
 
 
 def get_sysctls(template: TaskTemplate) -> dict[str, str]:

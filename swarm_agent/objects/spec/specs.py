@@ -348,6 +348,8 @@ class StackSpec(Spec, frozen=True, kw_only=True):
     networks: tuple[NetworkCreate, ...] = ()
     secrets: tuple[SecretSpec, ...] = ()
     configs: tuple[ConfigSpec, ...] = ()
+    # For errors, and never stored: "FILE:LINE" by "KIND NAME". Feature level 10.
+    origins: dict[str, str] | None = None
 
 
 # --- the swarm -------------------------------------------------------------------------------------------------

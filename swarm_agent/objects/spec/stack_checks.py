@@ -1,14 +1,16 @@
-"""Checks of a stack's spec as a whole: its size, and the names of its objects. Pure."""
+"""Checks a stack's spec by size and names, and prepares its objects for their own checks. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 import msgspec
 
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.limits import MIB, STACK_BYTES, STACK_SERVICE_BYTES
+from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import ConfigSpec, NetworkCreate, SecretSpec, ServiceSpec, StackSpec
+from swarm_agent.objects.stored.records import Config, Secret
 
 MemberSpec = ServiceSpec | NetworkCreate | SecretSpec | ConfigSpec
 
@@ -66,6 +68,22 @@ def drop_repeats(spec: StackSpec) -> StackSpec:
         secrets=tuple({one.name: one for one in spec.secrets}.values()),
         configs=tuple({one.name: one for one in spec.configs}.values()),
     )
+
+
+def assign_ids(spec: ServiceSpec, find_id: Callable[[type[Secret | Config], str | None], str]) -> ServiceSpec:
+    """Give ids to the references to secrets and configs, which a stack's spec has only by name."""
+    container = defaults.container(spec.task_template)
+    secrets = tuple(
+        msgspec.structs.replace(ref, secret_id=find_id(Secret, ref.secret_name))
+        for ref in container.secrets or ()
+    )
+    configs = tuple(
+        msgspec.structs.replace(ref, config_id=find_id(Config, ref.config_name))
+        for ref in container.configs or ()
+    )
+    container = msgspec.structs.replace(container, secrets=secrets or None, configs=configs or None)
+    template = msgspec.structs.replace(spec.task_template, container_spec=container)
+    return msgspec.structs.replace(spec, task_template=template)
 
 
 def format_size(size: int) -> str:

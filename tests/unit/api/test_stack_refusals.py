@@ -3,6 +3,10 @@
 import pytest
 
 from swarm_agent.objects import limits
+from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.objects.images import UPLOAD_DOMAIN
+from swarm_agent.objects.labels.options import options
+from swarm_agent.objects.spec import templates
 from tests.unit.api.backend_double import replace
 from tests.unit.api.test_stacks import shop  # noqa: F401
 
@@ -86,5 +90,95 @@ def test_object_that_is_declared_twice_is_created_once(shop):  # noqa: F811
     async def story(s):
         s.write("compose.yaml", "services: {a: {image: a}}\nconfigs: {a: &a {name: c, content: a}, b: *a}")
         assert (await s.deploy()).count("config c created") == 1
+
+    shop(story)
+
+
+def with_fields(fields, name="web"):
+    return f"services:\n  good: {{image: a}}\n  {name}:\n    image: a\n    {fields}\n"
+
+
+LABELS = "deploy:\n      labels:\n        a: b\n        "
+INVALID = {
+    "name": (with_fields("", "busybox1.24"), "3: services.busybox1.24: name must be valid"),
+    "long name": (with_fields("", "a" * 64), f"3: services.{'a' * 64}: name must be 63"),
+    "constraint": (
+        with_fields("""deploy: {placement: {constraints: ['node.labels.zone == "a"']}}"""),
+        "5: services.web.deploy.placement.constraints: value",
+    ),
+    "memory": (
+        with_fields("deploy: {resources: {limits: {memory: '512'}}}"),
+        "5: services.web.deploy.resources: invalid memory value 512",
+    ),
+    "route": (
+        with_fields(LABELS + "swarm-agent.http.port: eighty"),
+        "8: services.web.deploy.labels.swarm-agent.http.port: label",
+    ),
+    "template": (
+        with_fields("environment:\n      A: a\n      FORMAT: '{{ .Extension }}'"),
+        "7: services.web.environment.FORMAT: ",
+    ),
+    "config": (with_fields("") + "configs:\n  a b: {content: a}", "7: configs.a b: "),
+}
+
+
+@pytest.mark.parametrize("case", INVALID)
+def test_invalid_spec_is_refused_with_its_line(shop, case):  # noqa: F811
+    async def story(s):
+        text, expected = INVALID[case]
+        assert f"swarmctl: compose.yaml:{expected}" in await refuse(s, text)
+
+    shop(story)
+
+
+def test_template_error_names_an_escape_that_works(shop):  # noqa: F811
+    async def story(s):
+        assert '(in variable FORMAT); {{ begins a template: write {{"{{"}}' in await refuse(
+            s, INVALID["template"][0]
+        )
+        s.write("compose.yaml", INVALID["template"][0].replace("{{", '{{"{{"}}'))
+        await s.deploy()
+        (web,) = s.home.backend.store.services.by("name", "shop_web")
+        container = templates.sample(web.spec.task_template.container_spec, "", {})
+        assert "FORMAT={{ .Extension }}" in container.env
+
+    shop(story)
+
+
+@pytest.mark.parametrize(("level", "origin"), [(10, " (compose.yaml:3)"), (9, "")])
+def test_refusal_of_the_leader_names_the_service(shop, level, origin):  # noqa: F811
+    async def story(s):
+        s.home.backend.put(replace(s.home.backend.store.cluster, feature_level=level))
+        s.write("compose.yaml", with_fields(""))
+        await s.deploy()
+        assert s.home.backend.store.stacks.get("shop").spec.origins is None
+        error = await refuse(s, with_fields("deploy: {mode: global}"))
+        assert f"service shop_web: service mode change is not allowed{origin}\n" in error
+
+    shop(story)
+
+
+def test_spec_without_files_is_refused_by_service(shop):  # noqa: F811
+    async def story(s):
+        template = {"ContainerSpec": {"Image": "a"}}
+        service = {"Name": "shop_web", "Labels": {"swarm-agent.http.auth": "a"}, "TaskTemplate": template}
+        body = {"Spec": {"Services": [service]}}
+        status, error = await s.home.refusal("POST", "/swarm-agent/stacks/shop/deploy", body)
+        assert status == 400
+        assert "service shop_web: label swarm-agent.http.auth: no such option; known options are" in error
+
+    shop(story)
+
+
+@pytest.mark.parametrize(("typed", "meant"), [("host", "hosts"), ("prot", "port"), ("cert", "certificate")])
+def test_misspelt_route_label_gets_a_suggestion(typed, meant):
+    with pytest.raises(InvalidSpec, match=f"did you mean swarm-agent.http.{meant}"):
+        options({f"swarm-agent.http.{typed}": "a"})
+
+
+def test_unknown_uploaded_image_is_refused(shop):  # noqa: F811
+    async def story(s):
+        error = await refuse(s, f"services: {{web: {{image: {UPLOAD_DOMAIN}/web}}}}")
+        assert f"service shop_web: image {UPLOAD_DOMAIN}/web was not found in the swarm" in error
 
     shop(story)

@@ -58,7 +58,7 @@ class Shop:
         (self.folder / name).write_text(text)
 
     async def ctl(self, *words: str, file: str = "compose.yaml") -> str:
-        """What ``swarmctl stack`` prints, errors included."""
+        """What ``swarmctl stack`` prints, errors included. The line about the files goes to ``files``."""
         self._capsys.readouterr()
         files = (
             ["-c", str(self.folder / file), "--resolve-image", "never"]
@@ -72,7 +72,10 @@ class Shop:
             code = int(err.code or 0)
         told = self._capsys.readouterr()
         self.home.backend.settle()
-        return f"{told.out}{told.err}{f'exit {code}' if code else ''}".replace(f"{self.folder}/", "")
+        self.files, errors = "", told.err
+        if errors.startswith("files read: "):
+            self.files, _, errors = errors.replace(f"{self.folder}/", "").partition("\n")
+        return f"{told.out}{errors}{f'exit {code}' if code else ''}".replace(f"{self.folder}/", "")
 
     async def deploy(self, *words: str) -> list[str]:
         return (await self.ctl("deploy", "shop", "-d", *words)).splitlines()

@@ -118,7 +118,8 @@ def test_deployment_that_a_policy_refuses_uploads_nothing(run, docker):
         web = "{build: ., volumes: ['/:/host', '/etc:/etc']}"
         Path("compose.yaml").write_text(f"{{name: shop, services: {{web: {web}}}}}")
         lines = swarmctl("stack", "deploy", "-d").splitlines()
-        assert (lines[0], lines[-1]) == ("swarmctl: refused by a stack policy:", "exit 2")
+        assert lines[0] == "files read: compose.yaml"
+        assert (lines[1], lines[-1]) == ("swarmctl: refused by a stack policy:", "exit 2")
         assert sum(line.startswith("  service shop_web: ") and "host path" in line for line in lines) == 2
         assert not list(store.images.all())
         assert not docker.calls("build")

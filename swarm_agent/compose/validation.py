@@ -1,0 +1,76 @@
+"""Applies the swarm's rules for specs to a project, so that errors have their file and line."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from swarm_agent.compose.budget import MAX_ERRORS
+from swarm_agent.compose.sources import Remark
+from swarm_agent.compose.stack import BadProject, Project
+from swarm_agent.objects.errors import InvalidSpec, SwarmError, Unimplemented
+from swarm_agent.objects.spec import contents, stack_errors, validate
+from swarm_agent.objects.spec.constraints import BadConstraint
+from swarm_agent.objects.spec.specs import NetworkCreate, ServiceSpec
+from swarm_agent.objects.spec.stack_checks import MemberSpec, assign_ids, list_members
+
+_LABEL = re.compile(r"Labels\['(.+)'\]")
+_FIELDS = {
+    "Mode": ("deploy.replicas", "scale", "deploy.mode"),
+    "UpdateConfig": ("deploy.update_config",),
+    "RollbackConfig": ("deploy.rollback_config",),
+    "EndpointSpec": ("ports", "deploy.endpoint_mode"),
+    "TaskTemplate.Resources": ("deploy.resources",),
+    "TaskTemplate.RestartPolicy": ("deploy.restart_policy", "restart"),
+    "TaskTemplate.Placement": ("deploy.placement",),
+    "TaskTemplate.Networks": ("networks", "network_mode"),
+    "TaskTemplate.ContainerSpec.Image": ("image",),
+    "TaskTemplate.ContainerSpec.Hostname": ("hostname",),
+    "TaskTemplate.ContainerSpec.Mounts": ("volumes", "tmpfs"),
+    "TaskTemplate.ContainerSpec.Healthcheck": ("healthcheck",),
+    "TaskTemplate.ContainerSpec.Secrets": ("secrets",),
+    "TaskTemplate.ContainerSpec.Configs": ("configs",),
+}
+"""The fields of a service that a part of its spec may come from."""
+
+
+def check_project(project: Project) -> None:
+    """Raise BadProject with the first error of each object. The leader checks what depends on the swarm."""
+    remarks = []
+    for kind, spec in list_members(project.spec):
+        try:
+            _validate(kind, spec)
+        except Unimplemented:
+            continue  # the leader refuses it, with another status
+        except SwarmError as error:
+            place, path = project.fields[f"{kind} {spec.name}"].locate(_list_fields(spec, error))
+            remarks.append(Remark(*place, path, stack_errors.explain_error(spec, error)))
+    if remarks:
+        raise BadProject(tuple(remarks[:MAX_ERRORS]))
+
+
+def list_origins(project: Project) -> dict[str, str]:
+    """Return the value of ``StackSpec.origins``."""
+    subjects = (f"{kind} {spec.name}" for kind, spec in list_members(project.spec))
+    return {subject: str(project.fields[subject].place) for subject in subjects}
+
+
+def _validate(kind: str, spec: MemberSpec) -> None:
+    if isinstance(spec, ServiceSpec):
+        validate.service(assign_ids(spec, lambda _, name: name or ""))
+    elif not isinstance(spec, NetworkCreate):  # an existing network is not validated again
+        contents.spec(kind, spec)
+
+
+def _list_fields(spec: MemberSpec, error: SwarmError) -> Iterator[list[str]]:
+    """Yield the keys of each field that may have caused an error, the most likely first."""
+    path = error.path if isinstance(error, InvalidSpec) else ""
+    if isinstance(error, BadConstraint):
+        yield ["deploy", "placement", "constraints"]
+    if variable := stack_errors.find_variable(spec, error):
+        yield from (["environment", variable], ["env_file"])
+    if label := _LABEL.fullmatch(path):
+        yield ["deploy", "labels", label[1]]
+    for prefix, fields in _FIELDS.items():
+        if path.startswith(prefix):
+            yield from (field.split(".") for field in fields)

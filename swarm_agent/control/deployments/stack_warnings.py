@@ -1,0 +1,122 @@
+"""Warnings about a stack's spec. Pure.
+
+``list_unmet`` has those that fail ``--strict``: the swarm will not do what the files declare, and waiting
+does not help. The others are advice, or depend on the present state of nodes.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+
+from swarm_agent.control import names
+from swarm_agent.control.deployments import networks
+from swarm_agent.control.diagnostics import labels, volumes
+from swarm_agent.objects.labels import http_routes
+from swarm_agent.objects.labels.options import PREFIX, options
+from swarm_agent.objects.spec import defaults, driver_options, without_effect
+from swarm_agent.objects.spec.constraints import node_matches
+from swarm_agent.objects.spec.specs import ServiceSpec, StackSpec
+from swarm_agent.objects.stored.records import Service
+from swarm_agent.store import View
+
+_MAX_NAMES = 3
+
+
+def list_unmet(view: View, stack: StackSpec) -> list[str]:
+    """Return what a deployment of a valid spec would accept without carrying it out."""
+    found = [
+        f"network {name} keeps its settings ({', '.join(change.path for change in changes)}): "
+        "these can only be changed by removing the stack first"
+        for name, changes in networks.list_differences(view, stack)
+    ]
+    for network in stack.networks:
+        found += driver_options.list_ignored_options(network)
+    declared = {(spec.name or "").lower() for spec in stack.services}
+    for spec in stack.services:
+        found += name_service(spec, _list_in_service(view, Service(id="", spec=spec), declared))
+    return [*found, *_list_full_networks(view, stack)]
+
+
+def name_service(spec: ServiceSpec, warnings: Iterable[str]) -> list[str]:
+    """Begin those warnings with the service's name that lack it."""
+    return [text if (spec.name or "") in text else f"service {spec.name}: {text}" for text in warnings]
+
+
+def _list_in_service(view: View, service: Service, declared: set[str]) -> Iterator[str]:
+    yield from without_effect.in_service(service.spec)
+    yield from driver_options.list_attachment_warnings(service.spec.task_template, nodes=())
+    for one in (*volumes.find_ignored_options(view, service), *labels.find_in_service(service)):
+        yield f"{one.what}; {one.do}"
+    for wanted in options(service.spec.labels).depends_on:
+        is_declared = any(name.lower() in declared for name in names.meant(service, wanted.service))
+        if not is_declared and names.named_service(view, service, wanted.service) is None:
+            yield (
+                f"service {service.spec.name}: label {PREFIX}depends-on names {wanted.service}, "
+                "but there is no such service: its tasks wait until there is"
+            )
+
+
+def _list_full_networks(view: View, stack: StackSpec) -> Iterator[str]:
+    needed: Counter[str] = Counter()
+    for spec in stack.services:
+        has_virtual_ip = defaults.endpoint_mode(spec.endpoint_spec) != "dnsrr"
+        for attached in spec.task_template.networks or ():
+            needed[attached.target or ""] += has_virtual_ip + _count_lasting_tasks(view, spec)
+    for name, count in needed.items():
+        room = networks.count_addresses(view, name, stack)
+        if room is not None and count >= room:
+            yield (
+                f"network {name} has {room} addresses, and the stack's services and tasks need {count}: "
+                "further tasks will not start. Use several networks, or a new one with a larger subnet"
+            )
+
+
+def _count_lasting_tasks(view: View, spec: ServiceSpec) -> int:
+    """Jobs return their addresses, and a global service may be constrained to few nodes."""
+    if defaults.is_job(spec):
+        return 0
+    if not defaults.is_global(spec):
+        return defaults.replicas(spec)
+    return sum(node_matches(defaults.constraints(spec.task_template), node) for node in view.nodes.all())
+
+
+def list_traefik_hints(view: View, stack: StackSpec) -> list[str]:
+    """Only a hint, because Traefik may run on other hosts or ports."""
+    has_proxy = any(http_routes.is_proxy(node.spec.labels) for node in view.nodes.all())
+    found = [
+        spec.name or ""
+        for spec in stack.services
+        if (has_proxy or http_routes.HOSTS_LABEL in spec.labels) and _uses_traefik(spec)
+    ]
+    if not found:
+        return []
+    more = f" and {len(found) - _MAX_NAMES} more" if len(found) > _MAX_NAMES else ""
+    hint = (
+        f"the built-in proxy ignores the traefik.* labels of {', '.join(found[:_MAX_NAMES])}{more}: "
+        f"it reads {http_routes.HOSTS_LABEL} and {http_routes.PORT_LABEL} in deploy.labels"
+    )
+    return [hint]
+
+
+def _uses_traefik(spec: ServiceSpec) -> bool:
+    given = {**(defaults.container(spec.task_template).labels or {}), **spec.labels}
+    return given.get("traefik.enable") != "false" and any(key.startswith("traefik.") for key in given)
+
+
+def list_interruptions(before: Service, after: Service) -> list[str]:
+    """Note an update that stops the only task behind a route before it starts the next."""
+    spec, route = after.spec, options(after.spec.labels).http
+    if route is None or route.hold or http_routes.HOSTS_LABEL not in before.spec.labels:
+        return []
+    is_single = all(
+        defaults.is_replicated(one) and defaults.replicas(one) == 1 for one in (before.spec, spec)
+    )
+    stops_first = defaults.update(spec.update_config).order != "start-first"
+    if not (is_single and stops_first and after.revision_id != before.revision_id):
+        return []
+    note = (
+        f"service {spec.name} has one replica and the order stop-first, so this update interrupts requests: "
+        f"use the label {http_routes.PREFIX}hold or, if two tasks may run at once, the order start-first"
+    )
+    return [note]

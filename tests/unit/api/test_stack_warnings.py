@@ -1,0 +1,144 @@
+"""The warnings of a stack, which of them fail `--strict`, and the files that the output names."""
+
+import asyncio
+import base64
+import json
+
+import pytest
+
+from swarm_agent import cli
+from swarm_agent.objects.labels.http_routes import PROXY_LABEL
+from tests.unit.api.backend_double import replace
+from tests.unit.api.test_stack_refusals import refuse
+from tests.unit.api.test_stacks import shop  # noqa: F401
+from tests.unit.policy.test_writes import run
+
+WEB = "services: {web: {image: a}}\n"
+ROUTE = {"swarm-agent.http.hosts": "a.test", "swarm-agent.http.port": "80"}
+
+
+def with_deploy(image="a", **deploy):
+    return json.dumps({"services": {"web": {"image": image, "deploy": deploy}}})
+
+
+def test_changed_network_fails_strict_and_is_drift(shop):  # noqa: F811
+    async def story(s):
+        s.write("compose.yaml", WEB)
+        await s.deploy()
+        closed = (
+            WEB.replace("a}", "b}") + "networks: {default: {internal: true, driver_opts: {encrypted: ''}}}"
+        )
+        warning = "network shop_default keeps its settings (Internal, Options.encrypted)"
+        assert warning in await refuse(s, closed, "--strict")
+        assert (await s.ctl("deploy", "shop", "-d")).count(warning) == 1
+        assert (await s.ctl("diff", "shop")).startswith(
+            "network shop_default\n  Internal: true -> false\n  Options.encrypted: "
+        )
+        s.write("compose.yaml", WEB)
+        assert "service shop_web updated" in await s.deploy("--strict")
+        assert await s.ctl("diff", "shop") == "shop is as it was deployed\n"
+
+    shop(story)
+
+
+UNMET = {
+    "names postgress, but there is no such service": with_deploy(
+        labels={"swarm-agent.depends-on": "postgress:healthy"}
+    ),
+    "has 253 addresses, and the stack's services and tasks need 253": with_deploy(replicas=252),
+    "has 5 addresses": with_deploy(replicas=4)[:-1]
+    + ", networks: {default: {ipam: {config: [subnet: 10.9.0.0/29]}}}}",
+    "service shop_web: no task will start": with_deploy(resources={"limits": {"memory": "5M"}}),
+    "network.a has no effect": WEB + "networks: {default: {driver_opts: {com.docker.network.a: b}}}",
+    "has no effect on the containers": "services: {web: {image: a, labels: [swarm-agent.http.port=80]}}",
+}
+
+
+@pytest.mark.parametrize("warning", UNMET)
+def test_unmet_declaration_fails_only_strict(shop, warning):  # noqa: F811
+    async def story(s):
+        assert warning in await refuse(s, UNMET[warning], "--strict")
+        output = await s.ctl("deploy", "shop", "-d")
+        assert "service shop_web created" in output
+        assert output.count(warning) == 1
+
+    shop(story)
+
+
+def test_declared_dependency_and_room_for_one_task_pass_strict(shop):  # noqa: F811
+    async def story(s):
+        assert "warning" not in await s.ctl("plan", "shop", "--strict")
+        s.write("compose.yaml", with_deploy(replicas=251))
+        assert "warning" not in await s.ctl("plan", "shop", "--strict")
+
+    shop(story)
+
+
+@pytest.mark.parametrize(
+    ("labels", "has_proxy", "is_hinted"),
+    [({}, False, False), ({}, True, True), (ROUTE, False, True), ({"traefik.enable": "false"}, True, False)],
+)
+def test_traefik_labels_get_a_hint(shop, labels, has_proxy, is_hinted):  # noqa: F811
+    async def story(s):
+        node = next(iter(s.home.backend.store.nodes.all()))
+        s.home.backend.put(
+            replace(node, spec=replace(node.spec, labels={PROXY_LABEL: str(has_proxy).lower()}))
+        )
+        s.write("compose.yaml", with_deploy(labels={"traefik.enable": "true", **labels}))
+        output = await s.ctl("deploy", "shop", "-d", "--strict")
+        assert "service shop_web created" in output
+        assert ("traefik.* labels of shop_web: it reads swarm-agent.http.hosts" in output) is is_hinted
+
+    shop(story)
+
+
+@pytest.mark.parametrize(
+    ("more", "is_noted"),
+    [
+        ({}, True),
+        ({"replicas": 2}, False),
+        ({"update_config": {"order": "start-first"}}, False),
+        ({"labels": {**ROUTE, "swarm-agent.http.hold": "30s"}}, False),
+        ({"labels": {}}, False),
+    ],
+)
+def test_interrupting_update_is_noted(shop, more, is_noted):  # noqa: F811
+    async def story(s):
+        for image, expected in (("a", False), ("b", is_noted), ("b", False)):
+            s.write("compose.yaml", with_deploy(image, **{"labels": ROUTE, **more}))
+            output = await s.ctl("deploy", "shop", "-d", "--strict")
+            assert "exit" not in output
+            assert ("this update interrupts requests" in output) is expected
+
+    shop(story)
+
+
+def test_output_names_the_files_that_were_read(shop, monkeypatch, capsys):  # noqa: F811
+    async def story(s):
+        monkeypatch.chdir(s.folder)
+        s.write("compose.override.yaml", "services: {web: {user: $WHO}}")
+        s.write(".env", "WHO=me")
+        await asyncio.to_thread(
+            cli.main, ["--socket", s.home.path, "stack", "plan", "shop", "--json", "--resolve-image=never"]
+        )
+        output = capsys.readouterr()
+        assert output.err == "files read: compose.yaml, compose.override.yaml, .env, key.txt\n"
+        assert json.loads(output.out)["Changes"]
+        await refuse(s, "services: 1")
+        assert s.files == "files read: compose.yaml, .env"
+
+    shop(story)
+
+
+def test_image_outside_the_policy_is_refused_without_a_warning(tmp_path):
+    async def story(swarm):
+        await swarm.restrict()
+        text = base64.b64encode(b"services: {web: {image: other.test/web}}").decode()
+        body = {"Files": ["/c"], "Contents": {"/c": text}, "Name": "shop"}
+        project = await swarm.post("deployer", "/swarm-agent/compose", body)
+        assert project["Warnings"] == []
+        error = await swarm.refuse("deployer", "/swarm-agent/stacks/shop/plan", {"Spec": project["Spec"]})
+        assert "other.test/web" in error
+        assert "(/c:1)" in error
+
+    run(tmp_path, story)

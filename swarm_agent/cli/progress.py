@@ -15,6 +15,7 @@ from swarm_agent.objects.json_types import Json
 SETTLED_S = 5.0  # so long all services must stay as declared before a change has succeeded
 _MOVING: Final = frozenset(("starting", "updating", "rolling back", "rebalancing"))
 LOG_EVERY_S = 5.0
+UNREACHABLE_S = 20.0
 _SETTLED: Final = ("converged", "rolled back")
 _EXIT_CODES: Final = {"pending": 0, "succeeded": 0, "rolled back": EXIT_ROLLED_BACK}
 _COLOURS: Final = {"converged": "green", "paused": "red", "failed": "red", "rolled back": "red"}
@@ -36,49 +37,71 @@ def wait_for_change(look: Callable[[str], Json], *, done: str, timeout: float) -
     Raises:
         Failed: it did not succeed, or took longer than ``timeout`` seconds.
     """
-    first = [look("")]
-    if not first[0].get("Outcome"):
+    watcher = _ChangeWatcher(look, done, timeout)
+    if not watcher.response.get("Outcome"):
         return False
-    warnings: list[str] = []
-    log: list[str] = []  # kept, because a rollback may remove the task
-    task_id, logged_at = "", 0.0
+    try:
+        _watch_and_warn(watcher.see, timeout, watcher.warnings)
+    except Failed as err:
+        if watcher.log and err.code != EXIT_INTERRUPTED:
+            print("\n".join(map(escape_controls, watcher.log)), file=sys.stderr)
+        raise
+    return True
 
-    def see(elapsed: float) -> Sight:
-        nonlocal task_id, logged_at
-        response = first.pop() if first else look("")
-        if not (result := response.get("Outcome")):
-            raise Failed("the agent no longer reports the result; the operation continues, see swarmctl top")
-        due = result["TaskID"] != task_id or elapsed - logged_at >= LOG_EVERY_S or elapsed > timeout
-        if result["State"] == "pending" and result["TaskID"] and due:
-            task_id, logged_at = result["TaskID"], elapsed
-            response = look("&log=1")
-            result = response.get("Outcome") or result
-        if result["Log"] and (result["Log"]["Lines"] or not log):
-            log[:] = format_log(result["Service"], result["Log"])
-        elif not result["TaskID"] and result["State"] == "pending" and result["Reason"] != "rolling_back":
-            log.clear()
-        names = set(result["Services"])
-        own = [service for service in response["Services"] if service["Name"] in names]
-        if result["State"] in ("pending", "succeeded") and result["Reason"] != "rolling_back":
-            own = list(map(_accept_rollback, own))
-        others = [s for s in response["Services"] if s["Name"] not in names and s["State"] not in _SETTLED]
-        warnings[:] = _list_warnings(own) + [f"not part of this change: {step_of(one)}" for one in others]
-        ended = done if result["State"] == "succeeded" and done and not others else result["Message"]
-        if result["State"] == "failed" and result["Service"]:
+
+class _ChangeWatcher:
+    """Formats the outcome of a change. It keeps the log of a task at fault, which a rollback may remove."""
+
+    def __init__(self, look: Callable[[str], Json], done: str, timeout: float) -> None:
+        self._look, self._done, self._timeout = look, done, timeout
+        self.response = look("")
+        self.warnings: list[str] = []
+        self.log: list[str] = []
+        self._logged = ("", 0.0)  # the task whose log was read last, and when
+        self._seen_at = 0.0
+
+    def see(self, elapsed: float) -> Sight:
+        if self.response["Outcome"]["State"] == "pending":
+            self._refresh(elapsed)
+        result, services = self.response["Outcome"], self.response["Services"]
+        state, names = result["State"], set(result["Services"])
+        goes_well = state in ("pending", "succeeded") and result["Reason"] != "rolling_back"
+        if result["Log"] and (result["Log"]["Lines"] or not self.log):
+            self.log = format_log(result["Service"], result["Log"])
+        elif state == "superseded" or (goes_well and not result["TaskID"]):
+            self.log = []
+        own = [_accept_rollback(one) if goes_well else one for one in services if one["Name"] in names]
+        others = [one for one in services if one["Name"] not in names and one["State"] not in _SETTLED]
+        self.warnings[:] = _list_warnings(own) + [f"not part of this change: {step_of(s)}" for s in others]
+        if state == "succeeded":
+            self.warnings += (
+                f"{s['Name']} has no task: see swarmctl why {s['Name']}"
+                for s in own
+                if s["Reason"] == "no_task"
+            )
+        ended = self._done if state == "succeeded" and self._done and not others else result["Message"]
+        if state == "failed":
             ended += _advise(next((one for one in own if one["Name"] == result["Service"]), None))
         waiting = [one for one in own if one["State"] != "converged" or one["Name"] == result["Service"]]
         hint = describe_delay(waiting) if waiting else "its tasks have not yet run for their monitor period"
-        hint += "" if done else "; the swarm still rolls the deployment back if it fails"
+        hint += "" if self._done else "; the swarm still rolls the deployment back if it fails"
         steps = {service["Name"]: step_of(service) for service in own}
-        return Sight(rows_of(own, elapsed), steps, hint, ended, _EXIT_CODES.get(result["State"], EXIT_FAILED))
+        return Sight(rows_of(own, elapsed), steps, hint, ended, _EXIT_CODES.get(state, EXIT_FAILED))
 
-    try:
-        _watch_and_warn(see, timeout, warnings)
-    except Failed as err:
-        if log and err.code != EXIT_INTERRUPTED:
-            print("\n".join(map(escape_controls, log)), file=sys.stderr)
-        raise
-    return True
+    def _refresh(self, elapsed: float) -> None:
+        task_id, (logged_id, logged_at) = self.response["Outcome"]["TaskID"], self._logged
+        wants_log = task_id != logged_id or elapsed - logged_at >= LOG_EVERY_S or elapsed > self._timeout
+        try:
+            response = self._look("&log=1" if wants_log else "")
+        except Failed as err:  # the change is made, so a restart of the agent must not fail it
+            if isinstance(err.__cause__, OSError) and elapsed - self._seen_at < UNREACHABLE_S:
+                return
+            raise
+        if not response.get("Outcome"):
+            raise Failed("the agent no longer reports the result; the operation continues, see swarmctl top")
+        self.response, self._seen_at = response, elapsed
+        if wants_log:
+            self._logged = response["Outcome"]["TaskID"], elapsed
 
 
 def _accept_rollback(service: Json) -> Json:

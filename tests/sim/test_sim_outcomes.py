@@ -242,3 +242,34 @@ def test_failure_is_not_reported_for_a_removed_stack():
         assert "DEPLOYMENT_FAILED" not in await list_codes()
 
     play(story)
+
+
+def test_service_that_waited_for_a_repaired_job_is_awaited():
+    async def story(c):
+        def stack(image):
+            job = service("job", image, Mode={"ReplicatedJob": {}}, TaskTemplate=NO_RESTART)
+            return job, service("web", "brief:1", {"swarm-agent.depends-on": "job:completed"})
+
+        assert (await release(c, *stack("crash:1")))["Service"] == "shop_job"
+        outcome = await release(c, *stack("batch:1"))
+        assert (outcome["State"], outcome["Service"]) == ("failed", "shop_web")
+
+    play(story)
+
+
+def test_earlier_crash_is_not_named_as_the_cause():
+    async def story(c):
+        for image in ("web:1", "crashes:1"):
+            await release(c, routed(image, "rollback"))
+        outcome = await release(c, routed("silent:1", "rollback"))
+        assert (outcome["Reason"], "waiting for port" in outcome["Message"]) == ("not_listening", True)
+
+    play(story)
+
+
+def test_deployment_that_a_manager_does_not_know_yet_is_pending():
+    async def story(c):
+        at = int((await deploy(c, service("web", "web:1"))).partition("-")[2])
+        assert (await read(c, f"2-{at + SECOND}"))["State"] == "pending"
+
+    play(story)

@@ -1,6 +1,7 @@
 """Decides how one client's change has ended, for the commands and modules that wait for it. Pure.
 
-A deployment concerns only the services that it changed. The first rule decides:
+A deployment concerns only the services that it changed, and those that still waited for them. The first rule
+decides:
 
 1. The leader watches it, because it rolls back on failure: the leader's result, once a rollback is over.
 2. A later deployment or another client has changed one of these services: superseded.
@@ -29,8 +30,10 @@ from swarm_agent.control.diagnostics.service_state import (
     has_rolled_itself_back,
 )
 from swarm_agent.control.diagnostics.slots import StateReason, has_exited
+from swarm_agent.control.names import meant
 from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.update import going
+from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Deployment, Service, Stack, Task
 from swarm_agent.store import View
@@ -51,6 +54,8 @@ def judge_deployment(view: View, stack: Stack, number: int, asked_at: int, now: 
     """``asked_at``: the request's time, which is after the deployment's if the request changed nothing."""
     subject = f"deployment {number} of stack {stack.id}"
     deployment = next((one for one in stack.deployments if one.number == number), None)
+    if deployment is None and number > stack.deployments[-1].number and stack.deployments[-1].at < asked_at:
+        return ChangeOutcome("pending", StateReason.NOT_APPLIED, "")  # this manager's state is behind
     if deployment is None or deployment.at > asked_at:  # it is no longer kept, or the stack is a new one
         return _supersede(subject, f"deployment {stack.deployments[-1].number}")
     present = {service.spec.name or "": service for service in history.list_services(view, stack.id)}
@@ -66,10 +71,11 @@ def judge_deployment(view: View, stack: Stack, number: int, asked_at: int, now: 
         by := _find_successor(view, stack, deployment, asked_at, present)
     ):
         outcome = _supersede(subject, by)
-    elif is_watched and deployment.state == "succeeded":
-        outcome = _conclude(subject, DeploymentVerdict())
     else:
-        own = [present[name] for name in names if name in present]
+        released = _list_released(view, deployment, present)
+        judged = released if is_watched and deployment.state == "succeeded" else [*names, *released]
+        own = [present[name] for name in judged if name in present]
+        names += released
         if asked_at > deployment.at:
             own = [one for one in own if not one.job or one.job.last_execution <= deployment.at + MIN_MONITOR]
         awaited = list_awaited(stack.id, (service.spec for service in present.values()))
@@ -105,6 +111,24 @@ def list_changed(deployment: Deployment) -> list[str]:
     """Return the names of the services that a deployment created, updated, removed or gave credentials."""
     changes = (change.split() for change in deployment.changes)
     return [words[1] for words in changes if words[0] in ("service", "credentials")]
+
+
+def _list_released(view: View, deployment: Deployment, present: dict[str, Service]) -> list[str]:
+    """Return the unchanged services that had never run, because they waited for one that it changed."""
+    changed = set(list_changed(deployment))
+    released: list[str] = []
+    waiting = {
+        name: {other for one in wanted for other in meant(service, one.service)}
+        for name, service in sorted(present.items())
+        if name not in changed
+        and (wanted := options(service.spec.labels).depends_on)
+        and not any(0 < t.status.started_at < deployment.at for t in view.tasks.by("service", service.id))
+        and service.created_at < deployment.at
+    }
+    while found := [name for name, needs in waiting.items() if name not in changed and needs & changed]:
+        changed.update(found)
+        released += found
+    return released
 
 
 def _get_change_time(view: View, service: Service) -> int:

@@ -36,7 +36,7 @@ from swarm_agent.control.diagnostics.slots import (
 )
 from swarm_agent.control.orchestrator import global_
 from swarm_agent.control.orchestrator.restart import ended_at
-from swarm_agent.control.orchestrator.update import is_unfinished
+from swarm_agent.control.orchestrator.update import ROLLED_BACK_BECAUSE, is_unfinished
 from swarm_agent.control.orchestrator.update_budget import get_start_deadline
 from swarm_agent.control.orchestrator.update_placement import UNPLACED
 from swarm_agent.control.revisions import up_to_date
@@ -124,11 +124,9 @@ def explain_stopped_update(view: View, service: Service, state: ServiceState) ->
     """Name the cause of an update that was paused by failures, or has rolled itself back."""
     message = service.update_status.message if service.update_status is not None else ""
     task = find_culprit(view, service, state)
-    if (
-        task is not None
-        and has_failed(task)
-        and (TASK_ENDED in message or state.update == StateReason.ROLLED_BACK)
-    ):
+    # The message of a completed rollback keeps only causes other than an exit.
+    is_forgotten = state.update == StateReason.ROLLED_BACK and ROLLED_BACK_BECAUSE not in message
+    if task is not None and has_failed(task) and (TASK_ENDED in message or is_forgotten):
         return DeploymentVerdict(StateReason.TASK_FAILED, failure=describe_exit(view, task), task=task)
     return DeploymentVerdict(classify_stalled(view, task), failure=message, task=task)
 
@@ -208,7 +206,8 @@ def _judge_slot(
     if slot.is_resting or (once and last is not None and last.status.state == TaskState.COMPLETE):
         return DeploymentVerdict()
     if slot.working is not None:
-        pending = once or (task.created_at >= since and not _is_steady(service, task, now))
+        is_new = max(task.created_at, task.status.started_at) >= since
+        pending = once or (is_new and not _is_steady(service, task, now))
         return DeploymentVerdict(pending=pending, started_at=task.status.started_at)
     limited = defaults.restart(service.spec.task_template).max_attempts
     loops = slot.failures >= MAX_FAILURES and not limited and slot.running is None

@@ -18,6 +18,7 @@ from swarm_agent.control.diagnostics import volume_data
 from swarm_agent.control.diagnostics.slots import SlotState, StateReason, classify_slot, has_failed
 from swarm_agent.control.orchestrator import dependencies, jobs
 from swarm_agent.control.orchestrator.restart import ended_at
+from swarm_agent.control.orchestrator.update import ROLLED_BACK_BECAUSE
 from swarm_agent.control.orchestrator.update_progress import PAUSED
 from swarm_agent.control.revisions import up_to_date
 from swarm_agent.control.tasks import group_by_slot
@@ -117,7 +118,7 @@ def find_culprit(view: View, service: Service, state: ServiceState) -> Task | No
         suspects += (task for task in tasks if task.id in status.message)
         if state.update == StateReason.UPDATE_FAILED:
             suspects += (t for t in tasks if has_failed(t) and t.revision_id == service.revision_id)
-        else:
+        elif ROLLED_BACK_BECAUSE not in status.message:  # else the cause was no exit
             suspects += (t for t in tasks if has_failed(t) and t.revision_id != service.revision_id)
     waiting = (slot.task for slot in state.slots if slot.task.awaits_port)
     return max(suspects, key=ended_at, default=None) or next(waiting, None)

@@ -273,3 +273,18 @@ def test_deployment_that_a_manager_does_not_know_yet_is_pending():
         assert (await read(c, f"2-{at + SECOND}"))["State"] == "pending"
 
     play(story)
+
+
+def test_rollback_after_failed_releases_keeps_the_task_that_serves():
+    async def story(c):
+        await release(c, routed("web:1"))
+        (serving,) = c.running("shop_web")
+        for image in ("crashes:1", "silent:1"):
+            await release(c, routed(image))
+        outcome = await wait(c, await deploy(c, routed("crashes:1"), guarded=True), 400)
+        assert ([task.id for task in c.running("shop_web")], outcome["State"]) == (
+            [serving.id],
+            "rolled back",
+        )
+
+    play(story)

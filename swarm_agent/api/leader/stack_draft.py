@@ -376,7 +376,7 @@ class StackDraft:
             )
         before: dict[str, DeployedService | None] = {}
         if state == "running":
-            marked = history.mark_held(store, self.before)
+            marked = history.mark_held(store, history.prefer_serving(store, stack, self.before))
             before = {c["Name"]: marked.get(c["Name"]) for c in self.changes if c["Kind"] == "service"}
             before |= earlier[-1].before if earlier else {}  # what that one changed is not yet proven either
         deployment = msgspec.structs.replace(

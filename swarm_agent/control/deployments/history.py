@@ -8,6 +8,8 @@ from collections.abc import Iterable, Iterator
 import msgspec
 from msgspec.structs import replace
 
+from swarm_agent.control.diagnostics.service_state import classify_update
+from swarm_agent.control.diagnostics.slots import StateReason
 from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.objects import features
 from swarm_agent.objects.spec import defaults
@@ -55,6 +57,23 @@ def with_network_names(view: View, spec: ServiceSpec) -> ServiceSpec:
         for attached in template.networks or ()
     )
     return replace(spec, task_template=replace(template, networks=networks or template.networks))
+
+
+def prefer_serving(view: View, stack: Stack, states: States) -> States:
+    """Replace each state that a failed update has left without a ready task by the one that still serves.
+
+    A rollback to the failed one would stop those tasks.
+    """
+    found = dict(states)
+    for service in list_services(view, stack.id):
+        name = service.spec.name or ""
+        if name not in states or classify_update(service) != StateReason.UPDATE_FAILED:
+            continue
+        serving = {task.revision_id for task in view.tasks.by("service", service.id) if task.ready}
+        kept = (one.services.get(name) for one in reversed(stack.deployments))
+        if service.revision_id not in serving:
+            found[name] = next((one for one in kept if one and one.revision_id in serving), states[name])
+    return found
 
 
 def mark_held(view: View, states: States) -> States:

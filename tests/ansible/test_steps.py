@@ -56,8 +56,10 @@ def test_a_service_is_changed_once_and_awaited_in_steps(
         assert (done["failed"], done["changed"]) == (True, True)
         assert done["awaited"].startswith("service web has converged: 3 ")
         await asyncio.to_thread(home.backend.settle)
+        later = home.backend.now() + 10 * 10**9  # the new tasks have run for the shortest monitor period
+        home.backend.now = lambda: later
         version = (await home.get("/services/web"))["Version"]
-        more = {**options, "replicas": 7}  # would change it, if it did more than wait
+        more = {**options, "force_update": True}  # would change it, if it did more than wait
         done = await modules.run("swarm_service", wait_timeout=20, resume=done["resume"], **more)
         assert (done.get("failed"), done["changed"], done["service"]["Version"]) == (None, False, version)
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from pathlib import Path
 from typing import Any
 
@@ -32,12 +31,9 @@ def test_an_image_that_is_not_there(swarm: Swarm, inventory: Path, tmp_path: Pat
     )
     swarm.docker(1, "service", "rm", "lost")
     assert done.code == 2, done.said
-    assert "new tasks would be rejected again" in words(done), done.said
-    # Each reason once. The hosts' image stores word it in two ways.
-    reasons = re.findall(
-        r"is rejected: (No such image.*?)(?: \(and so|;|')", words(done).partition("msg: ")[2]
-    )
-    assert 1 <= len(reasons) == len(set(reasons)) <= 2, done.said
+    message = words(done).partition("msg: ")[2]
+    assert "a task failed 3 times in a row: No such image" in message, done.said
+    assert message.count("a task failed") == 1, done.said
     assert "(wait_timeout)" not in words(done), done.said
 
 
@@ -47,7 +43,7 @@ def test_a_task_that_none_follows(swarm: Swarm, inventory: Path, tmp_path: Path)
     )  # fmt: skip
     swarm.docker(1, "service", "rm", "once")
     assert done.code == 2, done.said
-    assert "the restart policy does not allow another task" in words(done), done.said
+    assert "service once: a task failed: task: non-zero exit" in words(done), done.said
     assert "(wait_timeout)" not in words(done), done.said
 
 

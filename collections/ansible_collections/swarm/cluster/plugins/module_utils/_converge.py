@@ -159,11 +159,11 @@ def _seconds(moment):
     return float(calendar.timegm(time.strptime(head, "%Y-%m-%dT%H:%M:%S")))
 
 
-def wait(client, service_id, timeout, stale=None, hold=0.0, clock=time.monotonic, sleep=time.sleep, scheduled=False, resumed=False):
+def wait(client, service_id, timeout, stale=None, hold=0.0, clock=time.monotonic, sleep=time.sleep, scheduled=False, resumed=False, check=None):
     """Poll until the verdict is final. "done" must last for ``hold`` seconds with the same tasks, because a task may start and then fail.
 
     Returns (verdict, service). A verdict of "waiting" means that the time ran out.
-    ``resumed``: this goes on from there, and what has run for so long already counts.
+    ``resumed``: this goes on from there, and what has run for so long already counts. ``check`` is called after each poll, and may raise.
     """
     deadline = clock() + timeout
     since, seen = 0.0, None
@@ -174,6 +174,8 @@ def wait(client, service_id, timeout, stale=None, hold=0.0, clock=time.monotonic
         filters = {"service": {service_id: True}, "_up-to-date": {"true": True}}
         tasks = client.get("/tasks", {"filters": filters}) or []
         nodes = client.get("/nodes")
+        if check:
+            check()
         verdict = judge(service, tasks, nodes, stale, scheduled)
         now = clock()
         names = {n["ID"]: (n.get("Description") or {}).get("Hostname") or n["ID"] for n in nodes}

@@ -21,7 +21,7 @@ def read(client, compose, environment, with_logins=False, folder="", build="", *
     """The stack's specs, as the swarm reads them from ``compose``: paths of files on this host, and mappings. It asks for further files until it
     has all. On the controller, ``folder`` is the project's directory, and ``build`` selects the services to build."""
     target = "/swarm-agent/compose" + (build and "?build=" + build)
-    files, contents = [], {}
+    files, contents, inline = [], {}, set()
     for number, item in enumerate(compose):
         if isinstance(item, str):
             path = os.path.abspath(os.path.join(folder, os.path.expanduser(item)))
@@ -31,6 +31,7 @@ def read(client, compose, environment, with_logins=False, folder="", build="", *
         elif isinstance(item, dict):
             _warn_about_numbers(item, "compose[%d]" % number)
             path = "%s/compose[%d]" % (folder, number)
+            inline.add(path)
             contents[path] = base64.b64encode(json.dumps(item).encode()).decode()
         else:
             raise Invalid("compose[%d]" % number, "must be the path of a file or a mapping, not of type %s" % type(item).__name__)
@@ -42,7 +43,8 @@ def read(client, compose, environment, with_logins=False, folder="", build="", *
         images = [service["TaskTemplate"]["ContainerSpec"]["Image"] for service in services]
         body["Registries"] = find_logins(images, warnings, lambda message: Invalid("with_registry_auth", message))
     answer = _send(client, target, body)
-    return dict(answer, Warnings=warnings + answer["Warnings"])
+    found = [path for path, content in contents.items() if content is not None and path not in inline]
+    return dict(answer, Warnings=warnings + answer["Warnings"], Files=found)
 
 
 def _warn_about_numbers(definition, path):
@@ -105,18 +107,21 @@ def halves(changes, show_values=False, has_secrets=False):
     return {"before": before, "after": after}
 
 
+def format_progress(services):
+    return "; ".join(
+        "%s is %s, %d of %d tasks run%s" % (s["Name"], s["State"], s["Running"], s["Wanted"], ": " + s["Message"] if s["Message"] else "")
+        for s in services
+    )
+
+
 def judge(services, changed):
-    """``(state, text)`` of a stack: ``done``, ``waiting`` or ``failed``, and which services are why. ``changed``: the services that this deployment
-    has changed; what was rolled back before has not failed now."""
+    """``(state, text)`` of a stack on an agent that reports no outcome: ``done``, ``waiting`` or ``failed``, and which services are why.
+    ``changed``: the services that this deployment has changed; what was rolled back before has not failed now."""
     open_ = [s for s in services if s["State"] != "converged" and (s["State"] != "rolled back" or s["Name"] in changed)]
     if not open_:
         return "done", "%d services have converged" % len(services)
-    text = "; ".join(
-        "%s is %s, %d of %d tasks run%s" % (s["Name"], s["State"], s["Running"], s["Wanted"], ": " + s["Message"] if s["Message"] else "")
-        for s in open_
-    )
     moving = any(s["State"] in ("updating", "rolling back", "starting") for s in open_)
-    return "waiting" if moving else "failed", text
+    return "waiting" if moving else "failed", format_progress(open_)
 
 
 def judge_deployment(stack, number):

@@ -10,7 +10,7 @@ short_description: Run a job and wait for completion
 version_added: 0.1.0
 description:
   - Runs a service with mode C(replicated-job) or C(global-job) again. Create it with M(swarm.cluster.swarm_service).
-  - Fails if a task fails and the restart policy does not allow another one.
+  - Fails if a task fails and the restart policy does not allow another one, if tasks keep failing, or if another run replaces this one.
   - Must run on a manager.
 extends_documentation_fragment:
   - swarm.cluster.connection
@@ -68,9 +68,67 @@ state_text:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _converge, _outcome, _service
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _converge, _outcome, _service
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
+
+
+class RunReplaced(Exception):
+    """The job has started another run. The argument is the service."""
+
+
+class JobRun:
+    """The run that the module has started. ``iteration``: its number; None if the agent is too old to return it."""
+
+    def __init__(self, client, job_id, iteration):
+        self.client = client
+        self.id = job_id
+        self.iteration = iteration
+
+    def wait(self, timeout):
+        try:
+            verdict = self.wait_for_outcome(timeout)
+            return verdict or _converge.wait(self.client, self.id, timeout, {}, scheduled=True, check=self.check)[0]
+        except RunReplaced as replaced:
+            return self.judge_replaced(*replaced.args)
+
+    def check(self):
+        """Return the job, or raise RunReplaced. What was read before this call belongs to the module's run."""
+        job = self.client.get("/services/" + self.id)
+        current = get_iteration(job["JobStatus"])
+        if self.iteration is None:
+            self.iteration = current
+        if current != self.iteration:
+            raise RunReplaced(job)
+        return job
+
+    def wait_for_outcome(self, timeout):
+        """None with an older agent, and for a job with a schedule, whose runs have no outcome."""
+        labels = self.check()["Spec"].get("Labels") or {}
+        revision = None if labels.get(_converge.SCHEDULE) else _change.find_revision(self.client, self.id)
+        if not revision:
+            return None
+
+        def fetch(query):
+            found = _change.fetch_progress(self.client, self.id, revision=revision, **query)
+            self.check()
+            return found
+
+        progress, log = _change.wait(fetch, timeout)
+        return progress and _converge.Verdict(_change.to_verdict_state(progress), _change.format_state(progress) + log)
+
+    def judge_replaced(self, job):
+        """The run may have completed just before the next one began."""
+        tasks = self.client.get("/tasks", {"filters": {"service": {self.id: True}}}) or ()
+        own = [task for task in tasks if get_iteration(task) == self.iteration]
+        verdict = _converge.judge(job, own, self.client.get("/nodes"), scheduled=True)
+        if verdict.state == "done":
+            return verdict
+        return _converge.Verdict("failed", "run %d was superseded by run %d" % (self.iteration, get_iteration(job["JobStatus"])))
+
+
+def get_iteration(owner):
+    return (owner.get("JobIteration") or {}).get("Index", 0)
 
 
 def run(module):
@@ -93,9 +151,14 @@ def run(module):
         module.warn(warning)
     if not module.params["wait"]:
         return {"changed": True}
-    verdict, _job = _converge.wait(client, found[0]["ID"], module.params["wait_timeout"], {}, scheduled=True)
+    job_run = JobRun(client, found[0]["ID"], (started or {}).get("Iteration"))
+    try:
+        verdict = job_run.wait(module.params["wait_timeout"])
+    except ApiError as error:
+        cause = "the run was superseded by the removal of the job" if error.status == 404 else str(error)
+        verdict = _converge.Verdict("failed", cause)
     if verdict.state != "done":
-        raise ApiError("the job has not completed: %s" % verdict.text)
+        module.fail_json(msg="swarm_job %s: the job has not completed: %s" % (name, verdict.text), changed=True)
     return {"changed": True, "state_text": verdict.text}
 
 

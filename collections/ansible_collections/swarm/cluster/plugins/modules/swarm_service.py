@@ -78,8 +78,8 @@ options:
   wait:
     description:
       - Wait until the service has converged or, with O(state=absent), its tasks have stopped.
-      - The module fails if the rollout is paused or rolled back, and its message names task, node and error. It also fails if a task has
-        failed and the restart policy does not allow another one, or if a task was rejected three times with the same error.
+      - The module fails if the rollout is paused or rolled back, if its tasks keep failing, or if another update supersedes it.
+        The message names the cause, with the task's last log lines.
     type: bool
     default: true
   wait_timeout:
@@ -88,7 +88,7 @@ options:
     default: 300
   resume:
     description:
-      - The RV(resume) value of a run that timed out. The module then only waits and changes nothing.
+      - The RV(resume) value of a run that timed out, with the same other options. The module then only waits and changes nothing.
     type: dict
   constraints:
     description: Deprecated. Use O(placement.constraints).
@@ -166,13 +166,14 @@ state_text:
 """
 
 import base64
+import functools
 import json
 import random
 import time
 from urllib.parse import quote
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _converge, _deprecated, _hidden_values, _outcome
-from ansible_collections.swarm.cluster.plugins.module_utils import _service, _service_options
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _service, _service_options
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
@@ -250,9 +251,9 @@ class ServiceModule:
 
     def present(self):
         if self.params["resume"]:  # an earlier run has changed it, and this one goes on waiting
-            if set(self.params["resume"]) != {"id", "stale"}:
+            if set(self.params["resume"]) - {"changes", "revision", "log"} != {"id", "stale"}:
                 raise Invalid("resume", "is not what an earlier run has returned")
-            return self.settle(self.params["resume"]["id"], {"changed": False, "changes": [], "changed_variables": []}, self.params["resume"]["stale"])
+            return self.wait(self.params["resume"], {"changed": False, "changes": [], "changed_variables": []})
         service = self.find()
         if service is None:
             return self.create()
@@ -345,22 +346,62 @@ class ServiceModule:
         if not self.params["wait"]:
             result["service"] = self.client.get("/services/" + service_id)
             return result
-        resumed = bool(self.params["resume"])
-        spec = (self.client.get("/services/" + service_id) if resumed else result["service"])["Spec"]
-        hold = _converge.monitor_seconds(spec)
-        verdict, service = _converge.wait(self.client, service_id, self.params["wait_timeout"], stale, hold, resumed=resumed)
-        result["state_text"] = verdict.text
+        resume = {"id": service_id, "stale": stale, "changes": result["changes"]}
+        revision = _change.find_revision(self.client, service_id)
+        return self.wait(dict(resume, revision=revision) if revision else resume, result)
+
+    def wait(self, resume, result):
+        """Wait for the change that ``resume`` describes, and fail unless it succeeds."""
+        try:
+            verdict, log = self.wait_for_outcome(resume)
+            verdict = verdict or self.wait_without_outcome(resume)
+            service = self.client.get("/services/" + resume["id"])
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            verdict, log = _converge.Verdict("failed", "the change was superseded by the removal of the service"), ""
+        else:
+            if verdict.state != "failed" and (cause := self.find_reversal(service, resume)):
+                verdict, log = _converge.Verdict("failed", cause), ""
         if verdict.state == "done":
-            return dict(result, service=service)
-        for key in ("service", "state_text"):  # they would bury the reason, or repeat it
-            result.pop(key, None)
-        result["msg"] = "service %s cannot converge: %s" % (self.name, verdict.text)
+            return dict(result, service=service, state_text=verdict.text)
+        result.pop("service", None)  # it would bury the reason
+        result["msg"] = "service %s cannot converge: %s%s" % (self.name, verdict.text, log)
         if verdict.state == "waiting":
             result["awaited"] = "service %s has converged: %s" % (self.name, verdict.text)
-            result["msg"] = "timed out (wait_timeout) waiting until " + result["awaited"]
-            result["resume"] = {"id": service_id, "stale": stale}
+            result["msg"] = "timed out (wait_timeout) waiting until " + result["awaited"] + log
+            result["resume"] = dict(resume, log=log)
         self.module.fail_json(**result)
         raise AssertionError("fail_json does not return")
+
+    def wait_for_outcome(self, resume):
+        """The manager's verdict, or None with an older agent, and the log of the cause."""
+        if "revision" not in resume:
+            return None, ""
+        fetch = functools.partial(_change.fetch_progress, self.client, resume["id"], revision=resume["revision"])
+        progress, log = _change.wait(lambda query: fetch(**query), self.params["wait_timeout"], resume.get("log", ""))
+        if progress is None:
+            return None, ""
+        return _converge.Verdict(_change.to_verdict_state(progress), _change.format_state(progress)), log
+
+    def wait_without_outcome(self, resume):
+        hold = _converge.monitor_seconds(self.client.get("/services/" + resume["id"])["Spec"])
+        resumed = bool(self.params["resume"])
+        return _converge.wait(self.client, resume["id"], self.params["wait_timeout"], resume["stale"], hold, resumed=resumed)[0]
+
+    def find_reversal(self, service, resume):
+        """What has undone the change unnoticed, or "". A new count or label makes no revision, and the revision is read only after the write."""
+        status, stale = service.get("UpdateStatus") or {}, resume["stale"]
+        if stale is not None and status.get("State") == "rollback_completed" and status.get("StartedAt") != stale.get("StartedAt"):
+            return "rolled back: %s" % status.get("Message")
+        previous = service.get("PreviousSpec")
+        if not previous or not resume.get("changes"):
+            return ""
+        wanted = _service.assignments(dict(self.params, mode=_service.mode_of(previous)), self.ids())
+        differing = _service.without_live_count(service["Spec"], _compare.difference(service["Spec"], wanted))
+        # The previous spec shows that a value was applied, but stays as it is if a service is scaled during an update.
+        lost = sorted({".".join(a.path) for a in differing if a.holds(previous) or a.path[0] == "Mode"}.intersection(resume["changes"]))
+        return "the change was superseded by another update of " + ", ".join(lost) if lost else ""
 
     # -- looking things up
 

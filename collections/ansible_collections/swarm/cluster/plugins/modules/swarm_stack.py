@@ -9,7 +9,9 @@ module: swarm_stack
 short_description: Deploy, roll back or remove a stack from Compose files
 version_added: 0.1.0
 description:
-  - Deploys or removes a stack, atomically, and waits until its services have converged.
+  - Deploys or removes a stack, atomically, and waits until the services that it has changed have converged.
+  - Fails if one of them fails, with the cause and the task's last log lines, or if another change supersedes the deployment.
+    A run that changes nothing reports on the latest deployment.
   - What it deploys is the same as with C(docker stack deploy) and C(swarmctl stack deploy), so all three can be used on one stack.
   - Variables in the files come from O(secret_variables) and the task's C(environment).
   - With O(project_dir), services with C(build:) are built on the controller, and their images are uploaded to the managers.
@@ -128,7 +130,7 @@ options:
     default: false
   detach:
     description:
-      - Do not wait for the result. Otherwise, the module fails if an update is paused or rolled back.
+      - Do not wait for the result.
     type: bool
     default: false
   wait_timeout:
@@ -198,6 +200,19 @@ changed_variables:
   type: dict
   sample: {"shop_web": ["LOG_LEVEL"]}
   version_added: 0.8.0
+files:
+  description: The paths of the Compose files that were read, and of the files that they refer to.
+  returned: when O(state=present)
+  type: list
+  elements: str
+  sample: ["/srv/shop/compose.yaml", "/srv/shop/.env"]
+  version_added: 0.8.0
+reason:
+  description: The manager's code for the cause.
+  returned: when the deployment has failed or was superseded, with swarm-agent 0.8.0 or later
+  type: str
+  sample: superseded
+  version_added: 0.8.0
 awaited:
   description: The condition that was still pending at the timeout.
   returned: on timeout
@@ -223,7 +238,7 @@ import time
 from urllib.parse import quote
 
 from ansible.module_utils.common.parameters import remove_values
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome, _stack
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _outcome, _stack
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
@@ -286,13 +301,14 @@ class StackModule:
 
     def resumed(self):
         """An earlier run has made the change, and this one goes on waiting."""
-        if set(self.params["resume"]) - {"deployment"} != {"changed"}:
+        if set(self.params["resume"]) - {"deployment", "change", "log"} != {"changed"}:
             raise Invalid("resume", "is not what an earlier run has returned")
         result = {"changed": False, "changes": []}
         # Ansible has masked the parts of these names that equal a secret.
         masked, secrets = self.params["resume"]["changed"], self.module.no_log_values
         changed = {s["Name"] for s in self.services() if remove_values(s["Name"], secrets) in masked}
-        return dict(result, services=self.settle(changed, result, self.params["resume"].get("deployment", 0)))
+        change = next(iter(self.params["resume"].get("change") or ()), "")
+        return dict(result, services=self.settle(changed, result, self.params["resume"].get("deployment", 0), change))
 
     def present(self):
         project = self.read_prepared() or _stack.read(
@@ -315,10 +331,10 @@ class StackModule:
             if not self.module.check_mode or "not found" not in str(error):
                 raise
             self.module.warn("the stack can only be deployed if an earlier task creates what is missing: %s" % error)
-            return {"changed": True, "changes": [], "services": []}
-        return self.report(answer, answer["Deployment"] if self.params["rollback_on_failure"] else 0)
+            return {"changed": True, "changes": [], "services": [], "files": project["Files"]}
+        return self.report(answer, answer["Deployment"] if self.params["rollback_on_failure"] else 0, files=project["Files"])
 
-    def report(self, answer, deployment=0):
+    def report(self, answer, deployment=0, **more):
         """``deployment``: the number of one that the swarm judges by itself."""
         self.warn(answer["Warnings"])
         result = {
@@ -327,10 +343,11 @@ class StackModule:
             "services": [],
             "diff": _stack.halves(answer["Changes"], self.params["show_values"], has_secrets=bool(self.params["secret_variables"])),
             "changed_variables": _stack.list_variables(answer["Changes"]),
+            **more,
         }
         if not self.module.check_mode:
             changed = {change["Name"] for change in answer["Changes"] if change["Kind"] == "service"}
-            result["services"] = self.services() if self.params["detach"] else self.settle(changed, result, deployment)
+            result["services"] = self.services() if self.params["detach"] else self.settle(changed, result, deployment, answer.get("Change", ""))
         return result
 
     def read_prepared(self):
@@ -350,14 +367,52 @@ class StackModule:
             self.module.warn(text)
 
     def services(self):
-        return self.client.get(self.path)["Services"]
+        return self.fetch()["Services"]
 
-    def settle(self, changed, result, deployment):
+    def fetch(self, query=None):
+        """The stack, which this module has deployed."""
+        try:
+            return self.client.get(self.path, query)
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            raise ApiError("the deployment was superseded by the removal of the stack", 404) from error
+
+    def fail(self, result, cause):
+        self.module.fail_json(**dict(result, msg="swarm_stack %s: %s" % (self.params["name"], cause)))
+
+    def time_out(self, result, progress, resume, log=""):
+        awaited = "stack %s has converged: %s" % (self.params["name"], progress)
+        self.fail(dict(result, awaited=awaited, resume=resume), "timed out (wait_timeout) waiting until " + awaited + log)
+
+    def settle(self, changed, result, deployment, change):
+        """Wait for the outcome, and return the services. ``change``: what identifies it; "" with an older agent."""
+        resume = dict({"deployment": deployment} if deployment else {}, changed=sorted(changed))
+        stack, log = None, (self.params["resume"] or {}).get("log", "")
+        if change:
+            stack, log = _change.wait(lambda query: self.fetch(dict(query, change=change)), self.params["wait_timeout"], log)
+        if not stack:
+            return self.settle_without_outcome(changed, result, deployment, resume)
+        outcome = stack["Outcome"]
+        if outcome["State"] == "pending":
+            own = [service for service in stack["Services"] if service["Name"] in outcome["Services"]]
+            progress = _stack.format_progress([service for service in own if service["State"] != "converged"])
+            # The change is a key, because Ansible masks the parts of values that equal a secret.
+            resume.update(change={change: ""}, log=log)
+            self.time_out(result, progress or "its new tasks are being monitored", resume, log)
+        if outcome["State"] != "succeeded":
+            self.fail(dict(result, reason=outcome["Reason"]), outcome["Message"] + log)
+        others = [s for s in stack["Services"] if s["Name"] not in outcome["Services"] and s["State"] not in ("converged", "rolled back")]
+        if others:
+            self.module.warn("not part of this change: " + _stack.format_progress(others))
+        return stack["Services"]
+
+    def settle_without_outcome(self, changed, result, deployment, resume):
         """Wait until all services have stayed as declared for a while."""
         began = time.monotonic()
         steady_since = None
         while True:
-            stack = self.client.get(self.path)
+            stack = self.fetch()
             services = stack["Services"]
             if deployment:
                 state, text = _stack.judge_deployment(stack, deployment)
@@ -370,15 +425,10 @@ class StackModule:
             # What was as declared all along need not show that it stays so.
             if state == "done" and (deployment or not changed or now - steady_since >= _stack.SETTLED_S):
                 return services
-            late = now - began > self.params["wait_timeout"]
-            name = self.params["name"]
             if state == "failed":
-                self.module.fail_json(**dict(result, msg="swarm_stack %s: the stack cannot converge: %s" % (name, text)))
-            if late:
-                awaited = "stack %s has converged: %s" % (name, text)
-                said = "swarm_stack %s: timed out (wait_timeout) waiting until %s" % (name, awaited)
-                resume = dict({"deployment": deployment} if deployment else {}, changed=sorted(changed))
-                self.module.fail_json(**dict(result, msg=said, awaited=awaited, resume=resume))
+                self.fail(result, "the stack cannot converge: " + text)
+            if now - began > self.params["wait_timeout"]:
+                self.time_out(result, text, resume)
             time.sleep(0.5)
 
 

@@ -1,0 +1,93 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection: wait for the outcome of a module's own change, which the manager decides."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Any
+
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
+
+Json = dict[str, Any]
+POLL_S = 0.5
+LOG_INTERVAL_S = 5.0
+
+
+def wait(fetch: Callable[[Json], Json], timeout_s: float, log: str = "") -> tuple[Json | None, str]:
+    """Return a stack or service once its ``Outcome`` is final or at the timeout, and the log of the cause.
+
+    ``fetch`` gets it, with further query parameters. Returns None if the agent is too old to have an outcome.
+    The log is also read meanwhile, because a rollback may remove its task; ``log`` is from an earlier wait.
+    """
+    deadline, logged_at = time.monotonic() + timeout_s, None
+    while True:
+        now = time.monotonic()
+        wants_log = now >= deadline or logged_at is None or now - logged_at >= LOG_INTERVAL_S
+        found = fetch({"log": "1"} if wants_log else {})
+        outcome = found.get("Outcome")
+        if not outcome:
+            return None, ""
+        if outcome["Log"]:
+            logged_at = now
+            log = _format_log(outcome) if outcome["Log"]["Lines"] or not log else log
+        elif outcome["State"] == "superseded" or _has_no_cause(outcome):
+            log = ""
+        if now >= deadline or outcome["State"] != "pending":
+            return found, log
+        time.sleep(POLL_S)
+
+
+def _has_no_cause(outcome: Json) -> bool:
+    return outcome["State"] == "pending" and not outcome["TaskID"] and outcome["Reason"] != "rolling_back"
+
+
+def _format_log(outcome: Json) -> str:
+    """Return the end of a message."""
+    log = outcome["Log"]
+    task = f"task {log['TaskID']} of {outcome['Service']} on {log['Node']}"
+    lines = [f"Last log lines of {task}:", *(f"  {line}" for line in log["Lines"])] if log["Lines"] else []
+    if log["Error"]:
+        lines.append(f"The log of {task} could not be read completely: {log['Error']}")
+    return "".join(f"\n{line}" for line in lines)
+
+
+def fetch_progress(client: Client, service_id: str, **query: object) -> Json:
+    found: Json = client.get("/swarm-agent/progress", {"services": service_id, **query})[0]
+    return found
+
+
+def find_revision(client: Client, service_id: str) -> int | None:
+    """Return the number of a service's revision; None if the agent is too old to judge one."""
+    try:
+        return fetch_progress(client, service_id).get("Revision")
+    except ApiError as error:
+        if error.status not in (404, 501):
+            raise
+        return None
+
+
+def to_verdict_state(progress: Json) -> str:
+    """Return the outcome as a state of ``_converge.Verdict``."""
+    return {"succeeded": "done", "pending": "waiting"}.get(progress["Outcome"]["State"], "failed")
+
+
+def format_count(progress: Json) -> str:
+    if job := progress["Job"]:
+        return f"{job['Completed']} of {job['Total']} tasks are complete"
+    wanted = progress["Wanted"]
+    complete = f", {wanted} are complete" if progress["Reason"] == "completed" and wanted else ""
+    return f"{min(progress['Running'], wanted)} of {wanted} tasks run{complete}"
+
+
+def format_state(progress: Json) -> str:
+    """Return how far a service is, and why its change has failed or is pending."""
+    outcome, count = progress["Outcome"], format_count(progress)
+    if outcome["State"] == "succeeded":
+        return "it runs on its schedule" if (progress["Job"] or {}).get("Scheduled") else count
+    if outcome["State"] == "superseded":
+        return str(outcome["Message"])
+    cause = outcome["Message"] or progress["Message"] or progress["WaitsFor"]
+    if not cause and progress["State"] == "converged":
+        cause = "they are still being monitored"
+    return f"{count}; {cause}" if cause else count

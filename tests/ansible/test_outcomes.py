@@ -1,0 +1,202 @@
+"""swarm_stack, swarm_service and swarm_job report the outcome of their own change in a simulated swarm."""
+
+import asyncio
+import functools
+import json
+from types import SimpleNamespace
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _converge
+from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
+from ansible_collections.swarm.cluster.plugins.modules import swarm_stack
+
+from tests.lib.ansible_modules import run_module
+from tests.lib.fake_engine import Program
+from tests.lib.sim_cluster import simulation
+from tests.lib.sim_host import ApiError
+from tests.sim.test_sim_outcomes import RELEASES, ROUTE
+
+JOB = {"name": "job", "mode": "replicated-job", "restart_config": {"condition": "none"}}
+LOG = {"TaskID": "t1", "Slot": 1, "Node": "one", "Lines": ["no such table"], "Error": ""}
+
+
+class Swarm:
+    """Runs modules in virtual time. ``meanwhile``: another client's request, during a module's next pause."""
+
+    def __init__(self, sim, run):
+        self.sim, self.cluster, self.run = sim, sim.cluster, run
+        self.meanwhile = None
+        self.is_old = False
+
+    def exchange(self, method, url, data, _headers):
+        path, _, query = url.partition("?")
+        if self.is_old and path == "/swarm-agent/progress":
+            status, body = 404, {"message": "page not found"}
+        else:
+            try:
+                status, body = 200, self.sim.run(self.cluster.api(method, path, data, query))
+            except ApiError as error:
+                status, body = error.status, {"message": str(error)}
+        if self.is_old and isinstance(body, dict):
+            body = {key: value for key, value in body.items() if key not in ("Change", "Iteration")}
+        return SimpleNamespace(status=status, getheader=lambda _name: None), json.dumps(body).encode()
+
+    def sleep(self, seconds):
+        action, self.meanwhile = self.meanwhile, None
+        if action:
+            self.sim.run(action())
+        self.sim.run(asyncio.sleep(seconds))
+
+    def deploy(self, images, deploy=None, **options):
+        services = {name: {"image": image, "deploy": deploy or {}} for name, image in images.items()}
+        options = {"compose": [{"services": services}], "resolve_image": "never", **options}
+        return self.run("swarm_stack", name="shop", **options)
+
+    def declare(self, image, **options):
+        return self.run(
+            "swarm_service", **{"name": "web", "image": image, "resolve_image": "never", **options}
+        )
+
+
+async def call_without_thread(function, *arguments):
+    return function(*arguments)
+
+
+@pytest.fixture
+def swarm(monkeypatch, capsys, tmp_path):
+    monkeypatch.setattr(asyncio, "to_thread", call_without_thread)  # virtual time has no threads
+    with simulation(1) as sim:
+        found = Swarm(sim, functools.partial(run_module, capsys, str(tmp_path / "unused")))
+        sim.run(sim.cluster.start(1, 0))
+        engine = sim.cluster["m1"].engine
+        engine.registry = {**engine.registry, **RELEASES, "fails:1": Program(runs_s=1.0, exit_code=3)}
+        sim.run(sim.cluster.until("level 8", lambda: "" if sim.cluster.store.feature_level >= 8 else "lower"))
+        clock = SimpleNamespace(monotonic=sim.loop.time, sleep=found.sleep)
+        monkeypatch.setattr(Client, "exchange", lambda _client, *request: found.exchange(*request))
+        monkeypatch.setattr(_change, "time", clock)
+        monkeypatch.setattr(swarm_stack, "time", clock)
+        wait = functools.partial(_converge.wait, clock=sim.loop.time, sleep=found.sleep)
+        monkeypatch.setattr(_converge, "wait", wait)
+        yield found
+
+
+@pytest.mark.parametrize("module", ["stack", "service"])
+@pytest.mark.parametrize(
+    ("image", "cause"), [("crashes:1", "non-zero exit (3)"), ("silent:1", "waiting for port 8000")]
+)
+def test_dead_release_fails_with_its_cause_also_at_the_second_try(swarm, module, image, cause):
+    def release(image):
+        settings = {"labels": ROUTE, "update_config": {"order": "start-first"}}
+        return (
+            swarm.deploy({"web": image}, settings) if module == "stack" else swarm.declare(image, **settings)
+        )
+
+    assert not release("late:1").get("failed")
+    for changed in (True, False):
+        result = release(image)
+        assert (result["failed"], result["changed"], "awaited" in result) == (True, changed, False), result
+        assert cause in result["msg"]
+        assert "\nLast log lines of task " in result["msg"]
+    assert not release("web:1").get("failed")
+
+
+def test_superseded_deployment_names_its_successor_after_a_resume(swarm):
+    options = {"secret_variables": {"TAG": "1"}}  # Ansible masks this text in the result
+    resume = swarm.deploy({"web": "large:1"}, wait_timeout=0, **options)["resume"]
+    assert not swarm.deploy({"web": "web:2"}).get("failed")
+    result = swarm.deploy({"web": "large:1"}, resume=resume, **options)
+    assert (result["reason"], "was superseded by deployment 2" in result["msg"]) == ("superseded", True)
+
+
+def test_removal_supersedes_a_deployment(swarm):
+    swarm.meanwhile = lambda: swarm.cluster.api("DELETE", "/swarm-agent/stacks/shop")
+    assert "superseded by the removal of the stack" in swarm.deploy({"web": "web:1"})["msg"]
+
+
+def test_broken_service_that_the_deployment_did_not_change_is_a_warning(swarm):
+    swarm.deploy({"web": "web:1", "api": "web:1"})
+    assert swarm.deploy({"web": "web:1", "api": "fails:1"})["failed"]
+    result = swarm.deploy({"web": "web:2", "api": "fails:1"})
+    assert (result.get("failed"), "not part of this change: shop_api" in result["warnings"][-1]) == (
+        None,
+        True,
+    )
+
+
+def test_stack_returns_the_files_that_it_read(swarm, tmp_path):
+    (tmp_path / "compose.yaml").write_text("services: {web: {image: 'web:1', env_file: web.env}}")
+    (tmp_path / "web.env").write_text("A=1")
+    files = swarm.deploy({}, compose=[str(tmp_path / "compose.yaml"), {"services": {}}])["files"]
+    assert files == [str(tmp_path / "compose.yaml"), str(tmp_path / "web.env")]
+
+
+def test_strict_refuses_a_network_change_that_would_not_be_applied(swarm):
+    project = {"services": {"web": {"image": "web:1"}}}
+    swarm.deploy({}, compose=[project], strict=True)
+    result = swarm.deploy({}, compose=[{**project, "networks": {"default": {"internal": True}}}], strict=True)
+    assert (result.get("failed"), "network shop_default" in result["msg"]) == (True, True)
+
+
+@pytest.mark.parametrize(
+    ("is_old", "other", "cause"),
+    [
+        (False, lambda c: c.set_image("web", "web:1"), "was superseded by revision"),
+        (False, lambda c: c.scale("web", 1), "superseded by another update of Mode.Replicated.Replicas"),
+        (False, lambda c: c.remove("web"), "superseded by the removal of the service"),
+        (True, lambda c: c.set_image("web", "web:1"), "another update of TaskTemplate.ContainerSpec.Image"),
+    ],
+)
+def test_superseded_update_of_a_service_fails(swarm, is_old, other, cause):
+    swarm.is_old = is_old
+    assert swarm.declare("web:1")["state_text"] == "1 of 1 tasks run"
+    swarm.meanwhile = lambda: other(swarm.cluster)
+    result = swarm.declare("web:2", replicas=2)
+    assert (result["failed"], result["changed"], cause in result["msg"]) == (True, True, True), result
+
+
+@pytest.mark.parametrize("delay_s", [0, 60])
+def test_rollback_fails_only_the_run_that_caused_it(swarm, monkeypatch, delay_s):
+    """``delay_s``: between the update and the module's next request."""
+    options = {"update_config": {"failure_action": "rollback"}}
+    swarm.declare("web:1", **options)
+    find = _change.find_revision
+    monkeypatch.setattr(_change, "find_revision", lambda *given: swarm.sleep(delay_s) or find(*given))
+    assert "rolled back" in swarm.declare("crashes:1", **options)["msg"]
+    assert swarm.declare("web:1", **options)["state_text"] == "1 of 1 tasks run"
+    assert swarm.declare("web:1", replicas=2, **options)["state_text"] == "2 of 2 tasks run"
+
+
+def test_count_names_completed_tasks_and_no_surplus(swarm):
+    once = swarm.declare("brief:1", name="once", restart_config={"condition": "none"})
+    assert once["state_text"] == "0 of 1 tasks run, 1 are complete"
+    swarm.declare("web:1", replicas=2)
+    assert swarm.declare("web:1", replicas=1)["state_text"] == "1 of 1 tasks run"
+
+
+@pytest.mark.parametrize("labels", [{}, {"swarm-agent.schedule": "0 0 1 1 *"}])
+@pytest.mark.parametrize("is_old", [False, True])
+def test_job_reports_on_its_own_run(swarm, labels, is_old):
+    swarm.is_old = is_old
+    assert not swarm.declare("brief:1", labels=labels, **JOB).get("failed")
+    assert swarm.run("swarm_job", name="job")["state_text"] == "1 of 1 tasks are complete"
+    swarm.meanwhile = lambda: swarm.cluster.api("POST", "/swarm-agent/services/job/run", query="force=1")
+    assert "was superseded by run" in swarm.run("swarm_job", name="job")["msg"]
+    swarm.declare("fails:1", labels=labels, **JOB)
+    result = swarm.run("swarm_job", name="job", force=True)
+    assert (result["changed"], "non-zero exit (3)" in result["msg"]) == (True, True), result
+
+
+def test_older_agent_is_judged_by_its_services(swarm):
+    swarm.is_old = True
+    assert swarm.deploy({"web": "web:1"})["services"][0]["State"] == "converged"
+    assert "the stack cannot converge: shop_web is paused" in swarm.deploy({"web": "crashes:1"})["msg"]
+
+
+@pytest.mark.parametrize(("state", "is_shown"), [("rolled back", True), ("superseded", False)])
+def test_log_outlives_the_task_that_a_rollback_removes(monkeypatch, state, is_shown):
+    monkeypatch.setattr(_change, "POLL_S", 0)
+    pending = {"State": "pending", "Reason": "crash_loop", "Service": "web", "TaskID": "t1", "Log": LOG}
+    rolling = {**pending, "Reason": "rolling_back", "TaskID": "", "Log": None}
+    outcomes = [pending, rolling, {**rolling, "State": state}]
+    log = _change.wait(lambda _query: {"Outcome": outcomes.pop(0)}, 60)[1]
+    assert log == ("\nLast log lines of task t1 of web on one:\n  no such table" if is_shown else "")

@@ -35,7 +35,8 @@ from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.update import going
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec.specs import STACK_LABEL
-from swarm_agent.objects.stored.records import Deployment, Service, Stack, Task
+from swarm_agent.objects.stored.deployment_records import Deployment
+from swarm_agent.objects.stored.records import Service, Stack, Task
 from swarm_agent.store import View
 
 

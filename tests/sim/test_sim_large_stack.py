@@ -96,12 +96,27 @@ def test_large_stack_is_updated_and_rolled_back(size):
         late.start()
         await c.until("the manager starts", lambda: "" if late.manager else "not yet")
         await wait_for_release(c, 2)
+        assert get_replica(late).store.stacks.get("wide") == get_replica(leader).store.stacks.get("wide")
         assert seen == [1] * 4
         assert (await c.api("GET", STACK))["Drift"] == []
         assert get_replica(leader).status.term == term
         assert not any(map(count_parts, c.hosts.values()))
 
     play(story)
+
+
+def test_failed_large_deployment_is_undone():
+    async def story(c):
+        await c.api("POST", f"{STACK}/deploy", await read(c, 1, 100, 170))
+        body = await read(c, 2, 100, 170)
+        broken = body["Spec"]["Services"][0]
+        broken["Mode"] = {"Replicated": {"Replicas": 1}}
+        broken["TaskTemplate"]["ContainerSpec"]["Image"] = "crash:1"
+        await c.api("POST", f"{STACK}/deploy", {**body, "RollbackOnFailure": True})
+        assert list_releases(c.leader()) == {"RELEASE=2"}
+        await wait_for_release(c, 1)
+
+    play(story, managers=1)
 
 
 def test_leader_loss_between_parts_changes_nothing():

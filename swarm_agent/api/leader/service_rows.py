@@ -229,7 +229,7 @@ def acceptable(backend: Leader, view: View, spec: ServiceSpec, before: ServiceSp
         )
 
 
-def warnings(view: View, usage: ClusterUsage, service: Service) -> list[str]:
+def warnings(view: View, usage: ClusterUsage, service: Service, *, forecast: bool = True) -> list[str]:
     """What the author of a service should know, though it is accepted."""
     revision = view.revisions.get(service.revision_id)
     return (
@@ -238,7 +238,7 @@ def warnings(view: View, usage: ClusterUsage, service: Service) -> list[str]:
         + driver_options.list_attachment_warnings(service.spec.task_template, view.nodes.all())
         + held(view, service.spec)
         + http_admission.list_warnings(view, service)
-        + (list_update_warnings(view, usage, service, revision) if revision is not None else [])
+        + (list_update_warnings(view, usage, service, revision) if forecast and revision is not None else [])
         + volumes.list_warnings(view, service)
     )
 

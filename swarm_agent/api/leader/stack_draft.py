@@ -55,6 +55,7 @@ from swarm_agent.objects.stored.records import (
 from swarm_agent.store import PendingView, Put, View
 
 _DONE = {"create": "created", "update": "updated", "remove": "removed"}
+MAX_FORECASTS = 100  # of updates in one change; each may visit all tasks of a full node or network
 MAX_UNSTAGED_BYTES = (4 << 20) - (16 << 10)  # one log entry, less its header and the rows that guard it
 
 
@@ -218,8 +219,10 @@ class StackDraft:
         self._change = f"{last.number}-{last.at if self._number else max(self._backend.now(), last.at + 1)}"
 
     def _warn(self) -> None:
-        for service, _ in self.services:  # only at the end, because one service may free what another needs
-            found = service_rows.warnings(self.view, self._backend.controllers.usage, service)
+        """Call this at the end, because one service may free what another needs."""
+        usage = self._backend.controllers.usage
+        for number, (service, _) in enumerate(self.services):
+            found = service_rows.warnings(self.view, usage, service, forecast=number < MAX_FORECASTS)
             self.warnings += stack_warnings.name_service(service.spec, found)
 
     def _note(self, action: str, kind: str, name: str | None, **more: object) -> None:

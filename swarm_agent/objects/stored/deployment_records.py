@@ -23,6 +23,9 @@ class DeployedService(Part, frozen=True, kw_only=True):
     registry_auth: str = ""
     held: bool = False  # the revision never ran, because it waited for a job
 
+    def __post_init__(self) -> None:
+        """Let other threads run: decoding a large stack would otherwise hold up Raft's heartbeats."""
+
 
 class DeploymentAuthor(Part, frozen=True, kw_only=True):
     """Who asked for a deployment."""

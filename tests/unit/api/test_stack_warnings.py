@@ -7,6 +7,7 @@ import json
 import pytest
 
 from swarm_agent import cli
+from swarm_agent.api.leader import service_rows, stack_draft
 from swarm_agent.objects.labels.http_routes import PROXY_LABEL
 from tests.unit.api.backend_double import replace
 from tests.unit.api.test_stack_refusals import refuse
@@ -142,3 +143,15 @@ def test_image_outside_the_policy_is_refused_without_a_warning(tmp_path):
         assert "(/c:1)" in error
 
     run(tmp_path, story)
+
+
+def test_forecasts_of_one_change_are_limited(shop, monkeypatch):  # noqa: F811
+    monkeypatch.setattr(stack_draft, "MAX_FORECASTS", 1)
+    monkeypatch.setattr(service_rows, "list_update_warnings", lambda *_: ["no room"])
+
+    async def story(s):
+        assert [line for line in await s.deploy() if "no room" in line] == [
+            "warning: service shop_web: no room"
+        ]
+
+    shop(story)

@@ -14,12 +14,14 @@ import pytest
 from swarm_agent.ca.ca import Subject
 from swarm_agent.dispatcher import claims
 from swarm_agent.objects import limits
+from swarm_agent.objects.commands import ApplyStack
 from swarm_agent.objects.errors import SwarmError, Unavailable
+from swarm_agent.objects.spec.specs import ConfigSpec, StackSpec
 from swarm_agent.objects.stored.records import NodeDescription, TaskStatus
 from swarm_agent.raft import Member
 from swarm_agent.rpc import raft_links, sizes
 from swarm_agent.rpc.grpc import Grpc, Method
-from swarm_agent.rpc.messages import Leave, Nothing, Pausing, Up, Welcome
+from swarm_agent.rpc.messages import CommandReply, Leave, Nothing, Order, Pausing, Up, Welcome
 from swarm_agent.rpc.raft_transport import PeerTransport
 from tests.unit.api.backend_double import House, play
 from tests.unit.manager.test_who_may_call import identity_of
@@ -163,6 +165,27 @@ def test_a_worker_makes_so_many_calls_at_a_time() -> None:
             await server.stop()
 
     asyncio.run(asyncio.wait_for(main(), 30))
+
+
+def test_largest_stack_reaches_the_leader():
+    async def main():
+        async def serve(caller, order):
+            return CommandReply(200, (), order.command.spec.configs[0].data.encode() * 2)
+
+        own = identity_of("m1", "manager")
+        server = Grpc().server(lambda: own, lambda *_: None, [Method("Execute", False, False, False, serve)])
+        port = await server.start("127.0.0.1:0")
+        client = Grpc().client(f"127.0.0.1:{port}", identity_of("m2", "manager"))
+        spec = StackSpec(configs=(ConfigSpec(data="x" * limits.STACK_BYTES),))
+        try:
+            call = client.download("Execute", Order(ApplyStack("shop", spec), "me"))
+            await call.connected()
+            assert len((await call.read()).body) == 2 * limits.STACK_BYTES
+        finally:
+            await client.close()
+            await server.stop()
+
+    asyncio.run(asyncio.wait_for(main(), 60))
 
 
 def test_what_managers_answer_fits() -> None:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from swarm_agent.control.names import meant, named_service
 from swarm_agent.control.orchestrator.restart import ended_at, restart
+from swarm_agent.control.orchestrator.update_messages import is_paused_without_node
 from swarm_agent.control.revisions import same_but_placement
 from swarm_agent.control.tasks import at_work, live
 from swarm_agent.control.transaction import Transaction
@@ -26,7 +27,6 @@ from swarm_agent.objects.stored.records import Revision, Service, Task
 from swarm_agent.store import View
 
 SETTLE = 10 * defaults.SECOND  # how long ``docker stack deploy`` may take to update a job after its dependent
-NO_NODE = "no node takes task"  # begins the cause of an update that cannot be placed
 
 
 def waits(p: Transaction, service: Service, task: Task) -> str:
@@ -176,7 +176,7 @@ def apply_fallback(p: Transaction, service: Service) -> Service:
 def is_unplaceable(service: Service) -> bool:
     """Return whether an update is paused because its task found no node."""
     status = service.update_status
-    return status is not None and status.message.startswith(f"update paused because {NO_NODE}")
+    return status is not None and is_paused_without_node(status)
 
 
 def has_older_task(view: View, service: Service) -> bool:

@@ -14,6 +14,7 @@ from swarm_agent.control.admission import must_be_free
 from swarm_agent.control.orchestrator import dependencies, global_, update_volumes
 from swarm_agent.control.orchestrator.slot import decisive, given_up, keeps_apart_from_itself
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
+from swarm_agent.control.orchestrator.update_messages import format_cause, format_pause
 from swarm_agent.control.orchestrator.update_placement import (
     GRACE,
     UNPLACED,
@@ -193,7 +194,7 @@ def _stopped(
     task = touched.failed[-1]
     cause = f"{TASK_ENDED} {task.id}"
     if task.status.state == TaskState.PENDING:
-        cause = f"because {describe_unplaced(p, service, task)}"
+        cause = format_cause(describe_unplaced(p, service, task))
         if update_volumes.waits_for_volume(p.view, service, task) and (
             config.failure_action == "pause" or not dependencies.has_older_task(p.view, service)
         ):
@@ -227,9 +228,9 @@ def _fail(p: Transaction, service: Service, status: UpdateStatus, rules: Rules, 
 
 
 def _pause(p: Transaction, service: Service, status: UpdateStatus, rules: Rules, cause: str) -> None:
-    word = "rollback" if rules.back else "update"
+    message = format_pause(cause, is_rollback=rules.back)
     state = "rollback_paused" if rules.back else "paused"
-    _say(p, service, msgspec.structs.replace(status, state=state, message=f"{word} paused {cause}"))
+    _say(p, service, msgspec.structs.replace(status, state=state, message=message))
 
 
 def _roll_back(p: Transaction, service: Service, before: Revision, cause: str) -> None:

@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.control.orchestrator.dependencies import NO_NODE
 from swarm_agent.control.orchestrator.slot import is_blocked_by, starts_first
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
+from swarm_agent.control.orchestrator.update_messages import NO_NODE
 from swarm_agent.control.orchestrator.update_progress import (
     Rules,
     Settled,

@@ -90,7 +90,8 @@ def _hide_in_deployment(deployment: Deployment) -> Deployment:
         name: replace(one, spec=hide_in_spec(one.spec), registry_auth="")
         for name, one in deployment.services.items()
     }
-    return replace(deployment, services=services, before={}, message=hide_in_text(deployment.message))
+    message, failure = hide_in_text(deployment.message), hide_in_text(deployment.failure)
+    return replace(deployment, services=services, before={}, message=message, failure=failure)
 
 
 def hide_clients(stack: Stack) -> Stack:

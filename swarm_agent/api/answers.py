@@ -234,7 +234,8 @@ class ProgressView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class DeploymentView(ApiAnswer, frozen=True, kw_only=True):
-    """``state``: empty, ``rollback`` or, with RollbackOnFailure, ``running``, ``succeeded``, ``failed``, ``rolled back`` or ``superseded``."""
+    """``state``: empty, ``rollback`` or, with RollbackOnFailure, ``running``, ``succeeded``, ``failed``, ``rolled back`` or ``superseded``.
+    Without that option it can be ``failed`` too."""
 
     number: int
     at: str

@@ -128,6 +128,7 @@ LEVELS: dict[int, Level] = {
             "listing and fetching the files of a backup",
             "the number of keys that were removed from a repository",
             "the authors and images of a stack's deployments, and rollbacks that are bound to their preview",
+            "the failure of a deployment that does not roll back by itself",
             "manual runs of a job that respect its overlap label",
             "changes of a stack that exceed one log entry, and files and lines in its errors",
         ),

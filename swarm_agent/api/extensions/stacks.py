@@ -26,6 +26,7 @@ from swarm_agent.compose.export import compose_file
 from swarm_agent.compose.sources import FilesNeeded, Sources
 from swarm_agent.compose.stack import read_stack
 from swarm_agent.control.deployments import networks, stack_warnings
+from swarm_agent.control.deployments.failures import find_failure
 from swarm_agent.control.deployments.history import with_network_names
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.replica_count import keep_live_count
@@ -42,6 +43,7 @@ from swarm_agent.objects.spec import defaults, stack_checks
 from swarm_agent.objects.spec.diff import service_diff
 from swarm_agent.objects.spec.normalise import normalise, parse_json
 from swarm_agent.objects.spec.specs import STACK_LABEL, Placement, Platform, ServiceSpec, StackSpec
+from swarm_agent.objects.stored.deployment_records import Deployment
 from swarm_agent.objects.stored.records import Config, Network, Secret, Service, Stack
 from swarm_agent.store import Store
 
@@ -316,6 +318,9 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
     services = sorted(list_of_stack(store, Service, wanted), key=lambda service: service.spec.name or "")
     if stack is None and not services:
         raise HttpError(404, f"stack {wanted} not found")
+    latest, failure = None, ""
+    if stack is not None and stack.deployments and stack.deployments[-1].state != "running":
+        latest, failure = stack.deployments[-1], find_failure(store, stack, now or store.now)
     return {
         "Name": wanted,
         "Services": [progress_of(store, service, now) for service in services],
@@ -328,8 +333,7 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
                 "Number": d.number,
                 "At": views.time_text(d.at),
                 "Changes": d.changes,
-                "State": d.state,
-                "Message": d.message,
+                **_describe_result(d, d.failure or (failure if d is latest else "")),
                 "Restorable": bool(d.services),
                 "By": d.author.client if d.author is not None else "",
                 "Images": d.images,
@@ -340,6 +344,12 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
         "URLs": {one.spec.name: urls for one in services if (urls := list_urls(one.spec.labels))},
         "Drift": _drift(store, stack, services) if stack is not None else [],
     }
+
+
+def _describe_result(deployment: Deployment, failure: str) -> Json:
+    if failure and deployment.state == "rollback":
+        return {"State": "rollback", "Message": f"{deployment.message}; failed: {failure}"}
+    return {"State": deployment.state or (failure and "failed"), "Message": deployment.message or failure}
 
 
 async def export(backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG001

@@ -12,7 +12,7 @@ from swarm_agent.api.leader import network_writes, registry_auth, service_rows
 from swarm_agent.api.leader.secret_writes import version_of
 from swarm_agent.api.leader.writes import check_policies, get_author
 from swarm_agent.api.resolve import content_of
-from swarm_agent.control.deployments import history, restoration, stack_warnings
+from swarm_agent.control.deployments import failures, history, restoration, stack_warnings, texts
 from swarm_agent.control.deployments.restoration import RestoredService, StackRestoration
 from swarm_agent.control.diagnostics import volumes
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
@@ -54,7 +54,6 @@ from swarm_agent.objects.stored.records import (
 )
 from swarm_agent.store import PendingView, Put, View
 
-_DONE = {"create": "created", "update": "updated", "remove": "removed"}
 MAX_FORECASTS = 100  # of updates in one change; each may visit all tasks of a full node or network
 MAX_UNSTAGED_BYTES = (4 << 20) - (16 << 10)  # one log entry, less its header and the rows that guard it
 
@@ -371,7 +370,7 @@ class StackDraft:
         deployment = Deployment(
             number=self._number,
             at=self._backend.now(),
-            changes=tuple(f"{c['Kind']} {c['Name']} {_DONE[c['Action']]}" for c in self.changes),
+            changes=tuple(texts.format_change(c["Kind"], c["Name"], c["Action"]) for c in self.changes),
         )
         if store.feature_level < features.LEVEL_8:
             return msgspec.structs.replace(
@@ -393,6 +392,7 @@ class StackDraft:
         if store.feature_level >= features.LEVEL_10:
             changed = (service for service, _ in self.services)
             deployment = history.add_origin(deployment, get_author(self._backend), changed)
+        stack = failures.record_failure(store, stack, deployment.at)
         return history.append(store, stack, deployment, self.before)
 
     def _list_new_versions(self) -> Iterator[ContentRef]:

@@ -46,6 +46,8 @@ async def _try_rollback(backend: Leader, command: RollBackStack) -> Response | N
     target = restoration.choose_target(stack, command.to)
     draft = StackDraft(backend, command.name)
     plan = restoration.plan_return(backend.store, stack, target)
+    if not command.to:
+        plan = plan._replace(warnings=restoration.describe_skipped(stack, target) + plan.warnings)
     draft.restore(stack, plan, f"rollback to deployment {target.number}")
     draft.check()
     if command.dry_run:

@@ -16,6 +16,12 @@ from typing import NamedTuple
 
 from swarm_agent.control.deployments import history
 from swarm_agent.control.deployments.restoration import list_awaited, specs_differ
+from swarm_agent.control.deployments.texts import (
+    format_failure,
+    has_change,
+    list_changed,
+    parse_failed_service,
+)
 from swarm_agent.control.deployments.verdict import (
     MIN_MONITOR,
     DeploymentVerdict,
@@ -108,12 +114,6 @@ def get_revision_number(view: View, service: Service) -> int:
     return revision.number if revision is not None else 0
 
 
-def list_changed(deployment: Deployment) -> list[str]:
-    """Return the names of the services that a deployment created, updated, removed or gave credentials."""
-    changes = (change.split() for change in deployment.changes)
-    return [words[1] for words in changes if words[0] in ("service", "credentials")]
-
-
 def _list_released(view: View, deployment: Deployment, present: dict[str, Service]) -> list[str]:
     """Return the unchanged services that had never run, because they waited for one that it changed."""
     changed = set(list_changed(deployment))
@@ -147,12 +147,12 @@ def _judge(
     others = [one for one in services if one not in undone]
     verdict = judge_services(view, others, awaited, since, now, asked_at)
     if verdict.obstacle:  # the leader waits for a person's decision, but a client should not
-        verdict = verdict._replace(failure=f"service {verdict.service}: {verdict.obstacle}")
+        verdict = verdict._replace(failure=format_failure(verdict.service, verdict.obstacle))
     if not undone or (verdict.failure and verdict.reason != StateReason.DEPENDENCY_FAILED):
         return _conclude(subject, verdict)
     name = undone[0].spec.name or ""
     cause = explain_stopped_update(view, undone[0], classify_service(view, undone[0], now))
-    cause = cause._replace(service=name, failure=f"service {name}: {cause.failure}")
+    cause = cause._replace(service=name, failure=format_failure(name, cause.failure))
     return _await_rollback(subject, cause, _name_stuck(undone), busy=any(map(going, services)))
 
 
@@ -208,7 +208,7 @@ def _report_failure(
 
 def _recall_cause(view: View, deployment: Deployment, present: dict[str, Service]) -> DeploymentVerdict:
     """Only the message of a failure is stored, which names the service. Its tasks may be gone."""
-    name = next((name for name in list_changed(deployment) if f" {name}: " in deployment.message), "")
+    name = parse_failed_service(deployment.message)
     tasks = view.tasks.by("service", present[name].id) if name in present else ()
     own = [task for task in tasks if deployment.at <= task.created_at <= deployment.ended_at]
     reason, task = StateReason.TASK_FAILED, max(filter(has_exited, own), key=ended_at, default=None)
@@ -229,7 +229,7 @@ def _find_successor(
     for name in names:
         service, deployed = present.get(name), deployment.services.get(name)
         if service is None:
-            if asked_at == deployment.at and f"service {name} removed" not in deployment.changes:
+            if asked_at == deployment.at and not has_change(deployment, name, "remove"):
                 return f"the removal of service {name}"
             continue
         if deployed is not None and asked_at == deployment.at:

@@ -21,6 +21,7 @@ from msgspec import to_builtins
 from msgspec.structs import replace
 
 from swarm_agent.control.deployments import history
+from swarm_agent.control.deployments.texts import has_change, list_changed, parse_failed_service
 from swarm_agent.control.diagnostics.service_state import has_rolled_itself_back
 from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.references import Reference, references, versions
@@ -56,7 +57,10 @@ class StackRestoration(NamedTuple):
 
 
 def choose_target(stack: Stack, number: int) -> Deployment:
-    """Return the deployment with this number or, for 0, the previous one unless it is known to be bad."""
+    """Return the deployment with this number or, for 0, the last earlier one that is not known to be bad.
+
+    After a rollback, that one is usually what runs already, so only the previous one is a default.
+    """
     choice = _describe_choice(stack)
     if not number and len(stack.deployments) < 2:
         raise FailedPrecondition(f"stack {stack.id} has no earlier deployment")
@@ -66,24 +70,49 @@ def choose_target(stack: Stack, number: int) -> Deployment:
         raise NotFound(f"stack {stack.id} has no deployment {wanted}: {choice}")
     if not target.services:
         raise FailedPrecondition(f"deployment {wanted} of stack {stack.id} is no longer kept: {choice}")
-    if not number and _has_failed(target):
-        raise FailedPrecondition(f"the previous deployment, {wanted}, has failed: {choice}")
-    if not number and (held := sorted(name for name, state in target.services.items() if state.held)):
-        raise FailedPrecondition(f"the previous deployment, {wanted}, never started {held[0]}: {choice}")
-    return target
+    if number or not (defect := _find_defect(stack, target)):
+        return target
+    if stack.deployments[-1].state == "rollback" or not (good := _list_good(stack)):
+        raise FailedPrecondition(f"the previous deployment, {wanted}, {defect}: {choice}")
+    return good[-1]
+
+
+def describe_skipped(stack: Stack, target: Deployment) -> list[str]:
+    """Return a warning for each deployment that the default target passes over."""
+    return [
+        f"deployment {one.number} is skipped, because it {_find_defect(stack, one) or 'is no longer kept'}"
+        for one in stack.deployments[:-1]
+        if one.number > target.number
+    ]
 
 
 def _has_failed(deployment: Deployment) -> bool:
-    return deployment.state in ("failed", "rolled back")
+    return deployment.state in ("failed", "rolled back") or bool(deployment.failure)
+
+
+def _find_defect(stack: Stack, deployment: Deployment) -> str:
+    """Return why a deployment is no default target, as the end of a sentence; "" if it is one."""
+    if held := sorted(name for name, state in deployment.services.items() if state.held):
+        return f"never started {held[0]}"
+    if _has_failed(deployment):
+        return "has failed"
+    # A service that is still the same does not count, because the rollback would not change it.
+    replaced = {n for one in stack.deployments if one.number > deployment.number for n in list_changed(one)}
+    for one in reversed([one for one in stack.deployments if one.number <= deployment.number]):
+        name = parse_failed_service(one.failure or (one.message if one.state == "failed" else ""))
+        if name in replaced:
+            return f"has the {name} that failed in deployment {one.number}"
+        replaced.difference_update(list_changed(one))
+    return ""
+
+
+def _list_good(stack: Stack) -> list[Deployment]:
+    return [one for one in stack.deployments[:-1] if one.services and not _find_defect(stack, one)]
 
 
 def _describe_choice(stack: Stack) -> str:
     """Offer the earlier deployments that are kept and not known to be bad; ``--to`` accepts others too."""
-    good = ", ".join(
-        str(one.number)
-        for one in stack.deployments[:-1]
-        if one.services and not _has_failed(one) and not any(state.held for state in one.services.values())
-    )
+    good = ", ".join(str(one.number) for one in _list_good(stack))
     if not good:
         return f"no good earlier deployment is kept; see swarmctl stack history {stack.id}"
     return f"choose a deployment with --to (restorable: {good})"
@@ -96,7 +125,7 @@ def plan_return(view: View, stack: Stack, target: Deployment) -> StackRestoratio
     wanted: dict[str, DeployedService | None] = dict(target.services)
     warnings = [f"deployment {target.number} had failed"] if _has_failed(target) else []
     for name in sorted(present.keys() - wanted.keys()):
-        if any(f"service {name} created" in one.changes for one in later):
+        if any(has_change(one, name, "create") for one in later):
             wanted[name] = None
         else:
             warnings.append(f"service {name} stays, because no deployment created it")

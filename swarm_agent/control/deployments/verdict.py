@@ -21,6 +21,7 @@ from typing import NamedTuple
 
 from swarm_agent.control.deployments import history
 from swarm_agent.control.deployments.restoration import list_awaited, runs_once, was_changed_since
+from swarm_agent.control.deployments.texts import format_failure
 from swarm_agent.control.diagnostics.service_state import (
     ServiceState,
     classify_service,
@@ -96,7 +97,7 @@ def judge_services(
                 verdict = explain_stopped_update(view, service, classify_service(view, service, now))
             else:
                 verdict = _judge_service(view, service, since, now, once=once)
-            failure = verdict.failure and f"{'job' if once else 'service'} {name}: {verdict.failure}"
+            failure = verdict.failure and format_failure(name, verdict.failure, is_job=once)
             judged.append((service, verdict._replace(service=name, failure=failure)))
     starting = any(v.pending and v.reason in _STARTING for _, v in judged)
     started_at = max((v.started_at for _, v in judged if not v.failure), default=0)

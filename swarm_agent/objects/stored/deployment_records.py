@@ -51,3 +51,4 @@ class Deployment(Part, frozen=True, kw_only=True):
     author: DeploymentAuthor | None = None
     images: tuple[str, ...] = ()  # of the services that it created or updated; they outlive ``services``
     omitted_images: int = 0
+    failure: str = ""  # of one that the leader had not judged when the next one replaced it

@@ -111,9 +111,9 @@ def test_only_readers_of_the_audit_log_see_clients(shop):  # noqa: F811
         for image in BUILDS:
             await deploy(s, {"web": {"image": image}})
         clients, client = Clients(backend), "alice at 192.0.2.7 on host2"
-        for by in (client, history.LEADER):
-            assert (await serve(backend, Order(RollBackStack("shop"), by))).status == 200
-        status, text = await clients.call("deployer", "POST", f"{STACK}/rollback", {})
+        for number, by in enumerate((client, history.LEADER), 1):  # the hosts take no restricted tasks
+            assert (await serve(backend, Order(RollBackStack("shop", to=number), by))).status == 200
+        status, text = await clients.call("deployer", "POST", f"{STACK}/rollback", {"To": 1})
         assert status == 200, text
         full = [client, "the leader", "identity deployer on host1"]
         reduced = ["an admin", "the leader", "identity deployer"]

@@ -173,7 +173,7 @@ def test_revision_that_never_ran_stays_behind_its_job(shop):  # noqa: F811
         for tag, job in (("1", JOB), ("2", nowhere), ("3", nowhere)):
             web = {"image": f"web:{tag}", "depends_on": AFTER_MIGRATION}
             await deploy(s, {"web": web, "migrate": {"image": f"job:{tag}", "deploy": job}})
-        assert "the previous deployment, 2, never started shop_web: choose" in await roll_back(s)
+        assert "deployment 2 is skipped, because it never started shop_web" in await roll_back(s, "--dry-run")
         await roll_back(s, "--to", "2")
         assert (list_images(s)["web"], list_running(s, "web")) == ("web:2", ["web:1"])
 
@@ -275,7 +275,10 @@ def test_failed_and_current_deployments_are_not_offered(shop):  # noqa: F811
         (stack,) = s.home.backend.store.stacks.all()
         *good, bad, current = stack.deployments
         s.home.backend.put(replace(stack, deployments=(*good, replace(bad, state="rolled back"), current)))
-        assert "3, has failed: choose a deployment with --to (restorable: 1, 2)" in await roll_back(s)
+        assert "choose a deployment with --to (restorable: 1, 2)" in await roll_back(s, "--to", "9")
+        output = await roll_back(s)
+        assert "deployment 3 is skipped, because it has failed" in output
+        assert list_images(s) == {"web": "web:2"}
 
     shop(story)
 

@@ -1,0 +1,100 @@
+"""Finds the failure of a deployment that the leader has not judged, so that no rollback returns to it. Pure.
+
+It is stored when the next deployment replaces it. For each service that it changed, the first rule decides:
+
+1. The service has returned to the revision of the deployment before, by itself or on request: failed.
+2. A client has changed its containers since, or has run the job again: unknown.
+3. The revision has worked, and its update has not failed: a later outage is not the deployment's failure.
+4. ``verdict`` finds a failure: failed.
+5. It is being replaced, a task is at fault, and none of the revision works: failed.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from swarm_agent.control.deployments import history
+from swarm_agent.control.deployments.restoration import list_awaited
+from swarm_agent.control.deployments.texts import format_failure, list_changed
+from swarm_agent.control.deployments.verdict import MIN_MONITOR, judge_services
+from swarm_agent.control.diagnostics.service_state import (
+    classify_service,
+    classify_update,
+    has_rolled_itself_back,
+    is_slot_settled,
+)
+from swarm_agent.control.diagnostics.slots import StateReason, describe_exit, has_failed
+from swarm_agent.control.orchestrator.restart import ended_at, ran_long
+from swarm_agent.objects import features
+from swarm_agent.objects.stored.records import Service, Stack
+from swarm_agent.store import View
+
+_UNJUDGED = ("", "rollback", "running")
+_RETURNING = (StateReason.ROLLING_BACK, StateReason.ROLLED_BACK)
+
+
+def record_failure(view: View, stack: Stack, now: int) -> Stack:
+    """Return the stack with the ``failure`` of its latest deployment, which is about to be replaced."""
+    if view.cluster is None or view.cluster.feature_level < features.LEVEL_10:
+        return stack
+    if not (failure := find_failure(view, stack, now, is_final=True)):
+        return stack
+    *earlier, last = stack.deployments
+    return replace(stack, deployments=(*earlier, replace(last, failure=failure)))
+
+
+def find_failure(view: View, stack: Stack, now: int, *, is_final: bool = False) -> str:
+    """Return why the stack's latest deployment has failed; "" if it has not, or if the leader judged it."""
+    if not stack.deployments or stack.deployments[-1].state not in _UNJUDGED:
+        return ""
+    last = stack.deployments[-1]
+    former = stack.deployments[-2].services if len(stack.deployments) > 1 else {}
+    present = {service.spec.name: service for service in history.list_services(view, stack.id)}
+    awaited = list_awaited(stack.id, (service.spec for service in present.values()))
+    for name in list_changed(last):
+        service, deployed = present.get(name), last.services.get(name)
+        if service is None or deployed is None:
+            continue
+        if service.revision_id == deployed.revision_id:
+            failure = _judge_revision(view, service, awaited, last.at, now, is_final=is_final)
+        elif name in former and service.revision_id == former[name].revision_id:
+            failure = _describe_return(view, service, awaited, last.at, now)
+        else:
+            continue
+        if failure:
+            return failure
+    return ""
+
+
+def _describe_return(view: View, service: Service, awaited: set[str], since: int, now: int) -> str:
+    if has_rolled_itself_back(service):
+        return judge_services(view, [service], awaited, since, now).failure
+    is_requested = classify_update(service) in _RETURNING
+    return format_failure(service.spec.name or "", "it was rolled back on request") if is_requested else ""
+
+
+def _judge_revision(
+    view: View, service: Service, awaited: set[str], since: int, now: int, *, is_final: bool
+) -> str:
+    if service.job is not None and service.job.last_execution > since + MIN_MONITOR:
+        return ""
+    if classify_update(service) != StateReason.UPDATE_FAILED and _has_worked(view, service, now):
+        return ""
+    verdict = judge_services(view, [service], awaited, since, now, now + 1)
+    task = verdict.task
+    if verdict.failure or not is_final or task is None or task.revision_id != service.revision_id:
+        return verdict.failure
+    if any(is_slot_settled(view, slot) for slot in classify_service(view, service, now).slots):
+        return ""
+    cause = describe_exit(view, task) if has_failed(task) else task.status.err or task.status.message
+    return format_failure(verdict.service, f"no new task has worked: {cause}")
+
+
+def _has_worked(view: View, service: Service, now: int) -> bool:
+    """The task that ran long may be gone from the history, but it has reset the count of early exits."""
+    tasks = (t for t in view.tasks.by("service", service.id) if t.revision_id == service.revision_id)
+    return service.job is None and any(
+        task.attempt > task.failures
+        or (task.status.started_at and ran_long(task, ended_at(task) if task.status.state.terminal else now))
+        for task in tasks
+    )

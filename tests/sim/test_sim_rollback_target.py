@@ -1,0 +1,128 @@
+"""A rollback without a number returns to the last deployment that worked."""
+
+import asyncio
+
+import pytest
+
+from swarm_agent.objects import features
+from tests.lib.fake_engine import Program
+from tests.lib.sim_host import ApiError
+from tests.sim.test_sim_outcomes import STACK, deploy, play, release, routed, service
+
+
+async def start(c, *services):
+    await c.until("level 10", lambda: "" if c.store.feature_level >= 10 else "lower")
+    assert (await release(c, *services))["State"] == "succeeded"
+
+
+async def preview(c, **body):
+    return await c.api("POST", f"{STACK}/rollback", {"DryRun": True, **body})
+
+
+async def list_states(c):
+    return [one["State"] for one in (await c.api("GET", STACK))["Deployments"]]
+
+
+@pytest.mark.parametrize("action", ["pause", "rollback", "continue"])
+@pytest.mark.parametrize("image", ["crashes:1", "silent:1"])
+def test_failed_deployment_is_shown_and_skipped(image, action):
+    async def story(c):
+        await start(c, routed("web:1", action))
+        assert (await release(c, routed(image, action)))["State"] in ("failed", "rolled back")
+        assert await list_states(c) == ["", "failed"]
+        assert (await release(c, routed("web:2", action)))["State"] == "succeeded"
+        assert await list_states(c) == ["", "failed", ""]
+        assert (await c.api("GET", STACK))["Deployments"][1]["Message"].startswith("service shop_web: ")
+        plan = await preview(c)
+        assert (plan["To"], plan["Warnings"][0]) == (1, "deployment 2 is skipped, because it has failed")
+        assert "deployment 2 had failed" in (await preview(c, To=2))["Warnings"]
+
+    play(story)
+
+
+@pytest.mark.parametrize("guarded", [False, True])
+def test_deployment_that_was_replaced_before_it_listened_is_skipped(guarded):
+    async def story(c):
+        await start(c, routed("web:1"))
+        await deploy(c, routed("silent:1"), guarded=guarded)
+        await asyncio.sleep(10)
+        await release(c, routed("web:2"))
+        assert (await preview(c))["To"] == 1
+
+    play(story)
+
+
+def test_slow_start_is_no_failure_in_the_history():
+    async def story(c):
+        await start(c, routed("web:1"))
+        await deploy(c, routed("late:1"))
+        await asyncio.sleep(10)
+        assert await list_states(c) == ["", ""]
+
+    play(story)
+
+
+def test_deployment_whose_service_was_rolled_back_on_request_is_skipped():
+    async def story(c):
+        await start(c, routed("web:1"))
+        await release(c, routed("crashes:1"))
+        found = await c.api("GET", "/services/shop_web")
+        query = f"version={found['Version']['Index']}&rollback=previous"
+        await c.api("POST", "/services/shop_web/update", found["Spec"], query)
+        await asyncio.sleep(20)
+        await release(c, routed("web:2"))
+        assert (await preview(c))["To"] == 1
+
+    play(story)
+
+
+def test_failed_service_that_a_later_deployment_kept_is_not_restored():
+    async def story(c):
+        await start(c, routed("web:1"), service("db", "web:1"))
+        await release(c, routed("crashes:1"), service("db", "web:1"))
+        await release(c, routed("crashes:1"), service("db", "web:2"))
+        await release(c, routed("crashes:1"), service("db", "web:2", replicas=2))
+        assert (await preview(c))["To"] == 3, "that rollback does not concern shop_web"
+        await release(c, routed("web:2"), service("db", "web:2", replicas=2))
+        assert (await preview(c))["To"] == 1
+
+    play(story)
+
+
+def test_later_outage_is_not_the_failure_of_a_deployment():
+    async def story(c):
+        registry = c["m1"].engine.registry
+        registry["aging:1"] = Program(runs_s=700, exit_code=3)
+        await start(c, service("web", "web:1"))
+        await release(c, service("web", "aging:1"))
+        node = (await c.api("GET", "/nodes"))[0]
+        spec = {**node["Spec"], "Availability": "pause"}
+        await c.api("POST", f"/nodes/{node['ID']}/update", spec, f"version={node['Version']['Index']}")
+        await asyncio.sleep(1400)
+        assert (await c.api("GET", STACK))["Services"][0]["Reason"] == "no_node"
+        await deploy(c, service("web", "web:2"))
+        assert (await preview(c))["To"] == 2
+
+    play(story)
+
+
+def test_second_rollback_does_not_return_to_the_failure():
+    async def story(c):
+        await start(c, routed("web:1"))
+        await release(c, routed("crashes:1"))
+        assert (await c.api("POST", f"{STACK}/rollback", {}))["To"] == 1
+        with pytest.raises(ApiError, match="the previous deployment, 2, has failed"):
+            await preview(c)
+
+    play(story)
+
+
+def test_failure_is_not_stored_below_its_level(monkeypatch):
+    async def story(c):
+        await start(c, routed("web:1"))
+        await release(c, routed("crashes:1"))
+        monkeypatch.setattr(features, "LEVEL_10", 11)
+        await deploy(c, routed("web:2"))
+        assert [one.failure for one in c.store.stacks.get("shop").deployments] == [""] * 3
+
+    play(story)

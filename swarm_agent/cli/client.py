@@ -26,6 +26,7 @@ UNKNOWN_ROUTE = (
 )
 _SSH_FAILED = 255  # any other exit code is the remote command's
 _EXIT_WAIT_S = 1.0
+_UNAVAILABLE = (502, 503, 504)
 _tunnels: list[subprocess.Popen[bytes]] = []  # each ends with its connection
 _stale: list[
     str
@@ -39,6 +40,10 @@ class Failed(Exception):
     def __init__(self, message: str, code: int = EXIT_FAILED) -> None:
         super().__init__(strip_rpc_prefix(message))
         self.code = code
+
+
+class AgentUnavailable(Failed):
+    """The agent cannot be reached or cannot serve yet, as during its restart or an election."""
 
 
 class ApiConnection(http.client.HTTPConnection):
@@ -142,7 +147,7 @@ def exchange(path: str, method: str, target: str, body: Any = None, patience_s: 
         data = answer.read()
     except (OSError, http.client.HTTPException) as err:
         doubt = f"\n{OUTCOME_UNKNOWN}" if is_sent and method != "GET" else ""
-        raise Failed(connection.describe_failure(err) + doubt) from err
+        raise AgentUnavailable(connection.describe_failure(err) + doubt) from err
     finally:
         connection.close()
     stale = answer.getheader("Swarm-Stale")
@@ -155,7 +160,8 @@ def exchange(path: str, method: str, target: str, body: Any = None, patience_s: 
             file=sys.stderr,
         )
     if answer.status >= 400:
-        raise Failed(describe_refusal(answer.status, data))
+        kind = AgentUnavailable if answer.status in _UNAVAILABLE else Failed
+        raise kind(describe_refusal(answer.status, data))
     return data
 
 

@@ -9,13 +9,12 @@ from urllib.parse import quote, urlencode
 
 from swarm_agent.cli.client import EXIT_FAILED, Failed, call
 from swarm_agent.cli.terminal import ProgressRow, escape_controls
-from swarm_agent.cli.watching import EXIT_INTERRUPTED, EXIT_ROLLED_BACK, MOST_ROWS, Sight, watch
+from swarm_agent.cli.watching import EXIT_INTERRUPTED, EXIT_ROLLED_BACK, MOST_ROWS, Sight, poll, watch
 from swarm_agent.objects.json_types import Json
 
 SETTLED_S = 5.0  # so long all services must stay as declared before a change has succeeded
 _MOVING: Final = frozenset(("starting", "updating", "rolling back", "rebalancing"))
 LOG_EVERY_S = 5.0
-UNREACHABLE_S = 20.0
 _SETTLED: Final = ("converged", "rolled back")
 _EXIT_CODES: Final = {"pending": 0, "succeeded": 0, "rolled back": EXIT_ROLLED_BACK}
 _COLOURS: Final = {"converged": "green", "paused": "red", "failed": "red", "rolled back": "red"}
@@ -54,11 +53,10 @@ class _ChangeWatcher:
 
     def __init__(self, look: Callable[[str], Json], done: str, timeout: float) -> None:
         self._look, self._done, self._timeout = look, done, timeout
-        self.response = look("")
+        self.response = poll(lambda: look(""), timeout)
         self.warnings: list[str] = []
         self.log: list[str] = []
         self._logged = ("", 0.0)  # the task whose log was read last, and when
-        self._seen_at = 0.0
 
     def see(self, elapsed: float) -> Sight:
         if self.response["Outcome"]["State"] == "pending":
@@ -91,15 +89,10 @@ class _ChangeWatcher:
     def _refresh(self, elapsed: float) -> None:
         task_id, (logged_id, logged_at) = self.response["Outcome"]["TaskID"], self._logged
         wants_log = task_id != logged_id or elapsed - logged_at >= LOG_EVERY_S or elapsed > self._timeout
-        try:
-            response = self._look("&log=1" if wants_log else "")
-        except Failed as err:  # the change is made, so a restart of the agent must not fail it
-            if isinstance(err.__cause__, OSError) and elapsed - self._seen_at < UNREACHABLE_S:
-                return
-            raise
+        response = self._look("&log=1" if wants_log else "")
         if not response.get("Outcome"):
             raise Failed("the agent no longer reports the result; the operation continues, see swarmctl top")
-        self.response, self._seen_at = response, elapsed
+        self.response = response
         if wants_log:
             self._logged = response["Outcome"]["TaskID"], elapsed
 
@@ -360,7 +353,7 @@ def wait_until_empty(path: str, node: str, timeout: float) -> None:
     Raises:
         Failed: the node is not being drained, or it took longer than ``timeout`` seconds.
     """
-    most = 0
+    most = len(left_on(path, node)["Left"])  # a wrong address or host fails at once
 
     def see(elapsed: float) -> Sight:
         nonlocal most

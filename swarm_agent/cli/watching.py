@@ -11,17 +11,20 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 
-from swarm_agent.cli.client import Failed
+from swarm_agent.cli.client import AgentUnavailable, Failed
 from swarm_agent.cli.terminal import LiveRows, ProgressRow, is_terminal, plain
 
 MOST_ROWS: Final = 20
 EVERY_S: Final = 0.5
 TIMEOUT_S: Final = 600.0
+UNAVAILABLE_S: Final = 20.0
 EXIT_ROLLED_BACK: Final = 3
 EXIT_TIMED_OUT: Final = 4
 EXIT_INTERRUPTED: Final = 128 + signal.SIGINT
+
+_T = TypeVar("_T")
 
 
 class Sight(NamedTuple):
@@ -66,6 +69,23 @@ class ProgressDisplay:
             sys.stdout.flush()
 
 
+def poll(read: Callable[[], _T], timeout: float) -> _T:
+    """Repeat ``read`` while the agent is unavailable, because the work that it reads goes on.
+
+    Raises:
+        Failed: the agent refused, or was unavailable for ``UNAVAILABLE_S`` or ``timeout`` seconds.
+    """
+    deadline = None
+    while True:
+        try:
+            return read()
+        except AgentUnavailable as err:
+            deadline = deadline or time.monotonic() + min(UNAVAILABLE_S, timeout)
+            if time.monotonic() >= deadline:
+                raise Failed(f"{err}\nThe operation may continue: see swarmctl top") from err
+        time.sleep(EVERY_S)
+
+
 def watch(
     look: Callable[[float], Sight],
     *,
@@ -83,10 +103,15 @@ def watch(
     """
     display = ProgressDisplay()
     began = time.monotonic()
+
+    def see() -> tuple[Sight, float]:
+        elapsed = time.monotonic() - began
+        return look(elapsed), elapsed
+
     try:
         while True:
-            elapsed = time.monotonic() - began
-            sight = look(elapsed)
+            remaining = began + timeout - time.monotonic()
+            sight, elapsed = poll(see, remaining)
             display.show(sight.rows, sight.steps)
             if sight.ended:
                 break

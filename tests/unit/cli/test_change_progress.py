@@ -6,7 +6,7 @@ import json
 import pytest
 
 from swarm_agent.cli import progress
-from swarm_agent.cli.client import Failed
+from swarm_agent.cli.client import AgentUnavailable, Failed
 from swarm_agent.cli.stacks import deployment
 from tests.unit.api.test_stacks import shop  # noqa: F401
 from tests.unit.cli.test_progress import service
@@ -59,9 +59,8 @@ def test_old_task_that_serves_is_shown():
 
 
 def test_only_a_lost_connection_is_tolerated():
-    lost = Failed("cannot reach swarm-agent")
-    lost.__cause__ = ConnectionRefusedError()
-    assert wait(respond("pending"), lost, respond("succeeded"))
+    lost = AgentUnavailable("cannot reach swarm-agent")
+    assert wait(lost, respond("pending"), lost, respond("succeeded"))
     with pytest.raises(Failed, match="not found"):
         wait(respond("pending"), Failed("stack shop not found"), respond("succeeded"))
 

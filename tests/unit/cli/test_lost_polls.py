@@ -1,0 +1,79 @@
+"""Waiting commands survive a restart of the agent and an election."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from swarm_agent.cli import client, progress, watching
+from swarm_agent.cli.client import Failed
+from tests.unit.cli.test_progress import service
+
+TASK = {"TaskID": "t1", "Service": "web", "Slot": 1, "Says": "runs"}
+BUSY = {"Node": "n1", "Availability": "drain", "Left": [TASK]}
+EMPTY = {**BUSY, "Left": []}
+LOST = client.AgentUnavailable("cannot reach swarm-agent")
+
+
+@pytest.fixture(autouse=True)
+def clock(monkeypatch):
+    clock = SimpleNamespace(now=0.0)
+    clock.monotonic = lambda: clock.now
+    clock.sleep = lambda seconds: setattr(clock, "now", clock.now + seconds)
+    monkeypatch.setattr(watching, "time", clock)
+    monkeypatch.setitem(watching.watch.__kwdefaults__, "pause", clock.sleep)
+    return clock
+
+
+def replay(*responses):
+    queue = list(responses)
+
+    def read(*_):
+        response = queue.pop(0) if len(queue) > 1 else queue[0]
+        if isinstance(response, Exception):
+            raise response
+        return response
+
+    return read
+
+
+def test_drain_survives_failed_polls(monkeypatch, capsys):
+    monkeypatch.setattr(progress, "call", replay(BUSY, *[LOST] * 30, BUSY, *[LOST] * 30, EMPTY))
+    progress.wait_until_empty("", "n1", 600)
+    assert capsys.readouterr().out.endswith("n1 is empty\n")
+
+
+@pytest.mark.parametrize(
+    ("responses", "timeout", "message", "waited"),
+    [
+        ((BUSY, LOST), 600, "cannot reach swarm-agent\nThe operation may continue", 20),
+        ((BUSY, LOST), 3, "cannot reach", 3),
+        ((LOST, EMPTY), 600, "cannot reach", 0),
+        ((BUSY, Failed("node n1 not found"), EMPTY), 600, "not found", 0),
+    ],
+)
+def test_drain_gives_up(monkeypatch, clock, responses, timeout, message, waited):
+    monkeypatch.setattr(progress, "call", replay(*responses))
+    with pytest.raises(Failed, match=message):
+        progress.wait_until_empty("", "n1", timeout)
+    assert clock.now == waited
+
+
+def test_wait_for_services_survives_a_failed_poll(capsys):
+    look = replay(LOST, [{**service(), "State": "converged"}])
+    progress.wait_for_services(look, done="rebalanced", timeout=60)
+    assert capsys.readouterr().out.endswith("rebalanced\n")
+
+
+@pytest.mark.parametrize(("status", "is_temporary"), [(503, True), (504, True), (404, False), (403, False)])
+def test_status_decides_whether_an_error_is_temporary(monkeypatch, status, is_temporary):
+    response = SimpleNamespace(status=status, read=lambda: b'{"message": "no"}', getheader=lambda _: None)
+    connection = SimpleNamespace(request=lambda *_: None, getresponse=lambda: response, close=lambda: None)
+    monkeypatch.setattr(client, "ApiConnection", lambda *_: connection)
+    with pytest.raises(Failed) as failed:
+        client.call("", "GET", "/")
+    assert isinstance(failed.value, client.AgentUnavailable) == is_temporary
+
+
+def test_missing_socket_is_temporary(tmp_path):
+    with pytest.raises(client.AgentUnavailable):
+        client.call(str(tmp_path / "socket"), "GET", "/")

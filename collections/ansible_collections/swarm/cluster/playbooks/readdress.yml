@@ -33,6 +33,7 @@
     - name: Select the advertise address
       ansible.builtin.set_fact:
         cluster_chosen: "{{ cluster_address }}"
+        cluster_former: "{{ cluster_known }}"
         cluster_moved: "{{ cluster_address != cluster_known }}"
         cluster_reconnected: false
 
@@ -105,3 +106,14 @@
       vars:
         swarm_agent_advertise_addr: "{{ cluster_chosen }}"
       when: cluster_moved and not cluster_reconnected
+
+    - name: Check that the swarm has the new address
+      when: cluster_moved and not ansible_check_mode
+      block:
+        - name: Find the swarm
+          ansible.builtin.include_role:
+            name: swarm.cluster.swarm_manager
+            tasks_from: find.yml
+
+        - name: Wait for the node's record
+          ansible.builtin.import_tasks: tasks/readdressed.yml

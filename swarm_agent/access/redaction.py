@@ -15,6 +15,7 @@ from swarm_agent.control.deployments.history import LEADER
 from swarm_agent.control.diagnostics.redaction import redact
 from swarm_agent.objects.findings import Finding
 from swarm_agent.objects.labels.options import PREFIX
+from swarm_agent.objects.ports import hide_holders
 from swarm_agent.objects.spec.specs import (
     ContainerSpec,
     DriverSpec,
@@ -74,6 +75,14 @@ def hide_in_task(task: Task) -> Task:
         task.status, err=hide_in_text(task.status.err), message=hide_in_text(task.status.message)
     )
     return replace(task, status=status, service_labels=_hide_commands(task.service_labels))
+
+
+def hide_port_holders(task: Task) -> Task:
+    reasons = tuple(replace(one, best=hide_holders(one.best)) for one in task.reasons)
+    err = hide_holders(task.status.err)
+    if (reasons, err) == (task.reasons, task.status.err):
+        return task
+    return replace(task, reasons=reasons, status=replace(task.status, err=err))
 
 
 def hide_in_stack(stack: Stack) -> Stack:

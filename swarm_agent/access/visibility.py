@@ -3,7 +3,8 @@
 Rules:
 
 1. A service, network, secret, config or stack is visible if its stack is one of the identity's.
-2. Tasks and revisions follow their service, and contents their secret or config.
+2. Tasks and revisions follow their service, and contents their secret or config. The tasks of named stacks
+   do not name the program that holds a port.
 3. A network, secret or config that a visible service uses, or that the stack's policy lists, is *shared*:
    only its name and id are visible.
 4. A volume is visible if a visible service mounts it, or if only these stacks can have named it.
@@ -105,6 +106,8 @@ def redact_row(row: Record, scope: ReadScope) -> Record:
         row = replace(row, registry_auth="", former_logins={})
     if isinstance(row, Stack) and ALL_STACKS not in scope.stacks:
         row = redaction.hide_clients(row)
+    if isinstance(row, Task) and ALL_STACKS not in scope.stacks:
+        row = redaction.hide_port_holders(row)
     if not scope.is_viewer:
         return row
     match row:

@@ -72,7 +72,7 @@ def held_everywhere(view: View, service: Service) -> set[PortKey]:
 def _sentences(view: View, spec: ServiceSpec, wanted: list[PortKey]) -> list[str]:
     found = _where(view, spec, wanted)
     if found and find_policy(view, spec.labels):  # a holder can be another stack's container
-        found = {key: [(node, "another program") for node, _ in where] for key, where in found.items()}
+        found = {key: [(node, ports.UNNAMED_HOLDER) for node, _ in where] for key, where in found.items()}
     return [ports.not_taken(key, found[key]) for key in wanted if key in found]
 
 

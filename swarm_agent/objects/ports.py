@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 
 import msgspec
@@ -11,6 +12,7 @@ from swarm_agent.objects.spec.specs import EndpointSpec, PortConfig
 from swarm_agent.objects.stored.records import HeldPort, Revision, Service, ServiceEndpoint
 
 PortKey = tuple[str, int]
+UNNAMED_HOLDER = "another program"
 MOST_NAMED = 5
 
 
@@ -55,6 +57,11 @@ def not_taken(port: PortKey, where: Iterable[tuple[str, str]]) -> str:
     rest = f"; and on {more} more node{'' if more == 1 else 's'}" if more else ""
     protocol, number = port
     return f"port {number}/{protocol} is not published on node {'; on node '.join(named)}{rest}"
+
+
+def hide_holders(text: str) -> str:
+    """Replace the programs in messages of ``not_taken``: one may be the container of another stack."""
+    return re.sub(r", where [^;]*? holds it", f", where {UNNAMED_HOLDER} holds it", text)
 
 
 def host_ports(revision: Revision) -> list[PortKey]:

@@ -19,6 +19,7 @@ from swarm_agent.manager.audit import AuditEntry
 from swarm_agent.manager.log_reading import LogLine, LogQuery
 from swarm_agent.manager.past import PastNode, PastTask, PastView
 from swarm_agent.objects.findings import FindingSet
+from swarm_agent.objects.ports import hide_holders
 from swarm_agent.objects.samples import ALL_TASKS
 from swarm_agent.objects.stored.identity_records import ALL_STACKS, ClientCredential, Identity
 from swarm_agent.objects.stored.policy_records import StackPolicy
@@ -154,7 +155,9 @@ class ScopedBackend:
         response, store = await self.unscoped.query_usage(query), self.store
         tables = (store.nodes, store.services, store.tasks)
         history = {
-            id_: points if id_ == ALL_TASKS or any(table.get(id_) for table in tables) else ()
+            id_: points
+            if (id_ == ALL_TASKS and self._sees_all) or any(table.get(id_) for table in tables)
+            else ()
             for id_, points in response.history.items()
         }
         return replace(response, history=history)
@@ -165,7 +168,7 @@ class ScopedBackend:
         names = self._list_service_names()
         findings = [one for one in current.findings if self._sees_all or one.service in names]
         if not self._sees_all:
-            findings = [replace(one, caused_by="") for one in findings]
+            findings = [replace(one, caused_by="", what=hide_holders(one.what)) for one in findings]
         if self._scope.is_viewer:
             findings = list(map(redaction.hide_in_finding, findings))
         return replace(current, findings=tuple(findings))
@@ -198,6 +201,8 @@ class ScopedBackend:
         return _ScopedPast(PastView(whole.since, rows, changes))
 
     def _redact(self, row: PastTask | PastNode | None) -> PastTask | PastNode | None:
+        if not self._sees_all and isinstance(row, PastTask):
+            row = row._replace(why=hide_holders(row.why))
         if self._scope.is_viewer and isinstance(row, PastTask) and row.why:
             return row._replace(why=redaction.hide_in_text(row.why))
         return row

@@ -24,6 +24,7 @@ from swarm_agent.control.scheduler.usage import ClusterUsage, NodeUsage, takes_t
 from swarm_agent.objects import ports
 from swarm_agent.objects.spec.constraints import parse_constraint, value_of
 from swarm_agent.objects.stored.records import Node, Reason, Revision, Service
+from swarm_agent.policy.lookup import find_policy
 from swarm_agent.store import View
 
 ADDRESS = "address"  # code of a reason that no node can help: an address, port or network is missing
@@ -238,7 +239,15 @@ def _held_ports(
     usage: ClusterUsage, view: View, requirements: Requirements, preferences: Preferences, node: Node
 ) -> _Miss:
     held = held_ports(requirements, node)
-    return (len(held), "; ".join(ports.not_taken(ports.key(p), [(_name(node), p.holder)]) for p in held))
+    text = "; ".join(ports.not_taken(ports.key(p), [(_name(node), p.holder)]) for p in held)
+    # ``usage`` has every holder, but the view of an identity with named stacks has none.
+    visible = (view.nodes.get(node.id) or node).description.held_ports
+    service = view.services.get(preferences.service_id)
+    is_restricted = service is not None and find_policy(view, service.spec.labels) is not None
+    return (
+        len(held),
+        ports.hide_holders(text) if is_restricted or not any(p.holder for p in visible) else text,
+    )
 
 
 def _addresses(

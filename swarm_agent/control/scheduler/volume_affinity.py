@@ -33,6 +33,7 @@ from swarm_agent.control.volumes import claims, location, lookups, managed
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
+from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import VOLUME_HELD, Node, Reason, Service, Task, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import MAINTENANCE_LABEL, classify_mount, has_copy
@@ -147,8 +148,16 @@ def _find_obstacle(view: View, service: Service, task: Task, volume: ManagedVolu
         if prepared and (other.service_id, other.slot) == (task.service_id, task.slot):
             continue
         if _writes(view, view.services.get(other.service_id), other, name):
-            return f'volume "{name}" is still in use by {other.service_name}.{other.slot}'
+            return f'volume "{name}" is still in use by {_name_user(task, other)}'
     return ""
+
+
+def _name_user(task: Task, other: Task) -> str:
+    """The message is stored with the task, so identities that see only its stack read it."""
+    stack = task.service_labels.get(STACK_LABEL)
+    if stack and other.service_labels.get(STACK_LABEL) != stack:
+        return f"a service outside stack {stack}"
+    return f"{other.service_name}.{other.slot}"
 
 
 def _writes(view: View, service: Service | None, task: Task, name: str) -> bool:

@@ -7,6 +7,7 @@ from urllib.parse import quote
 import pytest
 
 from swarm_agent.objects.labels.options import PREFIX
+from swarm_agent.objects.samples import ALL_TASKS, UsagePoint
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import HeldPort
 from tests.lib.sim_images import MadeImage
@@ -156,5 +157,39 @@ def test_image_removal_does_not_name_a_user_in_another_stack(tmp_path):
         message = await swarm.refuse("deployer", target, None, 409, "DELETE")
         assert OUTSIDER in message
         check_hidden(swarm, message)
+
+    run(tmp_path, story)
+
+
+@pytest.mark.parametrize("is_restricted", [False, True])
+def test_waiting_task_does_not_name_the_program_that_holds_its_port(tmp_path, is_restricted):
+    async def story(swarm):
+        backend = swarm.home.backend
+        held = (HeldPort(protocol="tcp", number=8080, holder="container bank_legacy"),)
+        for node in list(swarm.store.nodes.all()):
+            backend.put(replace(node, description=replace(node.description, held_ports=held)))
+        if is_restricted:
+            await swarm.restrict(ports=[8080])
+        port = {"TargetPort": 80, "PublishedPort": 8080, "PublishMode": "host"}
+        await swarm.deploy("admin", build_service() | {"EndpointSpec": {"Ports": [port]}})
+        backend.settle()
+        clients = Clients(backend)
+        assert ("bank_legacy" in json.dumps(await clients.get("admin", "/tasks"))) != is_restricted
+        for name in ("deployer", "viewer"):
+            assert "where another program holds it" in json.dumps(await clients.get(name, "/tasks"))
+            for target in ("/tasks", "/swarm-agent/services/shop_web/why", "/swarm-agent/stacks/shop"):
+                assert "bank" not in json.dumps(await clients.get(name, target)), target
+
+    run(tmp_path, story)
+
+
+def test_total_usage_is_only_for_those_who_see_all_stacks(tmp_path):
+    async def story(swarm):
+        swarm.home.backend.usage.history[ALL_TASKS] = (UsagePoint(400, 0, 0),)
+        clients = Clients(swarm.home.backend)
+        for name, points in (("admin", 1), ("auditor", 1), ("deployer", 0), ("viewer", 0)):
+            for query in ("", f"?ids={ALL_TASKS}"):
+                history = await clients.get(name, f"/swarm-agent/stats/history{query}")
+                assert len(history[ALL_TASKS]) == points
 
     run(tmp_path, story)

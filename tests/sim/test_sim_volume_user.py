@@ -1,0 +1,26 @@
+"""A task that waits for a volume does not name its user in another stack."""
+
+from msgspec.structs import replace
+
+from swarm_agent.control.scheduler import volume_affinity
+from swarm_agent.objects.spec.specs import STACK_LABEL
+from tests.lib.sim_cluster import simulation
+from tests.sim.test_sim_volumes import MOVES, World
+
+
+def test_user_is_named_only_within_its_stack():
+    async def story(cluster):
+        world = World(cluster)
+        await world.deploy(MOVES)
+        store = cluster.store
+        (service,), (user,) = store.services.all(), store.tasks.all()
+
+        def explain(labels):
+            waiting = replace(user, id="waiting", slot=2, service_labels=labels)
+            return volume_affinity._find_obstacle(store, service, waiting, world.record)
+
+        assert explain({}) == 'volume "data" is still in use by db.1'
+        assert explain({STACK_LABEL: "shop"}).endswith("in use by a service outside stack shop")
+
+    with simulation(1) as sim:
+        sim.run(story(sim.cluster))

@@ -212,7 +212,8 @@ class ProgressView(ApiAnswer, frozen=True, kw_only=True):
     or for a decision about its volume). ``warnings``: what nodes have found out about its volumes.
     ``waits_for``: its unmet dependency. ``order`` and ``parallelism`` (0: all at once) are those of its updates,
     or of the rollback under way. ``tasks``: those that start or stop, and the last that failed in each slot where none runs; at most 20.
-    ``reason``: a code for the state. ``running`` counts slots with the current ``revision``, and ``outdated`` those that run an earlier one."""
+    ``reason``: a code for the state. ``running`` counts slots with the current ``revision``, and ``outdated`` those that run an earlier one.
+    ``serving``: every slot has completed or has a task, of any revision, that has run for 10 s and is in no crash loop."""
 
     name: str
     image: str
@@ -230,6 +231,7 @@ class ProgressView(ApiAnswer, frozen=True, kw_only=True):
     reason: str
     revision: int
     outdated: int
+    serving: bool
     outcome: Maybe[OutcomeView] = UNSET
 
 

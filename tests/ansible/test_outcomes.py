@@ -30,7 +30,7 @@ class Swarm:
 
     def exchange(self, method, url, data, _headers):
         path, _, query = url.partition("?")
-        if self.is_old and path == "/swarm-agent/progress":
+        if self.is_old and (path == "/swarm-agent/progress" or ("dry-run" in path and path.endswith("/run"))):
             status, body = 404, {"message": "page not found"}
         else:
             try:
@@ -184,6 +184,76 @@ def test_job_reports_on_its_own_run(swarm, labels, is_old):
     swarm.declare("fails:1", labels=labels, **JOB)
     result = swarm.run("swarm_job", name="job", force=True)
     assert (result["changed"], "non-zero exit (3)" in result["msg"]) == (True, True), result
+
+
+def test_failed_run_of_a_scheduled_job_has_the_managers_cause_and_a_log(swarm):
+    swarm.declare("fails:1", labels={"swarm-agent.schedule": "@manual"}, **JOB)
+    message = swarm.run("swarm_job", name="job")["msg"]
+    assert "of job job failed: job job: a task failed" in message
+    swarm.run("swarm_job", name="job", wait=False)
+    swarm.sleep(5)
+    run = swarm.sim.run(swarm.cluster.api("GET", "/services/job"))["JobStatus"]["JobIteration"]["Index"]
+
+    def read(query):
+        found = swarm.sim.run(
+            swarm.cluster.api("GET", "/swarm-agent/progress", query=f"services=job&{query}")
+        )
+        return found[0]["Outcome"]
+
+    assert read(f"run={run}")["Log"]["TaskID"]
+    assert [read(f"run={run + step}")["State"] for step in (-1, 0, 1)] == ["superseded", "failed", "pending"]
+    for query in ("run=x", "run=1&revision=1"):
+        with pytest.raises(ApiError, match="run must be the number"):
+            read(query)
+
+
+def test_check_mode_predicts_the_refusal_of_an_overlap(swarm):
+    swarm.sim.run(
+        swarm.cluster.until("level 10", lambda: "" if swarm.cluster.store.feature_level >= 10 else "lower")
+    )
+    swarm.declare("web:1", labels={"swarm-agent.schedule": "@manual"}, **JOB)
+    assert swarm.run("swarm_job", name="job", check=True) == {"changed": True, "warnings": []}
+    swarm.run("swarm_job", name="job", wait=False)
+    swarm.sleep(3)
+    (before,) = swarm.cluster.store.services.all()
+    assert "overlap is forbid" in swarm.run("swarm_job", name="job", check=True)["msg"]
+    assert "stops the active run" in swarm.run("swarm_job", name="job", check=True, force=True)["warnings"][0]
+    assert list(swarm.cluster.store.services.all()) == [before]
+    swarm.is_old = True
+    assert swarm.run("swarm_job", name="job", check=True)["changed"]
+
+
+def inspect(swarm):
+    return swarm.run("swarm_service_info", name="web")["services"][0]
+
+
+def test_crash_loop_is_never_reported_as_serving(swarm):
+    swarm.cluster["m1"].engine.registry["flaps:1"] = Program(runs_s=6.0, exit_code=3)
+    swarm.declare("flaps:1", wait=False)
+    samples = []
+    for _ in range(60):
+        swarm.sleep(1)
+        samples.append(inspect(swarm))
+    assert not any(one["serving"] for one in samples)
+    assert not any(one["converged"] for one in samples[40:])
+    assert "crash loop" in samples[-1]["state_text"]
+
+
+def test_service_with_a_paused_update_is_serving(swarm):
+    settings = {"labels": ROUTE, "update_config": {"order": "start-first"}}
+    swarm.declare("web:1", **settings)
+    swarm.sleep(10)
+    assert [inspect(swarm)[key] for key in ("converged", "serving", "state_text")] == [
+        True,
+        True,
+        "1 of 1 tasks run",
+    ]
+    swarm.is_old = True
+    assert inspect(swarm)["serving"]
+    swarm.is_old = False
+    assert swarm.declare("crashes:1", **settings)["failed"]
+    swarm.sleep(10)
+    assert [inspect(swarm)[key] for key in ("converged", "serving")] == [False, True]
 
 
 def test_older_agent_is_judged_by_its_services(swarm):

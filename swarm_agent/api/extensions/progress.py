@@ -16,9 +16,15 @@ from swarm_agent.control.deployments.outcome import (
     get_revision_number,
     judge_deployment,
     judge_revision,
+    judge_run,
 )
 from swarm_agent.control.diagnostics import volume_data
-from swarm_agent.control.diagnostics.service_state import classify_service, find_culprit, is_slot_settled
+from swarm_agent.control.diagnostics.service_state import (
+    classify_service,
+    find_culprit,
+    is_serving,
+    is_slot_settled,
+)
 from swarm_agent.control.diagnostics.slots import StateReason
 from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.revisions import up_to_date
@@ -44,7 +50,7 @@ _STATES: Final = {
 
 
 async def of_services(backend: Reader, request: Request) -> Response:
-    """``services``: names or ids, separated by commas. With ``revision``, one service and that change's outcome."""
+    """``services``: names or ids, separated by commas. With ``revision`` or ``run``, one service and that outcome."""
     names = [name for name in request.query.get("services", "").split(",") if name]
     if not names:
         raise HttpError(400, "name services: /swarm-agent/progress?services=web,db")
@@ -55,6 +61,11 @@ async def of_services(backend: Reader, request: Request) -> Response:
         if len(services) > 1 or not re.fullmatch(r"[0-9]{1,9}", revision):
             raise HttpError(400, "revision must be the number of a revision of one service")
         outcome = judge_revision(store, services[0], int(revision), now)
+        found[0]["Outcome"] = await _describe_outcome(backend, request, outcome)
+    if (run := request.query.get("run")) is not None:
+        if len(services) > 1 or services[0].job is None or revision or not re.fullmatch(r"[0-9]{1,9}", run):
+            raise HttpError(400, "run must be the number of a run of one job, and excludes revision")
+        outcome = judge_run(store, services[0], int(run), now)
         found[0]["Outcome"] = await _describe_outcome(backend, request, outcome)
     return json_response(found)
 
@@ -124,6 +135,7 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
         "Wanted": wanted,
         "State": state,
         "Reason": found.reason,
+        "Serving": is_serving(store, service, found, now or store.now),
         "Message": failure or (message if state != "converged" else ""),
         "WaitsFor": dependencies.unmet(store, service) if state in ("starting", "updating") else "",
         "Warnings": [one.what for one in volume_data.find_problems(store, service) if one.what != failure],

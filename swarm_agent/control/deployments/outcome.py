@@ -27,6 +27,7 @@ from swarm_agent.control.deployments.verdict import (
     DeploymentVerdict,
     classify_stalled,
     explain_stopped_update,
+    judge_current_run,
     judge_services,
     was_undone,
 )
@@ -106,6 +107,20 @@ def judge_revision(view: View, service: Service, number: int, now: int) -> Chang
         outcome = _judge(view, subject, [service], set(), (0, 0), now)
     else:
         outcome = _supersede(subject, f"revision {current}")
+    return outcome._replace(services=(name,))
+
+
+def judge_run(view: View, service: Service, iteration: int, now: int) -> ChangeOutcome:
+    """Judge the run of a job with this number."""
+    assert service.job is not None
+    name, current = service.spec.name or "", service.job.iteration
+    subject = f"run {iteration} of job {name}"
+    if current < iteration:  # this manager's state is behind
+        outcome = ChangeOutcome("pending", StateReason.NOT_APPLIED, "")
+    elif current > iteration:
+        outcome = _supersede(subject, f"run {current}")
+    else:
+        outcome = _conclude(subject, judge_current_run(view, service, now))
     return outcome._replace(services=(name,))
 
 

@@ -116,6 +116,15 @@ def judge_services(
     )
 
 
+def judge_current_run(view: View, service: Service, now: int) -> DeploymentVerdict:
+    """Judge a job's current run, also if it has a schedule."""
+    assert service.job is not None
+    name = service.spec.name or ""
+    verdict = _judge_service(view, service, service.job.last_execution, now, once=True)
+    failure = verdict.failure or verdict.obstacle
+    return verdict._replace(service=name, failure=failure and format_failure(name, failure, is_job=True))
+
+
 def was_undone(service: Service, since: int) -> bool:
     status = service.update_status
     return status is not None and status.started_at >= since and has_rolled_itself_back(service)

@@ -15,7 +15,13 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from swarm_agent.control.diagnostics import volume_data
-from swarm_agent.control.diagnostics.slots import SlotState, StateReason, classify_slot, has_failed
+from swarm_agent.control.diagnostics.slots import (
+    SlotState,
+    StateReason,
+    classify_slot,
+    count_failures,
+    has_failed,
+)
 from swarm_agent.control.orchestrator import dependencies, jobs
 from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.update import ROLLED_BACK_BECAUSE
@@ -27,6 +33,7 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import PAUSED_ON_REQUEST, Service, Task
 from swarm_agent.store import View
 
+STEADY = 10 * defaults.SECOND
 _UPDATES = {
     "updating": StateReason.UPDATING,
     "rollback_started": StateReason.ROLLING_BACK,
@@ -102,6 +109,21 @@ def has_rolled_itself_back(service: Service) -> bool:
     """A rollback on request keeps the previous spec."""
     status = service.update_status
     return status is not None and status.state.startswith("rollback") and service.previous_spec is None
+
+
+def is_serving(view: View, service: Service, state: ServiceState, now: int) -> bool:
+    """Return whether every slot rests or has a steady task, of any revision: an update may be paused.
+
+    The first task of a crash loop runs like any other, so a task counts only after ``STEADY``.
+    """
+    if service.job is not None:
+        return state.is_settled and state.failure is None
+    good = sum(slot.is_resting or _is_steady(view, slot.working, now) for slot in state.slots)
+    return 0 < good == len(state.slots) if defaults.is_global(service.spec) else good >= state.desired
+
+
+def _is_steady(view: View, task: Task | None, now: int) -> bool:
+    return task is not None and now - task.status.started_at >= STEADY and not count_failures(view, task, now)
 
 
 def is_slot_settled(view: View, slot: SlotState) -> bool:

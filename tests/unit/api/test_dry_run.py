@@ -111,7 +111,6 @@ def test_every_change_has_one() -> None:
         "/swarm-agent/services/x/rollback",
         "/swarm-agent/services/x/pause",
         "/swarm-agent/services/x/retry",
-        "/swarm-agent/services/x/run",
         "/swarm-agent/stacks/x/plan",
         "/swarm-agent/stacks/x/deploy",
         "/swarm-agent/identities/x/revoke",

@@ -1,6 +1,6 @@
 ---
 # Waits for the services of a restored swarm, and sets cluster_problems to a sentence for each thing that is not back.
-# Jobs are left out, because they do not run again.
+# Jobs are left out, because they do not run again. An update that was paused before the backup is no problem.
 - name: Check the result of the restore
   vars:
     # A service cannot be expected to run without the data that was left out on purpose.
@@ -13,7 +13,7 @@
       # It ends by itself, because a failure would print the services' variables.
       until: >-
         cluster_services.attempts >= cluster_attempts | int or not cluster_waits | bool
-        or cluster_services is not failed and cluster_services.services | rejectattr('converged')
+        or cluster_services is not failed and cluster_services.services | rejectattr('serving')
            | rejectattr('service.Spec.Mode.ReplicatedJob', 'defined')
            | rejectattr('service.Spec.Mode.GlobalJob', 'defined') | length == 0
       retries: "{{ cluster_attempts }}"
@@ -21,7 +21,7 @@
 
     - name: List the services that run and those that do not
       ansible.builtin.set_fact:
-        cluster_running: "{{ cluster_listed | selectattr('converged') | map(attribute='service.Spec.Name') }}"
+        cluster_running: "{{ cluster_listed | selectattr('serving') | map(attribute='service.Spec.Name') }}"
         cluster_stopped: >-
           {{ cluster_others | map(attribute='service.Spec.Name') | map('regex_replace', '^', 'Service ')
              | zip(cluster_others | map(attribute='state_text')) | map('join', ' is not ready: ') }}
@@ -29,7 +29,7 @@
         cluster_listed: >-
           {{ cluster_services.services | rejectattr('service.Spec.Mode.ReplicatedJob', 'defined')
              | rejectattr('service.Spec.Mode.GlobalJob', 'defined') }}
-        cluster_others: "{{ cluster_listed | rejectattr('converged') }}"
+        cluster_others: "{{ cluster_listed | rejectattr('serving') }}"
 
     - name: Report the result
       ansible.builtin.debug:

@@ -19,7 +19,7 @@ attributes:
   check_mode:
     support: full
     details:
-      - Checks only that the job exists.
+      - Checks that the job exists, and that an active run does not forbid another one.
   diff_mode:
     support: none
   idempotent:
@@ -103,19 +103,21 @@ class JobRun:
         return job
 
     def wait_for_outcome(self, timeout):
-        """None with an older agent, and for a job with a schedule, whose runs have no outcome."""
-        labels = self.check()["Spec"].get("Labels") or {}
-        revision = None if labels.get(_converge.SCHEDULE) else _change.find_revision(self.client, self.id)
-        if not revision:
+        """None with an older agent."""
+        self.check()
+        if not _change.find_revision(self.client, self.id):
             return None
 
         def fetch(query):
-            found = _change.fetch_progress(self.client, self.id, revision=revision, **query)
+            found = _change.fetch_progress(self.client, self.id, run=self.iteration, **query)
             self.check()
             return found
 
         progress, log = _change.wait(fetch, timeout)
-        return progress and _converge.Verdict(_change.to_verdict_state(progress), _change.format_state(progress) + log)
+        if not progress:
+            return None
+        state = _change.to_verdict_state(progress)
+        return _converge.Verdict(state, _change.format_count(progress) if state == "done" else _change.format_state(progress) + log)
 
     def judge_replaced(self, job):
         """The run may have completed just before the next one began."""
@@ -131,6 +133,16 @@ def get_iteration(owner):
     return (owner.get("JobIteration") or {}).get("Index", 0)
 
 
+def predict(client, path, query):
+    """Return or raise what the request would. None with an older agent, which refuses no run."""
+    try:
+        return client.call("POST", _client.DRY_RUN + path, query)
+    except ApiError as error:
+        if error.status != 404:
+            raise
+        return None
+
+
 def run(module):
     client = _client.Client.of(module)
     name = module.params["name"]
@@ -143,13 +155,12 @@ def run(module):
         raise Invalid("name", "the swarm has no service %s" % name)
     if not _service.mode_of(found[0]["Spec"]).endswith("job"):
         raise Invalid("name", "service %s is not a job" % name)
-    if module.check_mode:
-        return {"changed": True}
     query = {"force": "1"} if module.params["force"] else None
-    started = client.call("POST", "/swarm-agent/services/%s/run" % found[0]["ID"], query)
+    path = "/swarm-agent/services/%s/run" % found[0]["ID"]
+    started = predict(client, path, query) if module.check_mode else client.call("POST", path, query)
     for warning in started["Warnings"] if started else ():  # released agents send no body
         module.warn(warning)
-    if not module.params["wait"]:
+    if module.check_mode or not module.params["wait"]:
         return {"changed": True}
     job_run = JobRun(client, found[0]["ID"], (started or {}).get("Iteration"))
     try:

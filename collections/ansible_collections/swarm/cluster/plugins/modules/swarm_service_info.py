@@ -42,36 +42,67 @@ exists:
   returned: success
   type: bool
 services:
-  description: The services, ordered by name. C(tasks) are those of the current specification.
+  description:
+    - The services, ordered by name. C(tasks) are those of the current specification.
+    - C(converged) is true if all tasks run that specification, none is in a crash loop, and no update is in progress or paused.
+    - C(serving) is true if all tasks, of any specification, have run steadily for ten seconds. With older agents it equals C(converged).
   returned: success
   type: list
   elements: dict
-  sample: [{"service": {"ID": "k55byvyv9qp3vxxh3m1tlyhdz"}, "tasks": [], "converged": true, "state_text": "3 of 3 tasks run"}]
+  sample: [{"service": {"ID": "k55byvyv9qp3vxxh3m1tlyhdz"}, "tasks": [], "converged": true, "serving": true, "state_text": "3 of 3 tasks run"}]
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _converge, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _converge, _outcome
+
+BATCH = 50  # ids in one URL
+
+
+def fetch_progress(client, services):
+    """Return the manager's view of the services, by name. Those are missing that it cannot classify."""
+    found = {}
+    for start in range(0, len(services), BATCH):
+        ids = ",".join(service["ID"] for service in services[start : start + BATCH])
+        try:
+            found.update((one["Name"], one) for one in client.get("/swarm-agent/progress", {"services": ids}) if "Serving" in one)
+        except _client.ApiError as error:
+            if error.status not in (404, 501):  # an older agent, or a service was just removed
+                raise
+    return found
+
+
+def describe(progress):
+    count = _change.format_count(progress)
+    if (progress["Job"] or {}).get("Scheduled"):
+        return {"converged": True, "serving": True, "state_text": "it runs on its schedule"}
+    converged = progress["State"] in ("converged", "rolled back")
+    cause = "" if converged else progress["Message"] or progress["WaitsFor"]
+    if not converged:
+        cause = "; ".join(filter(None, (progress["Reason"].replace("_", " "), cause)))
+    elif not progress["Serving"]:
+        cause = "a task has only just started"
+    return {"converged": converged, "serving": progress["Serving"], "state_text": "%s; %s" % (count, cause) if cause else count}
+
+
+def judge(service, tasks, nodes):
+    """For older agents."""
+    verdict = _converge.judge(service, tasks, nodes)
+    return {"converged": verdict.state == "done", "serving": verdict.state == "done", "state_text": verdict.text}
 
 
 def look(client, name):
     filters = {"filters": {"name": {name: True}}} if name else None
     nodes = client.get("/nodes")
     names = {n["ID"]: n["Description"]["Hostname"] for n in nodes}
+    services = [s for s in client.get("/services", filters) or () if not name or s["Spec"]["Name"] == name]
+    progress = fetch_progress(client, services)
     found = []
-    for service in sorted(client.get("/services", filters) or (), key=lambda s: s["Spec"]["Name"]):
-        if name and service["Spec"]["Name"] != name:
-            continue
+    for service in sorted(services, key=lambda s: s["Spec"]["Name"]):
         wanted = {"service": {service["ID"]: True}, "_up-to-date": {"true": True}}
         tasks = client.get("/tasks", {"filters": wanted}) or []
-        verdict = _converge.judge(service, tasks, nodes)
-        found.append(
-            {
-                "service": service,
-                "tasks": [dict(task, NodeName=names.get(task.get("NodeID"))) for task in tasks],
-                "converged": verdict.state == "done",
-                "state_text": verdict.text,
-            }
-        )
+        own = progress.get(service["Spec"]["Name"])
+        state = describe(own) if own else judge(service, tasks, nodes)
+        found.append(dict(state, service=service, tasks=[dict(task, NodeName=names.get(task.get("NodeID"))) for task in tasks]))
     return found
 
 

@@ -92,7 +92,7 @@ class LocalNode:
         if member is None:
             return self._error
         lost = member.manager.contact.explain_loss() if member.manager is not None else ""
-        return member.session.refusal or member.monitor.trouble or lost
+        return member.session.refusal or member.monitor.error or lost
 
     @property
     def node_id(self) -> str:

@@ -24,7 +24,7 @@ class StateMonitor:
         self._pool = volume_pool
 
     @property
-    def trouble(self) -> str:
+    def error(self) -> str:
         """Why this node cannot serve as a manager or cannot write its state; "" if nothing is wrong."""
         return self._managing.trouble or self._room.trouble
 

@@ -65,11 +65,12 @@ def _read_config(make_error: Callable[[str], Exception]) -> dict[str, Any]:
     path = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker", "config.json")
     try:
         config = json.loads(path.read_bytes().strip() or b"{}")
-        return {**config, "auths": _decode_auths(config)}
+        auths = _decode_auths(config)
     except FileNotFoundError:
         return {"auths": {}}
     except (OSError, ValueError, TypeError, AttributeError) as error:
         raise make_error(f"cannot read {path}: {error}") from error
+    return {**config, "auths": auths}
 
 
 def _read_variable(warnings: list[str]) -> dict[str, Any]:
@@ -81,11 +82,18 @@ def _read_variable(warnings: list[str]) -> dict[str, Any]:
     return {key: login for key, login in auths.items() if login}
 
 
-def _decode_auths(config: dict[str, Any]) -> dict[str, Any]:
+def _decode_auths(config: Any) -> dict[str, Any]:
     """An entry whose login is kept by a helper becomes {}."""
+    if not isinstance(config, dict) or not isinstance(config.get("auths") or {}, dict):
+        raise TypeError('it is not a JSON object like {"auths": {...}}')
     logins = {}
     for key, entry in (config.get("auths") or {}).items():
-        user, _colon, password = base64.b64decode(entry.get("auth") or "").decode().partition(":")
+        try:
+            user, _colon, password = base64.b64decode(entry.get("auth") or "").decode().partition(":")
+        except (ValueError, TypeError, AttributeError):
+            raise ValueError(f'the entry for {key} is not {{"auth": BASE64}}: log in again') from None
+        if not user:
+            user, password = entry.get("username"), entry.get("password") or ""
         token = {"identitytoken": entry["identitytoken"]} if entry.get("identitytoken") else {}
         logins[key] = {"username": user, "password": password, **token} if user else {}
     return logins

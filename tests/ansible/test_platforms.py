@@ -3,6 +3,8 @@
 import ast
 import hashlib
 import io
+import subprocess
+import sys
 import tarfile
 import zipfile
 from dataclasses import replace
@@ -235,6 +237,16 @@ def test_other_definitions_of_the_repository_are_found(tmp_path):
         (tmp_path / name).write_text(text)
     layout = replace(UBUNTU.repository, sources=[f"{tmp_path}/*.list"], source=f"{tmp_path}/ours.list")
     assert swarm_repository_info.find_other_sources(layout, AUTO.url) == [f"{tmp_path}/a.list"]
+
+
+def test_program_of_the_migration_has_all_that_it_imports(tmp_path):
+    program = tmp_path / "program.zip"
+    program.write_bytes(swarm_takeover.build_program(swarm_takeover.Source(ROOT)))
+    with zipfile.ZipFile(program) as archive:
+        modules = [name[:-3].replace("/", ".") for name in archive.namelist() if "__" not in name]
+    assert len(modules) > 10
+    code = f"import sys; sys.path.insert(0, {str(program)!r}); import {', '.join(modules)}"
+    subprocess.run([sys.executable, "-I", "-S", "-c", code], check=True)
 
 
 def test_code_for_ansibles_interpreter_has_the_syntax_of_python_3_9():

@@ -19,6 +19,7 @@ _SHARED = (
     "objects/labels/handover.py",
     "objects/images.py",
 )
+_NEWER = ("objects/json_types.py",)  # the source may be an earlier release, which neither has nor needs these
 
 
 def find_source() -> Path:
@@ -34,6 +35,7 @@ def build_program(source: Any) -> bytes:
     names = [
         f"takeover/{file.name}" for file in (package / "takeover").iterdir() if file.name.endswith(".py")
     ]
+    names += [name for name in _NEWER if (package / name).exists()]
     program = io.BytesIO()
     with zipfile.ZipFile(program, "w", zipfile.ZIP_DEFLATED) as archive:
         for name in (*_SHARED, *names):

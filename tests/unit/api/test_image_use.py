@@ -133,7 +133,7 @@ def test_stack_is_not_rolled_back_to_an_image_that_was_given_up(shop):  # noqa: 
         await deploy(s, {"api": {"image": "api:1"}, "web": {"image": old}})
         await deploy(s, {"api": {"image": "api:2"}, "web": {"image": new}})
         assert (await remove(s.home, old))[1]["Deleted"] == [old]
-        assert f"image {old} was not found" in await roll_back(s)
+        assert f"image {old} was not found" in await roll_back(s, "--to", "1")
         assert (list_images(s), list_running(s, "api")) == ({"api": "api:2", "web": new}, ["api:2"])
 
     shop(story)

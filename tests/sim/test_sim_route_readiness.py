@@ -100,6 +100,22 @@ def test_slow_release_takes_over_when_it_listens(image, labels):
     play(story)
 
 
+@pytest.mark.parametrize(("config", "has_gap"), [({}, False), ({"RollbackConfig": {"Parallelism": 1}}, True)])
+def test_rollback_keeps_the_update_order_unless_it_has_its_own(config, has_gap):
+    async def story(c):
+        await create(c, **config)
+        await release(c, "web:2", 30)
+        seen = []
+        c.store.watch(lambda *_: seen.append(list_ready(c)))
+        service = await c.api("GET", "/services/web")
+        query = f"version={service['Version']['Index']}&rollback=previous"
+        await c.api("POST", f"/services/web/update?{query}", service["Spec"])
+        await asyncio.sleep(30)
+        assert ([] in seen, seen[-1]) == (has_gap, ["web:1"])
+
+    play(story)
+
+
 def test_stop_first_stops_only_one_replica_for_a_release_that_never_listens():
     async def story(c):
         await create(c, "stop-first", replicas=3)

@@ -27,6 +27,7 @@ from swarm_agent.control.diagnostics.service_state import (
 )
 from swarm_agent.control.diagnostics.slots import StateReason
 from swarm_agent.control.orchestrator import dependencies
+from swarm_agent.control.orchestrator.update_budget import choose_settings
 from swarm_agent.control.revisions import up_to_date
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.manager.overview import task_fact
@@ -113,7 +114,7 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
             # a deployment neither starts nor awaits the runs of a scheduled job
             state, failure = (state, f"the last run failed: {failure}") if scheduled else ("failed", failure)
     spec = service.spec
-    pace = defaults.update(spec.rollback_config if state == "rolling back" else spec.update_config)
+    pace = choose_settings(spec, back=state == "rolling back")
     unsettled = [slot for slot in found.slots if not is_slot_settled(store, slot)]
     failed = [slot.exit for slot in unsettled if slot.exit is not None and slot.exit.status.err]
     if found.update == StateReason.UPDATE_FAILED and (culprit := find_culprit(store, service, found)):

@@ -14,7 +14,7 @@ from swarm_agent.control.names import names_itself
 from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.orchestrator.constraint_enforcer import misplaced
 from swarm_agent.control.orchestrator.restart import attempt_of, ended_at, restart
-from swarm_agent.control.orchestrator.update_budget import claim_turn
+from swarm_agent.control.orchestrator.update_budget import choose_settings, claim_turn
 from swarm_agent.control.revisions import same_but_placement
 from swarm_agent.control.scheduler.capacity import fits_only_without
 from swarm_agent.control.scheduler.rejections import ADDRESS
@@ -327,8 +327,7 @@ def starts_first(service: Service, task: Task) -> bool:
         return task.cause == impairment.CAUSE or moves_start_first(service)
     status = service.update_status
     back = status is not None and status.state.startswith("rollback")
-    config = service.spec.rollback_config if back else service.spec.update_config
-    return defaults.update(config).order == "start-first"
+    return choose_settings(service.spec, back=back).order == "start-first"
 
 
 def moves_start_first(service: Service) -> bool:

@@ -13,9 +13,21 @@ from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.options import PREFIX, options
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.objects.stored.records import Service, Task
 
 LISTEN_DEADLINE = 2 * defaults.MINUTE
+
+
+def choose_settings(spec: ServiceSpec, *, back: bool) -> defaults.Update:
+    """Return the settings of an update or, with ``back``, of a rollback.
+
+    A routed service without a ``rollback_config`` keeps its update order, so that it loses no request.
+    """
+    settings = defaults.update(spec.rollback_config if back else spec.update_config)
+    if back and spec.rollback_config is None and options(spec.labels).http is not None:
+        return settings._replace(order=defaults.update(spec.update_config).order)
+    return settings
 
 
 def claim_turn(p: Transaction, service: Service, new: Task, old: list[Task]) -> bool:
@@ -24,7 +36,7 @@ def claim_turn(p: Transaction, service: Service, new: Task, old: list[Task]) -> 
         return True
     status = service.update_status
     back = status is not None and status.state.startswith("rollback")
-    limit = defaults.update(service.spec.rollback_config if back else service.spec.update_config).parallelism
+    limit = choose_settings(service.spec, back=back).parallelism
     if not limit or not any(task.status.state == TaskState.RUNNING for task in old):
         return True
     if service.id not in p.updating:

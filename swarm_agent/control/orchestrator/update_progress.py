@@ -7,7 +7,7 @@ from typing import NamedTuple
 from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.slot import newest
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
-from swarm_agent.control.orchestrator.update_budget import get_listen_deadline
+from swarm_agent.control.orchestrator.update_budget import choose_settings, get_listen_deadline
 from swarm_agent.control.tasks import live
 from swarm_agent.control.transaction import Transaction
 from swarm_agent.objects.enums import TaskState
@@ -35,9 +35,7 @@ class Rules:
     def __init__(self, service: Service, now: int) -> None:
         status = service.update_status
         self.back = status is not None and status.state.startswith("rollback")
-        self.config = defaults.update(
-            service.spec.rollback_config if self.back else service.spec.update_config
-        )
+        self.config = choose_settings(service.spec, back=self.back)
         self.deadline = options(service.spec.labels).progress_deadline
         # the start of a completed update counts, too, so that slots which it gave up are not tried again
         self.since = status.started_at if status is not None and status.state not in PAUSED else now

@@ -254,8 +254,11 @@ class Dispatcher:
         out: list[Down] = list(session.extra)
         session.extra.clear()
         node = self._store.nodes.get(session.node_id)
-        if node is None:
+        # A deposed leader can learn that a connected node is down. Its assignments would then stop
+        # tasks that must serve until their replacements do.
+        if node is None or (node.status.state, node.status.message) == (NodeState.DOWN, assignments.SILENT):
             session.closed = True
+            session.touch()
             return out
         if session.last_trust != self._trust and self._trust is not None:
             session.last_trust = self._trust

@@ -3,10 +3,13 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
+from swarm_agent.dispatcher.assignments import SILENT
 from swarm_agent.network.kernel.bound_sockets import BoundSocket
-from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.examination import PROXY_ERRORS, TASK_ERRORS, Trouble
+from swarm_agent.objects.stored.records import NodeStatus
 from tests.lib.fake_engine import Program
 from tests.lib.sim_checks import ClusterChecks
 from tests.lib.sim_cluster import simulation
@@ -23,10 +26,11 @@ RELEASES = {
 }
 
 
-def play(story):
+def play(story, workers=0):
     async def run(c):
-        await c.start(1, 0)
-        c["m1"].engine.registry = {**c["m1"].engine.registry, **RELEASES}
+        await c.start(1, workers)
+        for host in c.hosts.values():
+            host.engine.registry = {**host.engine.registry, **RELEASES}
         await c.until("level 8", lambda: "" if c.store.feature_level >= 8 else "lower")
         await c.set_node("m1", Labels={"swarm-agent.proxy": "true"})
         await story(c)
@@ -36,7 +40,7 @@ def play(story):
         sim.run(run(sim.cluster))
 
 
-async def create(c, order="start-first", labels=None, replicas=1, **more):
+async def create(c, order="start-first", labels=None, replicas=1, patience_s=30, **more):
     await c.create(
         "web",
         replicas,
@@ -44,7 +48,7 @@ async def create(c, order="start-first", labels=None, replicas=1, **more):
         UpdateConfig={"Order": order, "Parallelism": 1},
         **more,
     )
-    await c.until_running("web", replicas)
+    await c.until_running("web", replicas, patience_s)
 
 
 def list_ready(c):
@@ -123,6 +127,22 @@ def test_stop_first_stops_only_one_replica_for_a_release_that_never_listens():
         assert (status.state, list_ready(c)) == ("paused", ["web:1", "web:1"])
 
     play(story)
+
+
+def test_session_that_outlives_the_loss_of_its_node_stops_no_task():
+    """A paused leader resumes with open sessions, and then learns that its successor marked nodes down."""
+
+    async def story(c):
+        await create(c, image="late:1", patience_s=60)
+        (old,) = c.running("web")
+        down = NodeStatus(state=NodeState.DOWN, message=SILENT)
+        dispatcher = c.leader().manager.replica.leadership.dispatcher
+        await dispatcher.change_node(old.node_id, lambda node: replace(node, status=down))
+        await asyncio.sleep(15)
+        assert c.store.tasks.get(old.id).status.state == TaskState.RUNNING
+        assert c.store.nodes.get(old.node_id).status.state == NodeState.READY
+
+    play(story, workers=1)
 
 
 def test_route_is_critical_if_its_only_task_never_listens():

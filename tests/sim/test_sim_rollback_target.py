@@ -52,6 +52,17 @@ def test_deployment_that_was_replaced_before_it_listened_is_skipped(guarded):
     play(story)
 
 
+def test_automatic_rollback_skips_a_deployment_that_has_not_yet_listened():
+    async def story(c):
+        await start(c, routed("web:1"))
+        await deploy(c, routed("silent:1"))
+        await asyncio.sleep(4)
+        assert (await release(c, routed("crashes:1"), guarded=True))["State"] == "rolled back"
+        assert c.service("shop_web").spec.task_template.container_spec.image == "web:1"
+
+    play(story)
+
+
 def test_slow_start_is_no_failure_in_the_history():
     async def story(c):
         await start(c, routed("web:1"))

@@ -25,6 +25,8 @@ ALWAYS_RESTORABLE = 2  # whatever their size; below feature level 10, the record
 MAX_IMAGES = 10  # recorded for one deployment
 LEADER = "the leader"  # the client of an automatic rollback
 
+_UNPROVEN = (StateReason.UPDATING, StateReason.PAUSED, StateReason.UPDATE_FAILED)
+
 States = dict[str, DeployedService]
 
 
@@ -60,14 +62,14 @@ def with_network_names(view: View, spec: ServiceSpec) -> ServiceSpec:
 
 
 def prefer_serving(view: View, stack: Stack, states: States) -> States:
-    """Replace each state that a failed update has left without a ready task by the one that still serves.
+    """Replace each state whose update has no ready task, and runs or has failed, by the one that serves.
 
-    A rollback to the failed one would stop those tasks.
+    A rollback to the unproven one could stop those tasks.
     """
     found = dict(states)
     for service in list_services(view, stack.id):
         name = service.spec.name or ""
-        if name not in states or classify_update(service) != StateReason.UPDATE_FAILED:
+        if name not in states or classify_update(service) not in _UNPROVEN:
             continue
         serving = {task.revision_id for task in view.tasks.by("service", service.id) if task.ready}
         kept = (one.services.get(name) for one in reversed(stack.deployments))

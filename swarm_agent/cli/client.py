@@ -10,6 +10,7 @@ import socket
 import subprocess
 import sys
 from collections.abc import Callable
+from contextvars import ContextVar
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -31,6 +32,7 @@ _tunnels: list[subprocess.Popen[bytes]] = []  # each ends with its connection
 _stale: list[
     str
 ] = []  # how old the last answer was, if it was; said once, because commands that wait ask again and again
+NEEDS_LEADER = ContextVar("needs_leader", default=False)  # whether stale responses are errors
 Run = Callable[[str, argparse.Namespace], None]  # the socket's path, and the parsed arguments
 
 
@@ -151,6 +153,8 @@ def exchange(path: str, method: str, target: str, body: Any = None, patience_s: 
     finally:
         connection.close()
     stale = answer.getheader("Swarm-Stale")
+    if stale and NEEDS_LEADER.get():
+        raise AgentUnavailable("the swarm has no leader; docker info names the missing managers")
     said_before = bool(_stale)
     _stale[:] = [stale] if stale else []
     if stale and not said_before:

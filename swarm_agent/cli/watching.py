@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
-from swarm_agent.cli.client import AgentUnavailable, Failed
+from swarm_agent.cli.client import NEEDS_LEADER, AgentUnavailable, Failed
 from swarm_agent.cli.terminal import LiveRows, ProgressRow, is_terminal, plain
 
 MOST_ROWS: Final = 20
@@ -72,17 +72,22 @@ class ProgressDisplay:
 def poll(read: Callable[[], _T], timeout: float) -> _T:
     """Repeat ``read`` while the agent is unavailable, because the work that it reads goes on.
 
+    A manager without a leader counts as unavailable: its tasks may have failed since its last update.
+
     Raises:
         Failed: the agent refused, or was unavailable for ``UNAVAILABLE_S`` or ``timeout`` seconds.
     """
     deadline = None
     while True:
+        token = NEEDS_LEADER.set(True)
         try:
             return read()
         except AgentUnavailable as err:
             deadline = deadline or time.monotonic() + min(UNAVAILABLE_S, timeout)
             if time.monotonic() >= deadline:
                 raise Failed(f"{err}\nThe operation may continue: see swarmctl top") from err
+        finally:
+            NEEDS_LEADER.reset(token)
         time.sleep(EVERY_S)
 
 

@@ -1,5 +1,6 @@
 """Waiting commands survive a restart of the agent and an election."""
 
+import json
 from types import SimpleNamespace
 
 import pytest
@@ -77,3 +78,24 @@ def test_status_decides_whether_an_error_is_temporary(monkeypatch, status, is_te
 def test_missing_socket_is_temporary(tmp_path):
     with pytest.raises(client.AgentUnavailable):
         client.call(str(tmp_path / "socket"), "GET", "/")
+
+
+def test_state_without_a_leader_decides_no_wait(monkeypatch, clock):
+    """A manager that is cut off still lists the tasks as running, and their monitor period passes."""
+    headers = {"Swarm-Stale": "7 30"}
+    outcome = {"State": "succeeded", "Services": [], "Reason": "", "Log": None, "TaskID": "", "Message": "ok"}
+    body = json.dumps({"Outcome": outcome, "Services": []}).encode()
+    response = SimpleNamespace(status=200, read=lambda: body, getheader=headers.get)
+    connection = SimpleNamespace(request=lambda *_: None, getresponse=lambda: response, close=lambda: None)
+    monkeypatch.setattr(client, "ApiConnection", lambda *_: connection)
+    monkeypatch.setattr(client, "_stale", [])
+
+    def look(_):
+        return client.call("", "GET", "/")
+
+    with pytest.raises(Failed, match=r"has no leader.*\nThe operation may continue"):
+        progress.wait_for_change(look, done="done", timeout=600)
+    assert clock.now == 20
+    assert look("")["Outcome"] == outcome, "a command that does not wait still gets that state"
+    headers.clear()
+    assert progress.wait_for_change(look, done="done", timeout=600)

@@ -1,6 +1,7 @@
 """A module reports on its own change, against a mock of the API."""
 
 import time
+from types import SimpleNamespace
 
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client, Unreachable
@@ -126,3 +127,14 @@ def test_container_counts_as_removed_only_when_it_is_gone(run, monkeypatch, tmp_
     }
     result = run("swarm_containers", responses, engine_socket=str(tmp_path / "unused"), label="task")
     assert result.get("failed", False) == stays
+
+
+@pytest.mark.parametrize("has_changed", [False, True])
+def test_lost_leader_does_not_deny_an_earlier_change(monkeypatch, has_changed):
+    stale = SimpleNamespace(status=200, getheader={"Swarm-Stale": "7 30"}.get)
+    monkeypatch.setattr(Client, "exchange", lambda *_: (stale, b"{}"))
+    client = Client("unused", 1)
+    client.awaits_change = has_changed
+    with pytest.raises(ApiError, match="does not have a leader") as failed:
+        client._once("GET", "/swarm-agent/progress", None, None, None, False)
+    assert ("Nothing was changed" in str(failed.value)) is not has_changed

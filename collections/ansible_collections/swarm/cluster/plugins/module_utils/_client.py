@@ -180,8 +180,9 @@ class Client:
         stale = answer.getheader("Swarm-Stale")
         if stale:
             raise ApiError(
-                "the swarm does not have a leader, and this manager only knows the state of %s s ago. Nothing was changed; "
-                "docker info there names the missing managers" % stale.partition(" ")[2],
+                "the swarm does not have a leader, and this manager only knows the state of %s s ago. %s; "
+                "docker info there names the missing managers"
+                % (stale.partition(" ")[2], "An earlier change may have taken effect" if self.awaits_change else "Nothing was changed"),
                 503,
             )
         if answer.status >= 300:

@@ -96,7 +96,7 @@ def _add_rollback(command: argparse.ArgumentParser) -> None:
         "--to",
         type=_parse_number,
         metavar="NUMBER",
-        help="the deployment to restore (default: the previous one)",
+        help="the deployment to restore (default: the last one that worked)",
     )
     command.add_argument("--dry-run", action="store_true", help="show the plan, and change nothing")
     add_show_values(command)

@@ -15,7 +15,7 @@ PULL_STALLED = "the pull makes no progress"  # in the status message of a task
 
 PROXY_ERRORS = "the tasks give the proxy no valid response"
 TASK_ERRORS = "the tasks respond with a status of 500 or more"
-"""The two texts of a trouble ``ROUTE_FAILING``, whose entry is the id of a service."""
+"""The two causes that a proxy host reports with ``ROUTE_FAILING``, in an entry for a service's id."""
 
 
 class Trouble(Part, frozen=True, kw_only=True):

@@ -89,7 +89,7 @@ class _Confirmed:
 class SelfCheck:
     """``changed`` is called when ``build_report`` has something new.
 
-    ``list_known`` returns the troubles that other parts of the agent have found.
+    ``list_known`` returns the problems that other parts of the agent have found.
     """
 
     def __init__(

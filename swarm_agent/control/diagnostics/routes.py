@@ -73,7 +73,7 @@ def find_unavailable(view: View, service: Service, others: Iterable[Finding], no
 
 def find_in_reports(view: View, examined: Mapping[str, Examination]) -> Iterator[Finding]:
     """Find the routes whose tasks run but do not serve, from the reports of nodes and proxy hosts."""
-    deaf: dict[str, str] = {}  # the sockets of each task that does not listen for its route
+    closed: dict[str, str] = {}  # the sockets of each task that does not listen for its route
     failing: defaultdict[str, list[tuple[str, str]]] = defaultdict(list)
     for node_id, report in examined.items():
         if (node := view.nodes.get(node_id)) is None or lost_node(node):
@@ -84,15 +84,15 @@ def find_in_reports(view: View, examined: Mapping[str, Examination]) -> Iterator
             elif (task := view.tasks.get(trouble.task_id)) is not None and task.node_id == node_id:
                 revision = view.revisions.get(task.revision_id)
                 if revision is not None and trouble.entry == f"port {revision.http_port}/tcp":
-                    deaf[task.id] = f"{trouble.entry}: {trouble.what}"
-    affected = {task.service_id for task in map(view.tasks.get, deaf) if task is not None} | failing.keys()
+                    closed[task.id] = f"{trouble.entry}: {trouble.what}"
+    affected = {task.service_id for task in map(view.tasks.get, closed) if task is not None} | failing.keys()
     for service in filter(None, map(view.services.get, sorted(affected))):
         ready = [task.id for task in view.tasks.by("service", service.id) if task.ready]
         if not ready or not (url := _format_url(service)):
             continue
         name = service.spec.name or ""
-        if all(task_id in deaf for task_id in ready):
-            what = f"{url} is unavailable: no task accepts connections on {deaf[min(ready)]}"
+        if all(task_id in closed for task_id in ready):
+            what = f"{url} is unavailable: no task accepts connections on {closed[min(ready)]}"
             yield finding("ROUTE_UNAVAILABLE", "", "route", what, service=name, fix=LISTEN_FIX)
         elif reports := failing.get(service.id):
             yield _report_failing(url, name, reports)

@@ -23,6 +23,7 @@ async def deploy_three_builds(home):
 
 def test_stack_is_rolled_back_from_its_history(tmp_path):
     def inspect(page, name):
+        page.wait_for_load_state()  # after a click, the text can be there before the stylesheet
         for width in (390, 1360):
             page.set_viewport_size({"width": width, "height": 700})
             if PICTURES:

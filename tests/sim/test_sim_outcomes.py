@@ -288,3 +288,14 @@ def test_rollback_after_failed_releases_keeps_the_task_that_serves():
         )
 
     play(story)
+
+
+@pytest.mark.parametrize("was_guarded", [False, True])
+def test_rollback_option_that_comes_too_late_has_a_warning(was_guarded):
+    async def story(c):
+        await deploy(c, routed("silent:1"), guarded=was_guarded)
+        body = {"Spec": {"Services": [routed("silent:1")]}, "RollbackOnFailure": True}
+        warnings = (await c.api("POST", f"{STACK}/deploy", body))["Warnings"]
+        assert any("swarmctl stack rollback shop" in line for line in warnings) != was_guarded
+
+    play(story)

@@ -126,6 +126,11 @@ class StackDraft:
         stack = msgspec.structs.replace(stored or Stack(id=self._name, spec=bare), spec=bare)
         if self.changes or last is None:
             stack = self._append(stack, "running" if command.rollback_on_failure else "")
+        elif command.rollback_on_failure and not last.state:
+            self.warnings.append(
+                f"nothing changes, and deployment {last.number} was made without rollback on failure: "
+                f"if it fails, run swarmctl stack rollback {self._name}"
+            )
         self._follow(stack)
         self.view.put(stack)
 

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from swarm_agent.network.model.proxy_view import ProxyRoute
 from swarm_agent.objects.labels.http_routes import MAX_ROUTES, PROXY_PORTS
+from swarm_agent.reverse_proxy.access_log.directives import FRONTEND_RULES, RING_SECTION
 
 CONFIG: Final = "haproxy.cfg"
 HOLD_SCRIPT: Final = "hold.lua"
@@ -63,6 +64,7 @@ global
     ssl-default-bind-options ssl-min-ver TLSv1.2
     ssl-default-bind-ciphers ECDHE+AESGCM:ECDHE+CHACHA20
 
+{log_ring}
 defaults
     mode http
     balance roundrobin
@@ -91,7 +93,7 @@ frontend https
 {https_binds}
 {common_rules}
     http-request set-var-fmt(txn.key) %[var(txn.host)]%[path]/
-    http-request set-var(txn.backend) var(txn.key),map_beg({directory}/{routes}),field(1,:)
+    http-request set-var(txn.backend) var(txn.key),map_beg({directory}/{routes}),set-var(txn.route),field(1,:)
     http-request {not_found} if !{{ var(txn.backend) -m found }} || {{ var(txn.host) -m sub / }}
     # Some frameworks do not distinguish underscores from hyphens.
     http-request del-header ^(forwarded$|x[-_]forwarded[-_]|x[-_]real[-_]ip$) -m reg
@@ -136,7 +138,7 @@ end)
 
 
 FINGERPRINT: Final = hashlib.sha256(
-    f"{_CONFIG}{_COMMON_RULES}{_HOLD_SCRIPT}{len(BACKENDS)}".encode()
+    f"{_CONFIG}{_COMMON_RULES}{_HOLD_SCRIPT}{RING_SECTION}{FRONTEND_RULES}{len(BACKENDS)}".encode()
 ).hexdigest()[:16]
 """Identifies what only a reload can change. HAProxy reports it as its description."""
 
@@ -162,7 +164,8 @@ def render_config(directory: Path, listeners: ProxyListeners, servers: Mapping[S
         routes=ROUTES,
         http_binds=bind(listeners.http_port),
         https_binds=bind(listeners.https_port, tls),
-        common_rules=_COMMON_RULES.format(directory=directory, hosts=HOSTS),
+        log_ring=RING_SECTION,
+        common_rules=(FRONTEND_RULES + _COMMON_RULES).format(directory=directory, hosts=HOSTS),
         not_found='return status 404 content-type text/plain string "no route for this host and path\\n"',
     ) + "".join(f"backend {backend}\n{lines.get(backend, '')}" for backend in BACKENDS)
 

@@ -20,6 +20,7 @@ from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.limits import USAGE_TASKS
 from swarm_agent.objects.samples import SAMPLE_INTERVAL_S, NodeSample
 from swarm_agent.objects.stored.conditions import PROXY_FAILING
+from swarm_agent.reverse_proxy.access_log.collector import AccessLog
 from swarm_agent.reverse_proxy.configuration import CERTIFICATES, CONFIG, ProxyListeners
 from swarm_agent.reverse_proxy.driver import ProxyDriver
 from swarm_agent.reverse_proxy.failing_routes import FailingRoutes
@@ -61,6 +62,7 @@ class ReverseProxy:
         self._reload_error = ""
         self.meter = TrafficMeter()
         self.failing = FailingRoutes()
+        self.access_log = AccessLog(directory, self._changed.set)
 
     def take(self, view: NetworkView, peers: UnreachablePeers) -> None:
         if not self._has_view or view.proxy != self.view or (view.proxy is not None and peers != self._peers):
@@ -77,7 +79,10 @@ class ReverseProxy:
             await self._changed.wait()
             if self.view is not None:
                 await self._wait_for_network()
-                await self._serve()
+                try:
+                    await self._serve()
+                finally:
+                    await self.access_log.stop()
             self._changed.clear()
             await self.remove()
 
@@ -129,6 +134,7 @@ class ReverseProxy:
             await service_manager.control_unit("start", UNIT)
             self._started = True
         unfinished = await driver.apply(view, self._peers)
+        await self.access_log.apply(driver, view)
         if (now := asyncio.get_running_loop().time()) >= self._sample_at:
             statistics = await driver.api.send(STATISTICS_COMMAND, "# pxname,")
             self.meter.record(statistics, driver.pid, driver.backends, now)

@@ -17,6 +17,7 @@ from pathlib import Path
 from swarm_agent.network.host.avoidance import UnreachablePeers
 from swarm_agent.network.model.proxy_view import ProxyView
 from swarm_agent.reverse_proxy import configuration as files
+from swarm_agent.reverse_proxy.access_log.directives import LOGGED
 from swarm_agent.reverse_proxy.configuration import ProxyListeners, ServerKey
 from swarm_agent.reverse_proxy.mirror import ProxyMirror
 from swarm_agent.reverse_proxy.rules import TargetState, assign_backends, classify_targets
@@ -102,6 +103,7 @@ class ProxyDriver:
 
     def _render_config(self, ready: Mapping[ServerKey, str]) -> dict[str, bytes]:
         return {
+            LOGGED: b"",
             files.HOLD_SCRIPT: files.render_hold_script(self._directory).encode(),
             files.CONFIG: files.render_config(self._directory, self._listeners, ready).encode(),
         }

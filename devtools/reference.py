@@ -88,7 +88,7 @@ def render_ports() -> str:
     out = [
         "# Ports\n",
         GENERATED,
-        "The ports between hosts must be the same on all of them. [Firewalls](../firewalls.md) explains how they",
+        "The ports between hosts must be the same on all of them. [Firewalls](../networking.md#firewalls) explains how they",
         "are probed and opened.\n",
         "| Port | Protocol | From | To | Purpose | Variable |\n|---|---|---|---|---|---|",
     ]

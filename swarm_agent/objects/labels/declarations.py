@@ -181,7 +181,7 @@ OPTIONS = {
         "Decides whether a task [waits for its data](../volumes.md#when-the-node-is-unavailable). "
         "Any `volume.*` label implies `require`."),
     "volume.on-drain": ServiceLabel("volume.on_drain", one_of("move", "wait"), _LEVEL_5, _LISTED,
-        "A drain [moves the volume](../moving-volumes.md#drains-and-host-removal), or the task waits. "
+        "A drain [moves the volume](../replication.md#drains-and-host-removal), or the task waits. "
         "With `standbys`, the default is `move`."),
     "volume.standbys": ServiceLabel("volume.standbys",
         LabelValue(volume_options.parse_standbys, f"1 to {volume_options.MAX_STANDBYS}"), _LEVEL_5, _LISTED,
@@ -262,7 +262,7 @@ OPTIONS = {
         "Autoscaling keeps at least this many replicas."),
     "autoscale.max": ServiceLabel("autoscale.maximum", LabelValue(autoscale_options.parse_count, "`10`"),
         _AUTOSCALING, _FREE,
-        "[Scales the service with its load](../autoscaling.md), up to this many replicas."),
+        "[Scales the service with its load](../services.md#autoscaling), up to this many replicas."),
     "autoscale.cpu": ServiceLabel("autoscale.cpu", LabelValue(autoscale_options.parse_percentage, "`70%`"),
         _AUTOSCALING, _FREE,
         "The desired CPU usage of a task, relative to its reservation."),

@@ -30,7 +30,7 @@ KEEP_IMAGES = f"{PREFIX}keep-images"
 SWARM_LABELS = {
     EXEC: "`true` allows `swarmctl exec` in every task.",
     ENCRYPTED: "`true` [encrypts](../networking.md) all networks between hosts.",
-    KEEP_IMAGES: "`true` has managers [keep a copy](../image-copies.md) of each deployed image.",
+    KEEP_IMAGES: "`true` has managers [keep a copy](../images.md#survive-a-registry-outage) of each deployed image.",
 }
 """Labels of the swarm, not of a service, with their descriptions; "true" or "false"."""
 SOCKET_LABEL = "swarm-agent-socket"

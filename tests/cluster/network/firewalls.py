@@ -29,7 +29,7 @@ def _install(host: Host, name: str) -> None:
 
 
 class Firewall:
-    """``begin`` comes before the engine; ``open_ports`` is what docs/firewalls.md tells a user to do."""
+    """``begin`` comes before the engine; ``open_ports`` is what docs/networking.md tells a user to do."""
 
     def begin(self, host: Host) -> None: ...
 

@@ -167,6 +167,7 @@ class ComposeReadView(ApiAnswer, frozen=True, kw_only=True):
     spec: Maybe[StackSpec] = UNSET
     registry_auth: Maybe[dict[str, str]] = UNSET
     warnings: Maybe[list[str]] = UNSET
+    notes: Maybe[list[str]] = UNSET
     builds: Maybe[list[ServiceBuild]] = UNSET
 
 

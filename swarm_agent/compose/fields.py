@@ -10,7 +10,7 @@ from typing import TypeVar
 from swarm_agent.compose.budget import count_bytes
 from swarm_agent.compose.command_line import split_command
 from swarm_agent.compose.nodes import Place, Scalar, YamlNode, scalar_text
-from swarm_agent.compose.sources import Reading
+from swarm_agent.compose.sources import Reading, Remark
 from swarm_agent.objects.durations import parse_duration
 
 T = TypeVar("T")
@@ -63,6 +63,10 @@ class ComposeFields:
 
     def warn(self, key: str, text: str) -> None:
         self.reading.warn(self.place_of(key), self._path(key), text)
+
+    def note(self, key: str, text: str) -> None:
+        """Add advice, which unlike a warning does not fail ``--strict``."""
+        self.reading.notes[Remark(*self.place_of(key), self._path(key), text)] = None
 
     def _path(self, key: str) -> str:
         return ".".join(filter(None, (self.path, key)))

@@ -8,6 +8,7 @@ import msgspec
 
 from swarm_agent.compose.budget import MAX_ERRORS, MAX_VALUES, ExpansionBudget, ProjectTooLarge
 from swarm_agent.compose.nodes import ComposeError, Place
+from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.objects.text_files import decode_text
 
 
@@ -21,6 +22,7 @@ class Sources(msgspec.Struct, frozen=True, kw_only=True):
     profiles: tuple[str, ...] = ()
     build: str = ""  # which services the client builds: none, "missing" (those without image:) or "all"
     max_values: int = MAX_VALUES
+    deployed: Mapping[str, ServiceSpec] = {}  # the swarm's services, by name
 
 
 class FilesNeeded(Exception):
@@ -50,6 +52,7 @@ class Reading:
         self.sources = sources
         self.errors: dict[Remark, None] = {}
         self.warnings: dict[Remark, None] = {}  # above all, what the files ask for and a swarm does not do
+        self.notes: dict[Remark, None] = {}  # advice, which does not fail --strict
         self.needed: dict[str, None] = {}
         self.includes = 0
         self.env_files: dict[tuple[str, str | None], dict[str, str | None]] = {}  # by path and format

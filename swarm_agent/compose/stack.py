@@ -26,6 +26,7 @@ class Project(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     spec: StackSpec
     warnings: tuple[Remark, ...] = ()
+    notes: tuple[Remark, ...] = ()
     builds: tuple[ServiceBuild, ...] = ()
     fields: dict[str, ComposeFields] = {}  # of each object, by "KIND NAME"
 
@@ -97,5 +98,10 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
     for kind in ("network", "secret", "config"):
         fields |= {f"{kind} {one.name}": one.fields for one in names.declared[f"{kind}s"].values()}
     return Project(
-        name=name, spec=spec, warnings=tuple(reading.warnings), builds=tuple(builds.values()), fields=fields
+        name=name,
+        spec=spec,
+        warnings=tuple(reading.warnings),
+        notes=tuple(reading.notes),
+        builds=tuple(builds.values()),
+        fields=fields,
     )

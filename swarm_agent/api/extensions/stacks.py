@@ -76,6 +76,11 @@ async def read(backend: Reader, request: Request) -> Response:
         given = await _parse_body(request, lambda body: msgspec.json.decode(body, type=ComposeRequest))
     except UNDECODABLE as err:
         raise HttpError(400, f"not a request for a stack: {err}") from err
+    deployed = {}
+    await readiness.wait_for_start(backend)
+    if readiness.is_managing(backend):
+        await backend.staleness()  # waits for recent writes
+        deployed = {service.spec.name or "": service.spec for service in backend.store.services.all()}
     sources = Sources(
         files=given.files,
         contents=given.contents,
@@ -83,6 +88,7 @@ async def read(backend: Reader, request: Request) -> Response:
         profiles=given.profiles,
         build=build,
         max_values=MAX_ADMIN_VALUES if _is_admin(request) else MAX_VALUES,
+        deployed=deployed,
     )
     try:
         project = await asyncio.to_thread(read_stack, sources, given.name)
@@ -116,9 +122,7 @@ async def read(backend: Reader, request: Request) -> Response:
         )
         spec = msgspec.structs.replace(spec, services=services)
     unmet = []
-    await readiness.wait_for_start(backend)
     if readiness.is_managing(backend):
-        await backend.staleness()  # waits for recent writes
         unmet = stack_warnings.list_unmet(backend.store, spec)
         if backend.store.feature_level >= features.LEVEL_10:
             spec = msgspec.structs.replace(spec, origins=validation.list_origins(project))
@@ -129,6 +133,7 @@ async def read(backend: Reader, request: Request) -> Response:
             "Spec": msgspec.to_builtins(spec),
             "RegistryAuth": {name: login for name, login in auth.items() if login},
             "Warnings": [*map(str, project.warnings), *unknown, *unmet],
+            "Notes": [*map(str, project.notes)],
             **({"Builds": msgspec.to_builtins(project.builds)} if build else {}),
         }
     )

@@ -48,6 +48,8 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
         answer = _read_files(path, target, body)
     finally:  # an error may come from a file that the user did not name
         _print_files(body, env_files)
+    for note in answer.get("Notes", ()):
+        print(f"note: {_relative(note)}", file=sys.stderr)
     warnings += answer["Warnings"]
     for warning in warnings:
         print(f"warning: {_relative(warning)}", file=sys.stderr)

@@ -322,7 +322,7 @@ class StackModule:
         )
         if self.params["strict"] and project["Warnings"]:
             raise Invalid("compose", "; ".join(project["Warnings"]))
-        self.warn(project["Warnings"])
+        self.warn(project.get("Notes", []) + project["Warnings"])
         body = {"Spec": project["Spec"], "RegistryAuth": project["RegistryAuth"], "Prune": self.params["prune"]}
         body["RollbackOnFailure"] = self.params["rollback_on_failure"]
         try:

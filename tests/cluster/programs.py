@@ -18,6 +18,10 @@ PACKAGES = {
     "pebble": "pebble",
     "resolvers": "musl-dev golang-1.19-go golang-1.19-src",
     "haproxy": "haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1",
+    "haproxy-3.0": "haproxy liblua5.4-0 libopentracing-c-wrapper0t64 libopentracing1 libjemalloc2 libc6 "
+    "libssl3t64 libcrypt1 libpcre2-8-0 libstdc++6 libgcc-s1 libzstd1 zlib1g",
+    "nginx": "nginx",
+    "htpasswd": "apache2-utils libapr1 libaprutil1",
     "websockets": "python3-websockets",
     "wrk": "wrk libluajit-5.1-2",
     "iperf3": "iperf3 libiperf0 libsctp1",
@@ -27,7 +31,10 @@ PACKAGES = {
     "gir1.2-glib-2.0 libgirepository-1.0-1 libglib2.0-0 libffi8 "
     "dbus-daemon libdbus-1-3 libapparmor1 libexpat1 libcap-ng0",
 }
-SUITES = {"old-skopeo": "bullseye"}  # its 1.2 is older than Ubuntu 22.04's 1.4
+SUITES = {
+    "old-skopeo": "bullseye",  # its 1.2 is older than Ubuntu 22.04's 1.4
+    "haproxy-3.0": "trixie",
+}
 
 
 def require(name):

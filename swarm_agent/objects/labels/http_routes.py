@@ -6,6 +6,7 @@ Host names and paths enter HAProxy's commands and file names, so only a narrow s
 from __future__ import annotations
 
 import functools
+import ipaddress
 import itertools
 import re
 from collections.abc import Mapping
@@ -29,6 +30,7 @@ PROXY_PORTS: Final = (80, 443)
 MAX_ROUTES: Final = 1000
 """Services with a route. The store enforces it, so a higher limit needs a feature level."""
 MAX_HOSTS: Final = 32
+MAX_RANGES: Final = 256
 MAX_PATH: Final = 200
 MAX_HOLD: Final = 600 * 1_000_000_000
 ANY_HOST: Final = "*"
@@ -98,6 +100,26 @@ def parse_certificate(value: str) -> str:
     if not re.fullmatch(r"acme|private|secret:[A-Za-z0-9][A-Za-z0-9_.-]*", value):
         raise ValueError(f"{value[:80]!r} is not one of acme, private, secret:NAME")
     return value
+
+
+def parse_ranges(value: str) -> tuple[str, ...]:
+    """Return the addresses and subnets of a list with commas, in CIDR notation."""
+    items = [item[0] for item in itertools.islice(re.finditer(r"[^,\s]+", value), MAX_RANGES + 1)]
+    if not 0 < len(items) <= MAX_RANGES:
+        raise ValueError(f"name 1 to {MAX_RANGES} addresses or subnets, such as 192.0.2.7, 10.0.0.0/8")
+    return tuple(dict.fromkeys(map(_parse_range, items)))
+
+
+def _parse_range(text: str) -> str:
+    try:
+        given = ipaddress.ip_interface(text)
+    except ValueError:
+        given = None
+    if given is None or "%" in text or getattr(given, "ipv4_mapped", None):
+        raise ValueError(f"{text[:80]!r} is not an address or subnet such as 192.0.2.7 or 2001:db8::/32")
+    if given.ip != given.network.network_address:
+        raise ValueError(f"{text} is not the start of a subnet: write {given.network} or {given.ip}")
+    return str(given.network)
 
 
 def list_claims(labels: Mapping[str, str]) -> tuple[tuple[str, str], ...]:

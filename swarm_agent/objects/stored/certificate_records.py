@@ -43,11 +43,22 @@ class PrivateRoot(_Part, frozen=True, kw_only=True):
     key: bytes  # PEM; never leaves the managers
 
 
+class TrustedFronts(_Part, frozen=True, kw_only=True):
+    """The address ranges of CDNs and load balancers, by how they pass on the client's address.
+
+    The lists are separate because a balancer that forwards TCP also forwards a client's forged headers.
+    """
+
+    headers: tuple[str, ...] = ()
+    proxy_protocol: tuple[str, ...] = ()
+
+
 class CertificateIssuers(Record, frozen=True, kw_only=True, tag="certificateissuers"):
     """The API writes the account's settings and key, and the leader the rest."""
 
     acme: AcmeAccount | None = None
     private: PrivateRoot | None = None  # created for the first name that needs it
+    fronts: TrustedFronts | None = None  # written by the API (feature level 10)
 
 
 class IssuedCertificate(_Part, frozen=True, kw_only=True):

@@ -261,6 +261,8 @@ def _task(view: View, task: Task, now: int) -> list[str]:
         word = "ended" if before.status.state == TaskState.COMPLETE else "failed"
         often = f"{task.failures} times in a row, last" if task.failures > 1 else "once,"
         out.append(f"has {word} {often} {_failure(view, before, now)}")
+        if before.status.state == TaskState.COMPLETE and task.failures > 1:
+            out.append('if it should run only once, write restart: "no" (--restart-condition none)')
     for other in (t for t in others if t.node_id and not t.status.state.terminal):
         node = view.nodes.get(other.node_id)
         if live(other):

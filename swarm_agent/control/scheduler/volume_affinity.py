@@ -9,7 +9,8 @@ The first rule that applies decides:
 3. The slot has a claim: the task runs where the slot last ran. If it cannot, it waits with the affinity
    ``require``, after an operator's choice or a move, and while the obstacle is temporary.
 4. The only slot of a service follows other services' claims, if they agree and its constraints allow it.
-5. The task is scheduled as usual, which prefers or requires a node that has a volume of that name.
+5. Services of a stack that share a new volume start on one node (``shared_volumes``).
+6. The task is scheduled as usual, which prefers or requires a node that has a volume of that name.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ from swarm_agent.control.scheduler.feasibility import (
     static_refusal,
 )
 from swarm_agent.control.scheduler.rejections import refusal_of, texts
+from swarm_agent.control.scheduler.shared_volumes import choose_common_node
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import live, lost_node
 from swarm_agent.control.volumes import claims, location, lookups, managed
@@ -185,7 +187,7 @@ def _choose_claimed(
     own = claims.derive_claims(view, task)
     candidates = own or _list_inherited(view, service, task)
     if not candidates:
-        return VolumePlacement()
+        return VolumePlacement(choose_common_node(view, usage, task, requirements, preferences))
     claim = max(candidates, key=lambda c: (c.pending, c.used_at, c.current.deleted))
     node, text = usage.rows.get(claim.current.node_id), _locate(view, claim)
     required = options_of(service).volume_affinity == "require"

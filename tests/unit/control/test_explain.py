@@ -49,6 +49,17 @@ def test_a_task_that_runs_between_two_failures(cluster: ModelCluster) -> None:
     assert why(cluster, sid) == ((), (), "running", None), "it has come to rest"
 
 
+def test_repeated_exits_with_zero_suggest_no_restart(cluster):
+    sid = cluster.create(a_spec())
+    for expected in (False, True):
+        cluster.advance(20)
+        task = cluster.running(sid)[0]
+        status = msgspec.structs.replace(task.status, state=TaskState.COMPLETE, finished_at=cluster.now)
+        cluster.write(msgspec.structs.replace(task, status=status))
+        cluster.settle()
+        assert any('restart: "no"' in note for note in why(cluster, sid).tasks[0].notes) == expected
+
+
 def test_slots_that_are_given_up_have_last_words(cluster: ModelCluster) -> None:
     sid = cluster.create(a_spec(restart_policy=RestartPolicy(condition="none")))
     cluster.advance(5)

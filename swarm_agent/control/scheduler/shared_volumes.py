@@ -1,0 +1,75 @@
+"""Starts the services of a stack that share a new local volume on one node, so that they share its files.
+
+Once a node reports the volume, claims and the preference for that node take over. Until then:
+
+1. A volume joins the services of a ``swarmctl`` stack that mount it, if one of them has a single task.
+   Services that are joined directly or through others form a group.
+2. The task goes to a node that has a volume of the group, else to one with a task of the group.
+3. The first task goes to the node that suits most services of the group, and then has the fewest tasks.
+"""
+
+from __future__ import annotations
+
+from swarm_agent.control.scheduler.feasibility import (
+    Preferences,
+    Requirements,
+    demand_of,
+    local_volumes,
+    options_of,
+    static_refusal,
+    unmet,
+)
+from swarm_agent.control.scheduler.rejections import refusal_of
+from swarm_agent.control.scheduler.usage import FAILURES_THAT_COUNT, ClusterUsage
+from swarm_agent.control.volumes import claims
+from swarm_agent.objects.spec.specs import STACK_LABEL
+from swarm_agent.objects.stored.records import Node, Revision, Service, Task
+from swarm_agent.store import View
+
+MAX_GROUP = 32  # services; larger groups are spread as usual
+
+
+def choose_common_node(
+    view: View, usage: ClusterUsage, task: Task, requirements: Requirements, preferences: Preferences
+) -> Node | None:
+    """Apply the rules above. Return None if the task is to be scheduled as usual."""
+    stack, own = task.service_labels.get(STACK_LABEL, ""), view.revisions.get(task.revision_id)
+    if own is None or view.stacks.get(stack) is None or task.failures >= FAILURES_THAT_COUNT:
+        return None
+    if preferences.held or preferences.preferred or len(group := _list_group(view, stack, own)) == 1:
+        return None
+    holders = {id_ for one in group for name in local_volumes(one) for id_ in usage.volumes.get(name, ())}
+    tasks = (t for one in group for t in view.tasks.by("service", one.service_id) if t.revision_id == one.id)
+    first = next((t.node_id for t in tasks if t.node_id in usage.up), "")
+    demands = [demand_of(one, view) for one in group]
+
+    def rank(node: Node) -> tuple[int, int, int, str]:
+        unsuited = sum(bool(static_refusal(demand, node)) for demand in demands)
+        use = usage.nodes.get(node.id)
+        return unsuited, unmet(preferences, node.id, usage), use.active if use else 0, node.id
+
+    nodes = (usage.rows[id_] for id_ in holders or ([first] if first else usage.up))
+    feasible = (node for node in nodes if not refusal_of(usage, requirements, preferences, node))
+    return min(feasible, key=rank, default=None)
+
+
+def _list_group(view: View, stack: str, own: Revision) -> list[Revision]:
+    group, seen = {own.service_id: own}, set()
+    pending = list(local_volumes(own))
+    while pending:
+        if (name := pending.pop()) in seen:
+            continue
+        seen.add(name)
+        users = [one for one in view.services.by("volume", name) if _may_join(one, stack)]
+        for service in users if any(map(claims.has_one_slot, users)) else ():
+            # The record of a managed volume decides where its users run.
+            if options_of(service).volume or len(group) > MAX_GROUP:
+                return [own]
+            if service.id not in group and (revision := view.revisions.get(service.revision_id)):
+                group[service.id] = revision
+                pending += local_volumes(revision)
+    return list(group.values())
+
+
+def _may_join(service: Service, stack: str) -> bool:
+    return service.spec.labels.get(STACK_LABEL) == stack and claims.is_tracked(service)

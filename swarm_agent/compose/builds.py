@@ -1,7 +1,8 @@
 """The ``build:`` sections of services, as instructions for the client, which builds on the user's engine.
 
 1. A service without ``image:`` is built.
-2. A service with both is built only on request. Services that name the same ``image:`` then share the build.
+2. A service with both is built on request, and from then on while it runs a built image, unless it has
+   ``pull_policy: always``. Services that name the same ``image:`` share the build.
 3. A secret that only builds use is neither read nor stored: it stays with the client.
 """
 
@@ -17,7 +18,8 @@ from swarm_agent.compose.containers import read_ulimits
 from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.names import StackNames
 from swarm_agent.compose.short_forms import BUILD_ERROR, DEFAULT_CONTEXT, is_remote_context
-from swarm_agent.objects.images import UPLOAD_DOMAIN, complete_image, parse_image
+from swarm_agent.objects.images import UPLOAD_DOMAIN, complete_image, is_uploaded, parse_image
+from swarm_agent.objects.spec import defaults
 
 _PLATFORM = re.compile(r"[a-z0-9]+/[a-z0-9_]+(/[a-z0-9.]+)?", re.IGNORECASE)
 
@@ -66,7 +68,7 @@ def read_builds(services: Mapping[str, ComposeFields], names: StackNames) -> dic
         if "build" not in service:
             continue
         image, mode = service.text("image"), service.reading.sources.build
-        if image and mode != "all":
+        if image and mode != "all" and not (mode and _stays_built(key, service, names)):
             service.warn("build", "has no effect without --build, because the service has image:")
         elif mode:
             builds[key] = _read_build(key, service, names)
@@ -85,6 +87,20 @@ def read_builds(services: Mapping[str, ComposeFields], names: StackNames) -> dic
     }
 
 
+def _stays_built(key: str, service: ComposeFields, names: StackNames) -> bool:
+    deployed = service.reading.sources.deployed.get(names.scoped(key))
+    if deployed is None or service.text("pull_policy") == "always":
+        return False
+    if is_uploaded(service.text("image") or ""):  # the file itself chooses a stored image
+        return False
+    running = defaults.container(deployed.task_template).image or ""
+    return running.partition("@")[0] == _name_image(key, names)
+
+
+def _name_image(key: str, names: StackNames) -> str:
+    return f"{UPLOAD_DOMAIN}/{_to_component(names.stack)}/{_to_component(key)}:latest"
+
+
 def find_build_only_secrets(
     services: Mapping[str, ComposeFields], built: Mapping[str, ServiceBuild]
 ) -> set[str]:
@@ -100,7 +116,7 @@ def _list_secrets(users: list[ComposeFields]) -> set[str]:
 def _read_build(key: str, service: ComposeFields, names: StackNames) -> ServiceBuild:
     given = service.fields("build")
     assert given is not None
-    image = f"{UPLOAD_DOMAIN}/{_to_component(names.stack)}/{_to_component(key)}:latest"
+    image = _name_image(key, names)
     if parse_image(f"{UPLOAD_DOMAIN}/stack/{_to_component(key)}") is None:
         service.error("build", f"{image[:100]} is not a valid name for an image: rename the service")
     if problem := given.text(BUILD_ERROR):

@@ -28,11 +28,7 @@ def _network(names: StackNames, declared: Declared) -> NetworkCreate:
     given = declared.fields
     driver = given.text("driver") or "overlay"
     if driver == "bridge":
-        given.warn(
-            "driver",
-            "a bridge connects the containers of one host: this network becomes an overlay, which connects those of all hosts",
-        )
-        driver = "overlay"
+        driver = "overlay"  # connects the same services, on all hosts
     if given.truth("enable_ipv4") is False:
         given.error("enable_ipv4", "networks of a swarm always have IPv4")
     out = NetworkCreate(

@@ -41,7 +41,7 @@ _CONDITIONS = {
 }
 PREDEFINED = ("host", "none", "bridge")  # networks of every engine
 _HERE = "containers of a swarm are made by its hosts"
-_HOST = "tasks may run on any host"
+_BY_NAME = "every task has an address of its own; connect to the service's name, or write aliases: [NAME]"
 
 
 def service(
@@ -94,12 +94,15 @@ def _refuse(given: ComposeFields) -> None:
     """Note the fields that a swarm cannot honour. Those that matter only to ``docker compose`` itself pass in silence."""
     for key in ("attach", "develop", "expose", "profiles"):
         _ = key in given
+    for key in ("container_name", "links"):  # relations.py reads them
+        _ = key in given
+    if given.text("pull_policy") != "always":  # each deployment looks up the tag
+        given.ignore(pull_policy="images are pulled as with `always`; to build one, deploy with --build")
     given.ignore(
         annotations="write labels:",
         blkio_config="Docker has it for single containers only",
         cgroup="Docker has it for single containers only",
         cgroup_parent="Docker has it for single containers only",
-        container_name="every task has a name of its own; other services find them by the name of the service",
         cpu_count="write deploy.resources.limits.cpus",
         cpu_percent="write deploy.resources.limits.cpus",
         cpu_shares="write deploy.resources.reservations.cpus",
@@ -112,19 +115,17 @@ def _refuse(given: ComposeFields) -> None:
         device_cgroup_rules="Docker has it for single containers only",
         devices="give the hosts generic resources, and reserve these in deploy.resources.reservations.generic_resources",
         domainname="write the whole name as hostname:",
-        external_links="put both services on one network",
+        external_links="put both services on a network with external: true, and write aliases: [NAME] there",
         gpus="reserve generic resources in deploy.resources.reservations.generic_resources",
-        ipc=_HOST,
-        links="services on one network find each other by name",
+        ipc="for more shared memory, write shm_size: 1g; programs that share it must run in one service",
         mac_address="every task has one of its own",
         models="run the model as a service",
         oom_kill_disable="write oom_score_adj:",
-        pid=_HOST,
-        post_start="make it a part of the image's start",
+        pid="to read the host's processes, write volumes: [/proc:/host/proc:ro]",
+        post_start='run the command in entrypoint:, or in a service with restart: "no" and depends_on:',
         pre_stop="make it a part of the image's stop",
         privileged="add the capabilities it needs in cap_add:",
         provider=_HERE,
-        pull_policy="an image is pulled where a task starts, if its tag has changed",
         pull_refresh_after="an image is pulled where a task starts, if its tag has changed",
         runtime="choose the default runtime of the engines",
         storage_opt="Docker has it for single containers only",
@@ -132,7 +133,7 @@ def _refuse(given: ComposeFields) -> None:
         umask="Docker has no such setting for services",
         userns_mode="Docker has it for single containers only",
         uts="Docker has it for single containers only",
-        volumes_from="name the volume in both services",
+        volumes_from="write volumes: [NAME:/path] in both services, and declare NAME in the section volumes:",
     )
 
 
@@ -367,7 +368,14 @@ def _networks(
             given.error("network_mode", "networks and network_mode cannot both be set")
         return (NetworkAttachmentConfig(target=mode),)
     if mode:
-        given.warn("network_mode", f"{mode} has no effect on a swarm: {_HOST}")
+        other = mode.partition(":")[2]
+        instead = (
+            f"this service's traffic does not pass through {other}; "
+            f"connect to {other} instead of localhost, and write this service's own ports:"
+            if other
+            else f"write networks: [{mode}]"
+        )
+        given.warn("network_mode", f"{mode} has no effect on a swarm: {instead}")
     out = []
     for network, entry in entries.items() or {DEFAULT_NETWORK: given.nothing("networks")}.items():
         declared = names.declared["networks"].get(network)
@@ -378,8 +386,8 @@ def _networks(
         entry.ignore(
             gw_priority="the swarm gives tasks their way out",
             interface_name="Docker has it for single containers only",
-            ipv4_address="every task has an address of its own",
-            ipv6_address="every task has an address of its own",
+            ipv4_address=_BY_NAME,
+            ipv6_address=_BY_NAME,
             link_local_ips="every task has an address of its own",
             mac_address="every task has one of its own",
             priority="the swarm orders the networks",
@@ -419,10 +427,11 @@ def _ports(given: ComposeFields) -> tuple[tuple[PortConfig, ...], tuple[str, ...
         addresses[item.text("host_ip")] = None
         _ = "app_protocol" in item  # a remark for other tools
         item.finish()
-    if len(addresses) > 1:
+    if len(addresses) > 1 and not addresses.keys() <= {None, "0.0.0.0", "::"}:
         given.warn(
             "ports",
-            "the swarm serves all ports of a service at the same addresses: these are served at all addresses of a host",
+            "the swarm serves all ports of a service at the same addresses: these are served at all addresses of a host"
+            "; remove the private ports, which other services reach anyway, or give all the same address",
         )
     elif addresses and None not in addresses and addresses.keys().isdisjoint(("0.0.0.0", "::")):
         return _sorted(ports), tuple(filter(None, addresses))

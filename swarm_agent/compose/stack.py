@@ -7,12 +7,14 @@ import re
 import msgspec
 
 from swarm_agent.compose import resources, services
+from swarm_agent.compose.advice import add_advice, condense_warnings
 from swarm_agent.compose.budget import SERVICE_VALUES, ProjectTooLarge
 from swarm_agent.compose.builds import ServiceBuild, find_build_only_secrets, read_builds
 from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.names import DEFAULT_NETWORK, read_names
 from swarm_agent.compose.nodes import ComposeError
 from swarm_agent.compose.project import load_project
+from swarm_agent.compose.relations import apply_relations
 from swarm_agent.compose.sources import FilesNeeded, Reading, Remark, Sources
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.spec.specs import StackSpec
@@ -80,14 +82,16 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
     reading.output.charge(project.place_of("services"), SERVICE_VALUES * (len(entries) + len(jobs)))
     used: set[str] = set()
     builds = read_builds(entries | jobs, names)
-    specs = [
-        services.service(entry, key, names, used, builds.get(key), mode)
+    specs = {
+        key: services.service(entry, key, names, used, builds.get(key), mode)
         for section, mode in ((entries, "replicated"), (jobs, "replicated-job"))
         for key, entry in section.items()
-    ]
+    }
+    specs = apply_relations(entries | jobs, specs)
+    add_advice(entries | jobs, specs)
     resources.volumes(names)
     spec = StackSpec(
-        services=tuple(specs),
+        services=tuple(specs.values()),
         networks=resources.networks(names, used),
         secrets=resources.secrets(names, find_build_only_secrets(entries | jobs, builds)),
         configs=resources.configs(names),
@@ -100,7 +104,7 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
     return Project(
         name=name,
         spec=spec,
-        warnings=tuple(reading.warnings),
+        warnings=condense_warnings(reading.warnings),
         notes=tuple(reading.notes),
         builds=tuple(builds.values()),
         fields=fields,

@@ -25,7 +25,9 @@ def add_engine_option(command: argparse.ArgumentParser) -> None:
 
 def add_build_options(command: argparse.ArgumentParser) -> None:
     command.add_argument(
-        "--build", action="store_true", help="also build the services that have both build: and image:"
+        "--build",
+        action="store_true",
+        help="also build the services that have both build: and image:; later deployments keep building them",
     )
     add_engine_option(command)
 

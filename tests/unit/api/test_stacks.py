@@ -345,9 +345,9 @@ def test_changes_by_other_means_are_shown(shop: Run) -> None:
 
 def test_strict_refuses_what_a_swarm_does_not_do(shop: Run) -> None:
     async def story(s: Shop) -> None:
-        s.write("compose.yaml", SHOP.replace("  web:\n", "  web:\n    container_name: x\n"))
+        s.write("compose.yaml", SHOP.replace("  web:\n", "  web:\n    pid: host\n"))
         told = "\n".join(await s.deploy("--strict"))
-        assert "warning: compose.yaml:4: services.web.container_name: has no effect on a swarm" in told
+        assert "warning: compose.yaml:4: services.web.pid: has no effect on a swarm" in told
         assert "nothing was changed" in told
         s.write("compose.yaml", SHOP)
         s.write(".env", "A=1\nPASSWORD=pa$word\n")

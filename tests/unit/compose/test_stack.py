@@ -331,11 +331,9 @@ def test_aliases_cannot_fill_the_memory() -> None:
 
 
 def test_what_a_swarm_cannot_do_is_said_with_its_line() -> None:
-    stack = read(
-        "services:\n  web:\n    image: a\n    container_name: b\n    privileged: true\n    attach: false"
-    )
+    stack = read("services:\n  web:\n    image: a\n    pid: host\n    privileged: true\n    attach: false")
     assert [(remark.line, remark.path) for remark in stack.warnings] == [
-        (4, "services.web.container_name"),
+        (4, "services.web.pid"),
         (5, "services.web.privileged"),
     ]
 

@@ -1,0 +1,103 @@
+"""Names what works differently on several hosts than under ``docker compose``, and what to write instead."""
+
+from __future__ import annotations
+
+import posixpath
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+
+from msgspec.structs import replace
+
+from swarm_agent.compose.fields import ComposeFields
+from swarm_agent.compose.sources import Remark
+from swarm_agent.objects.labels.options import PREFIX
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import ServiceSpec
+from swarm_agent.objects.volumes import classify_mount, list_mounts
+
+# The ends of the paths of fields that applications work without.
+_MINOR = (
+    ".annotations",
+    ".bind.selinux",
+    ".blkio_config",
+    ".build.provenance",
+    ".build.sbom",
+    ".cgroup_parent",
+    ".cpu_shares",
+    ".cpuset",
+    ".gw_priority",
+    ".oom_kill_disable",
+    ".priority",
+    ".pull_policy",
+    ".pull_refresh_after",
+    ".restart",  # of depends_on
+    ".storage_opt",
+)
+_DEPENDENCIES = ("node_modules", "vendor", ".venv", ".next")  # anonymous volumes that hold no data
+_MAX_NAMES = 5
+
+
+def condense_warnings(warnings: Iterable[Remark]) -> tuple[Remark, ...]:
+    """Merge the warnings about minor fields into the first line, so that the others stand out."""
+    minor: list[Remark] = []
+    others: list[Remark] = []
+    for one in warnings:
+        (minor if one.path.endswith(_MINOR) and one.text.startswith("has no effect") else others).append(one)
+    if len(minor) > 1:
+        fields = {one.path.rpartition(".")[2].replace("restart", "depends_on.restart") for one in minor}
+        text = f"these fields have no effect on a swarm, which rarely matters: {', '.join(sorted(fields))}"
+        minor = [replace(minor[0], path="", text=text)]
+    return (*minor, *others)
+
+
+def add_advice(services: Mapping[str, ComposeFields], specs: Mapping[str, ServiceSpec]) -> None:
+    """Both mappings have the services' keys."""
+    users: dict[str, list[str]] = defaultdict(list)
+    unprotected = []
+    for key, spec in specs.items():
+        given = services[key]
+        _note_anonymous_volumes(given, key, spec)
+        if given.words("entrypoint") == ():
+            given.note("entrypoint", "the image's entrypoint stays: write the command as entrypoint: instead")
+        if _has_placement(spec):
+            continue
+        local = [mount for mount in list_mounts(spec.task_template) if not classify_mount(mount).shared]
+        for name in {mount.source or "" for mount in local}:
+            users[name].append(key)
+        if spec.name not in given.reading.sources.deployed and not all(mount.read_only for mount in local):
+            unprotected.append(key)
+    for name, keys in sorted(users.items()):
+        if "{{" not in name and all(defaults.replicas(specs[key]) > 1 for key in keys):
+            services[keys[0]].note(
+                "volumes",
+                f"each node has its own volume {name}, so replicas may see different files: to share them, "
+                f"write deploy.placement.constraints: [node.hostname == HOST] in {_join(keys)}",
+            )
+    if unprotected:
+        services[unprotected[0]].note(
+            "volumes",
+            "if a node fails, its tasks start elsewhere with empty volumes: to wait for the data instead, "
+            f"write deploy.labels: {{{PREFIX}volume-affinity: require}} in {_join(unprotected)}",
+        )
+
+
+def _has_placement(spec: ServiceSpec) -> bool:
+    """Return whether the file already decides where the service's data is."""
+    has_label = any(label.startswith(f"{PREFIX}volume") for label in spec.labels)
+    return has_label or bool(defaults.constraints(spec.task_template)) or not defaults.is_replicated(spec)
+
+
+def _note_anonymous_volumes(given: ComposeFields, key: str, spec: ServiceSpec) -> None:
+    for mount in defaults.container(spec.task_template).mounts or ():
+        folder = posixpath.basename((mount.target or "").rstrip("/"))
+        if mount.type == "volume" and not mount.source and folder not in _DEPENDENCIES:
+            given.note(
+                "volumes",
+                f"{mount.target} loses its data whenever the task is replaced: to keep it, "
+                f"write {key}-{folder}:{mount.target}, and declare {key}-{folder} in the section volumes:",
+            )
+
+
+def _join(keys: list[str]) -> str:
+    more = f" and {len(keys) - _MAX_NAMES} more" if len(keys) > _MAX_NAMES else ""
+    return ", ".join(keys[:_MAX_NAMES]) + more

@@ -1,0 +1,97 @@
+"""What the services of a project expect of each other under ``docker compose``.
+
+1. A service that another awaits to complete is not restarted, unless it has a restart condition.
+2. ``container_name`` and the aliases in ``links`` resolve to their service, unless another has that name.
+3. A health check can reach its own task by the service's name.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping
+
+from msgspec.structs import replace
+
+from swarm_agent.compose.fields import ComposeFields
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import RestartPolicy, ServiceSpec
+
+# The host in "http://web/", "-h db", "--host=db" and "kafka:9092".
+_CHECKED_HOST = re.compile(
+    r"(?:://|\s-h ?|\s--host[= ]|\s(?=[\w.-]{1,63}:\d))([\w.-]+)(?![\w.-]|[^\s/]{0,200}@)"
+)
+_HOSTNAME = re.compile(r"[a-zA-Z0-9][\w.-]{0,62}", re.ASCII)
+
+
+def apply_relations(
+    services: Mapping[str, ComposeFields], specs: Mapping[str, ServiceSpec]
+) -> dict[str, ServiceSpec]:
+    """Return the specs with the rules above applied. All mappings have the services' keys."""
+    related = dict(specs)
+    owners = {name.lower(): key for key, spec in specs.items() for name in _list_names(spec)}
+
+    def add_name(user: str, field: str, target: str, name: str) -> None:
+        owner = owners.setdefault(name.lower(), target)
+        if owner != target:
+            services[user].warn(field, f"{name} already names service {owner}: connect to {target} instead")
+        else:
+            networks = {one.target for one in specs[user].task_template.networks or ()}
+            related[target] = _add_alias(related[target], name, networks)
+            services[user].reading.output.charge(services[user].place, len(_list_names(related[target])))
+
+    for key, given in services.items():
+        for name, entry in given.entries("depends_on").items():
+            if name in specs and entry.text("condition") == "service_completed_successfully":
+                related[name] = _run_once(related[name])
+        if container_name := given.text("container_name"):
+            add_name(key, "container_name", key, container_name)
+        for target, _, alias in (link.partition(":") for link in given.texts("links") or ()):
+            if target not in specs:
+                given.warn("links", f"there is no service {target}, or its profile is not active")
+            elif alias:
+                add_name(key, "links", target, alias)
+    return {key: _resolve_own_name(services[key], spec) for key, spec in related.items()}
+
+
+def _list_names(spec: ServiceSpec) -> list[str]:
+    networks = spec.task_template.networks or ()
+    return [spec.name or "", *(alias for network in networks for alias in network.aliases or ())]
+
+
+def _add_alias(spec: ServiceSpec, name: str, targets: Collection[str | None]) -> ServiceSpec:
+    """Networks without any alias get none: they are the engine's, or the service hides its name there."""
+    networks = tuple(
+        replace(one, aliases=(*one.aliases, name))
+        if one.target in targets and one.aliases and name not in (spec.name, *one.aliases)
+        else one
+        for one in spec.task_template.networks or ()
+    )
+    return replace(spec, task_template=replace(spec.task_template, networks=networks))
+
+
+def _run_once(spec: ServiceSpec) -> ServiceSpec:
+    policy = spec.task_template.restart_policy
+    if defaults.is_job(spec) or (policy is not None and policy.condition):
+        return spec
+    # A policy with only a delay or a number of attempts asks for retries.
+    policy = RestartPolicy(condition="none") if policy is None else replace(policy, condition="on-failure")
+    return replace(spec, task_template=replace(spec.task_template, restart_policy=policy))
+
+
+def _resolve_own_name(given: ComposeFields, spec: ServiceSpec) -> ServiceSpec:
+    """Make the name that a health check connects to the host name, which leads to the task itself.
+
+    A service's name leads only to healthy tasks, so the first task would never become healthy.
+    """
+    container = defaults.container(spec.task_template)
+    test = " ".join(container.healthcheck.test or ()) if container.healthcheck else ""
+    names = set(_CHECKED_HOST.findall(test)).intersection(_list_names(spec)) - {container.hostname}
+    if not names:
+        return spec
+    name = min(names)
+    is_single = defaults.is_replicated(spec) and defaults.replicas(spec) <= 1
+    if container.hostname or len(names) > 1 or not is_single or not _HOSTNAME.fullmatch(name):
+        given.note("healthcheck", f"{name} leads only to tasks that are already healthy: write localhost")
+        return spec
+    template = replace(spec.task_template, container_spec=replace(container, hostname=name))
+    return replace(spec, task_template=template)

@@ -1,0 +1,106 @@
+"""What projects rely on under ``docker compose`` either works, or is named with its replacement."""
+
+import json
+
+import pytest
+
+from swarm_agent.compose.sources import Sources
+from swarm_agent.compose.stack import read_stack
+
+AWAITS = {"depends_on": {"db": {"condition": "service_completed_successfully"}}}
+
+
+def read(before=None, build="missing", **services):
+    services = {name: {"image": "app", **fields} for name, fields in services.items()}
+    text = json.dumps({"services": services, "volumes": {"data": {}}, "networks": {"front": {}}})
+    deployed = {spec.name: spec for spec in before.spec.services} if before else {}
+    contents = {"/app/compose.yaml": text.encode()}
+    return read_stack(
+        Sources(files=tuple(contents), contents=contents, build=build, deployed=deployed), "shop"
+    )
+
+
+def get_template(project):
+    return project.spec.services[0].task_template
+
+
+@pytest.mark.parametrize(
+    ("db", "web", "condition"),
+    [
+        ({}, AWAITS, "none"),
+        ({}, {"depends_on": ["db"]}, None),
+        ({"restart": "on-failure"}, AWAITS, "on-failure"),
+        ({"deploy": {"restart_policy": {"max_attempts": 3}}}, AWAITS, "on-failure"),
+        ({"deploy": {"mode": "replicated-job"}}, AWAITS, None),
+    ],
+)
+def test_awaited_service_runs_once(db, web, condition):
+    policy = get_template(read(db=db, web=web)).restart_policy
+    assert (policy and policy.condition) == condition
+
+
+def test_container_name_and_links_become_aliases():
+    project = read(db={"container_name": "pg", "networks": ["default", "front"]}, web={"links": ["db:sql"]})
+    assert [one.aliases for one in get_template(project).networks] == [("db", "pg", "sql"), ("db", "pg")]
+    assert not project.warnings
+
+
+@pytest.mark.parametrize("name", ["db", "shop_db", "web"])
+def test_name_that_already_resolves_changes_nothing(name):
+    project = read(db={"container_name": name}, web={"links": ["db"]})
+    assert project.spec == read(db={}, web={}).spec
+    assert bool(project.warnings) == (name == "web")
+
+
+@pytest.mark.parametrize(
+    ("test", "hostname"),
+    [
+        ("pg_isready -h db", "db"),
+        ("curl -f http://db:80/", "db"),
+        ("topics --server db:9092", "db"),
+        ("pg_isready -U db -d db", None),
+        ("psql postgres://db:secret@localhost/db", None),
+        ("curl http://db.example.org/", None),
+    ],
+)
+def test_health_check_reaches_own_task_by_name(test, hostname):
+    assert get_template(read(db={"healthcheck": {"test": test}})).container_spec.hostname == hostname
+
+
+def test_built_image_stays_built():
+    services = {"web": {"build": "."}, "worker": {}}
+    pulled, built = read(**services), read(build="all", **services)
+    assert not read(pulled, **services).builds
+    again = read(built, **services)
+    assert [one.service for one in again.builds] == ["shop_web", "shop_worker"]
+    assert (again.spec, again.warnings) == (built.spec, ())
+    assert not read(built, web={"build": ".", "pull_policy": "always"}).builds
+
+
+@pytest.mark.parametrize(
+    ("fields", "advice"),
+    [
+        ({"volumes": ["/var/lib/mysql", "/app/node_modules"]}, "write db-mysql:/var/lib/mysql"),
+        ({"volumes": ["data:/data:ro"], "scale": 2}, "[node.hostname == HOST] in db"),
+        ({"volumes": ["data:/data"]}, "volume-affinity: require} in db"),
+        ({"entrypoint": []}, "write the command as entrypoint:"),
+        ({"healthcheck": {"test": "curl http://db"}, "scale": 2}, "write localhost"),
+    ],
+)
+def test_advice_does_not_fail_strict(fields, advice):
+    project = read(db=fields)
+    (note,) = project.notes
+    assert advice in note.text
+    assert not project.warnings
+
+
+def test_volume_affinity_is_advised_only_once():
+    db = {"volumes": ["data:/data"]}
+    assert not read(read(db=db), db=db).notes
+
+
+def test_minor_fields_share_one_warning():
+    minor = {"pull_policy": "missing", "cpu_shares": 2, "expose": [80], "ports": ["0.0.0.0::80", "81"]}
+    first, second = read(db=minor, web={**minor, "network_mode": "service:db"}).warnings
+    assert first.text.endswith("rarely matters: cpu_shares, pull_policy")
+    assert "connect to db instead of localhost" in second.text

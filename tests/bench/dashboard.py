@@ -1,4 +1,4 @@
-"""``./run bench dashboard``: what open pages cost a manager, and how soon they show a change; writes its section of docs/benchmarks.md.
+"""``./run bench dashboard``: what open pages cost a manager, and how soon they show a change; writes its section of docs/design/costs.md.
 
 One manager, with services whose tasks wait. Viewers do what the page's script does: they follow the events, and fetch the page again, twice a second at most. Meanwhile
 one client changes a label of the node, again and again.
@@ -170,6 +170,6 @@ def main(argv: list[str]) -> None:
         swarm_lab(Path(folder), (1,), measured=True) as lab,
     ):
         text = measure(lab[1], arguments.services, arguments.seconds)
-    target = ROOT / "docs" / "benchmarks.md"
+    target = ROOT / "docs" / "design" / "costs.md"
     write_section(target, BEGIN, text)
     print(f"wrote {target}")

@@ -1,5 +1,5 @@
 """``./run bench dispatcher``: what one readiness change costs the leader that tells nodes of the network; writes its section of
-docs/benchmarks.md.
+docs/design/costs.md.
 
 CPU of the leader's one thread: following the change, and making and encoding the messages. No streams, no network, no nodes that take them. Each
 case runs in a process of its own.
@@ -257,7 +257,7 @@ def main(arguments: list[str]) -> None:
         figures = json.loads(run.stdout)
         results.append((case, figures))
         print(case, {key: round(value, 3) for key, value in figures.items()}, flush=True)
-    page = ROOT / "docs" / "benchmarks.md"
+    page = ROOT / "docs" / "design" / "costs.md"
     write_section(page, BEGIN, render(results))
     print(f"wrote {page}")
 

@@ -1,5 +1,5 @@
 """``./run bench loop``: orchestrating, allocating, scheduling and committing together, with nodes that obey at once; writes its
-section of docs/benchmarks.md.
+section of docs/design/costs.md.
 
 CPU seconds of the leader's one thread: passes, encoding and applying their entries and the nodes' reports, the books. No Raft, no
 network, no engines. Each case runs in a process of its own.
@@ -184,7 +184,7 @@ def main(arguments: list[str]) -> None:
         results.append((case, figured))
         print(case, {key: round(value, 3) for key, value in figured.items()}, flush=True)
     if not given.only:
-        page = ROOT / "docs" / "benchmarks.md"
+        page = ROOT / "docs" / "design" / "costs.md"
         write_section(page, BEGIN, render(results))
         print(f"wrote {page}")
 

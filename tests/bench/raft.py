@@ -1,4 +1,4 @@
-"""``./run bench raft``: our Raft beside etcd's, three processes each; writes a section of docs/benchmarks.md.
+"""``./run bench raft``: our Raft beside etcd's, three processes each; writes a section of docs/design/costs.md.
 
 Prints figures and writes them down, judges nothing. ``--only`` takes a part anew and keeps the figures of the others.
 """
@@ -239,6 +239,6 @@ def main(arguments: list[str]) -> None:
             RAW.parent.mkdir(exist_ok=True)
             RAW.write_text(json.dumps(results, indent=2))
     if all(part in results for part in parts):
-        page = ROOT / "docs" / "benchmarks.md"
+        page = ROOT / "docs" / "design" / "costs.md"
         write_section(page, results)
         say(f"wrote {page}")

@@ -1,4 +1,4 @@
-"""The section of docs/benchmarks.md that ``./run bench raft`` writes."""
+"""The section of docs/design/costs.md that ``./run bench raft`` writes."""
 
 from __future__ import annotations
 

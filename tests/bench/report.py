@@ -10,7 +10,7 @@ METHOD = """\
 # Benchmarks
 
 All hosts and clients share one machine, so compare ratios within a table. Sections were measured separately, on
-cores of different speeds.
+cores of different speeds. Raft, the scheduler and other components have [their own page](design/costs.md).
 
 ## Three hosts
 

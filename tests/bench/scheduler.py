@@ -1,4 +1,4 @@
-"""``./run bench scheduler``: the scheduler alone on the shapes its peers were measured on; writes its section of docs/benchmarks.md.
+"""``./run bench scheduler``: the scheduler alone on the shapes its peers were measured on; writes its section of docs/design/costs.md.
 
 Tasks stand in the store, waiting; passes of the usual size place them. *Decide* is what a pass does until its writes are
 known, *commit* encoding and applying them with the books that follow. CPU seconds, one core. Each shape runs in a process of its own.
@@ -221,7 +221,7 @@ def main(arguments: list[str]) -> None:
         results.append((shape, figures))
         print(shape, {key: round(value, 3) for key, value in figures.items()}, flush=True)
     if given.most == 1 << 30:
-        page = ROOT / "docs" / "benchmarks.md"
+        page = ROOT / "docs" / "design" / "costs.md"
         write_section(page, BEGIN, render(results))
         print(f"wrote {page}")
 

@@ -1,4 +1,4 @@
-"""docs/benchmarks.md is written by several benches; each owns what follows its mark, up to the next mark."""
+"""A page of figures is written by several benches; each owns what follows its mark, up to the next mark."""
 
 from __future__ import annotations
 

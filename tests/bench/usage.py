@@ -109,7 +109,7 @@ Neither row includes gRPC's transport of one message per node every ten seconds.
 | the leader stores generated reports: 1,000 nodes, 30,000 tasks | {100 * leader:.2f} % | {megabytes:.0f} MB |
 """
     print(text)
-    write_section(ROOT / "docs" / "benchmarks.md", BEGIN, text)
+    write_section(ROOT / "docs" / "design" / "costs.md", BEGIN, text)
     if node >= TARGET:
         sys.exit(f"sampling exceeds its target of {TARGET:.1%} of a core")
 

@@ -33,6 +33,7 @@ logins = ManagerModule("api.extensions.logins")
 mutes = ManagerModule("api.extensions.mutes")
 node_engine = ManagerModule("api.extensions.node_engine")
 notifications = ManagerModule("api.extensions.notifications")
+one_off = ManagerModule("api.extensions.one_off")
 policies = ManagerModule("api.extensions.policies")
 progress = ManagerModule("api.extensions.progress")
 revisions = ManagerModule("api.extensions.revisions")
@@ -56,6 +57,7 @@ certificate_views = ManagerModule("api.certificate_views")
 diagnostic_views = ManagerModule("api.diagnostic_views")
 image_views = ManagerModule("api.image_views")
 notification_views = ManagerModule("api.notification_views")
+one_off_writes = ManagerModule("api.leader.one_off_writes")
 state_backup_views = ManagerModule("api.state_backup_views")
 volume_views = ManagerModule("api.volume_views")
 what_if_model = ManagerModule("control.diagnostics.what_if")
@@ -302,7 +304,7 @@ ROUTES = add_dry_runs(
     route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/failover", volume_operations.parse_failover,
           "Promote a standby of a lost volume", volume_views.VolumeStartedView,
           takes=volume_operations.FailoverVolumeRequest),
-    route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/backup", volume_operations.parse_backup,
+    route(LEADER, DEPLOYER, "POST /swarm-agent/volumes/{id}/backup", volume_operations.parse_backup,
           "Back up a volume now", volume_views.VolumeStartedView,
           takes=volume_operations.VolumeOperationRequest),
     route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/verify", volume_operations.parse_verify,
@@ -323,7 +325,7 @@ ROUTES = add_dry_runs(
     route(LEADER, ADMIN, "POST /swarm-agent/volumes/{id}/cancel", volume_operations.parse_cancel,
           "Cancel the operation on a volume", volume_views.VolumeStartedView,
           takes=volume_operations.ForceVolumeRequest),
-    route(LEADER, ADMIN, "GET /swarm-agent/volumes/{id}/backups", volume_operations.parse_list_backups,
+    route(LEADER, DEPLOYER, "GET /swarm-agent/volumes/{id}/backups", volume_operations.parse_list_backups,
           "List the backups of a volume", [volume_views.VolumeBackupView],
           query=("repository", "secret", "env-secret")),
     route(MANAGER, ADMIN, "GET /swarm-agent/volumes/{id}/backups/files", backup_files.list_files,
@@ -431,14 +433,27 @@ ROUTES = add_dry_runs(
           "List the tasks of the same slot, oldest first", [answers.PastTaskView]),
     route(MANAGER, VIEWER, "GET /swarm-agent/tasks/{id}/story", explain.task_story,
           "Deprecated: use /history", [answers.PastTaskView]),
-    route(MANAGER, ADMIN, "POST /swarm-agent/tasks/{id}/exec", task_exec.create,
+    route(MANAGER, DEPLOYER, "POST /swarm-agent/tasks/{id}/exec", task_exec.create,
           "Create an exec instance in a task", Json, takes=Json, status=201),
-    route(MANAGER, ADMIN, "POST /swarm-agent/tasks/{id}/exec/{exec}/start", task_exec.start,
+    route(MANAGER, DEPLOYER, "POST /swarm-agent/tasks/{id}/exec/{exec}/start", task_exec.start,
           "Start an exec instance and attach to it", STREAM, takes=Json),
-    route(MANAGER, ADMIN, "POST /swarm-agent/tasks/{id}/exec/{exec}/resize", task_exec.resize,
+    route(MANAGER, DEPLOYER, "POST /swarm-agent/tasks/{id}/exec/{exec}/resize", task_exec.resize,
           "Resize an exec instance's TTY", query=("h", "w")),
-    route(MANAGER, ADMIN, "GET /swarm-agent/tasks/{id}/exec/{exec}/json", task_exec.inspect,
+    route(MANAGER, DEPLOYER, "GET /swarm-agent/tasks/{id}/exec/{exec}/json", task_exec.inspect,
           "Inspect an exec instance", Json),
+    route(LEADER, DEPLOYER, "POST /swarm-agent/services/{id}/runs", one_off.parse_create,
+          "Prepare a one-off task; remove the service with the returned ID afterwards", docker.CreatedView,
+          takes=one_off.OneOffRequest, status=201),
+    route(LEADER, DEPLOYER, "POST /swarm-agent/runs/{id}/renew", one_off.parse_renew,
+          "Keep a one-off task for another minute, and get its state", one_off_writes.OneOffView),
+    route(MANAGER, DEPLOYER, "POST /swarm-agent/runs/{id}/attach", one_off.attach,
+          "Attach to a one-off task that is ready", STREAM),
+    route(LEADER, DEPLOYER, "POST /swarm-agent/runs/{id}/start", one_off.parse_start,
+          "Start a one-off task, unless it was started before", one_off_writes.OneOffView),
+    route(MANAGER, DEPLOYER, "POST /swarm-agent/runs/{id}/resize", one_off.resize,
+          "Resize a one-off task's TTY", query=("h", "w")),
+    route(MANAGER, DEPLOYER, "GET /swarm-agent/runs/{id}/json", one_off.inspect,
+          "Get the exit code of a one-off task's container; fails if its stream was interrupted", Json),
     route(MANAGER, ADMIN, "GET /swarm-agent/nodes/{id}/engine/info", node_engine.get_info,
           "Migration: get the system information of a node's engine", Json),
     route(MANAGER, ADMIN, "GET /swarm-agent/nodes/{id}/engine/containers", node_engine.list_containers,

@@ -16,6 +16,7 @@ from swarm_agent.cli import (
     logins,
     migrate,
     notify,
+    one_off,
     plot,
     policies,
     secrets,
@@ -98,6 +99,7 @@ def arguments_parser() -> argparse.ArgumentParser:
     add_command(commands, "status", "show the state, role and managers of this node", status)
     versions.register(commands)
     services.register(commands)
+    one_off.register(commands)
     tasks.register(commands)
     backups.register(commands)
     stacks.register(commands)

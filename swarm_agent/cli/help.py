@@ -7,6 +7,7 @@ import difflib
 import shutil
 import textwrap
 from collections.abc import Iterator
+from typing import Any
 
 GROUPS = {
     "Deploy": "stack plan revisions rollback pause run rebalance migrate",
@@ -26,6 +27,7 @@ EXAMPLES = {
     "image rm": ("shop/web:1.4",),
     "plan": ("web --image nginx:1.27 --replicas 5",),
     "rollback": ("web --to 3 --wait",),
+    "run": ("nightly_report", "shop_web -- python manage.py migrate"),
     "rebalance": ("web", "--apply --wait"),
     "migrate check": ("--from ssh://root@manager-1 --inventory inventories/mine/hosts.yml",),
     "migrate switch": ("shop --overlap shop_proxy", "--all --check"),
@@ -57,6 +59,19 @@ EXAMPLES = {
 
 class CommandParser(argparse.ArgumentParser):
     """Adds examples to a command's help, and lists the top-level commands in groups."""
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+        """For a command with the default ``has_separator``, add all that follows ``--`` to its ``words``.
+
+        argparse would drop a second ``--``, and refuse options between the positional arguments.
+        """
+        if self.get_default("has_separator") is None or "--" not in args[1:]:
+            return super().parse_known_args(args, namespace)
+        at = args.index("--", 1)
+        parsed, rest = super().parse_known_args(args[:at], namespace)
+        parsed.words = [*parsed.words, *args[at:]] if parsed.words else args[at + 1 :]
+        parsed.has_separator = True
+        return parsed, rest
 
     def format_help(self) -> str:
         text = super().format_help()

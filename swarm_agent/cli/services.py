@@ -362,13 +362,6 @@ def register(commands: Any) -> None:
     _service(command)
     command = add_command(commands, "retry", "retry a service's failed tasks without waiting", retry)
     _service(command)
-    command = add_command(commands, "run", "run a job now", run_job)
-    command.add_argument("service", metavar="JOB", help="id or name of the job")
-    command.add_argument(
-        "--force",
-        action="store_true",
-        help="stop and replace an active run, even if its schedule forbids that",
-    )
     command = add_command(
         commands,
         "rebalance",

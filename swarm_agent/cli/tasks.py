@@ -82,17 +82,25 @@ def execute(path: str, arguments: argparse.Namespace) -> None:
     }
     target = f"/swarm-agent/tasks/{running[0]['ID']}/exec"
     command = f"{target}/{call(path, 'POST', target, {k: v for k, v in wanted.items() if v})['Id']}"
-    sock, answer = _started(path, f"{command}/start", {"Tty": has_terminal})
-    with sock, answer, _terminal(path, command) if has_terminal else contextlib.nullcontext():
+    sock, answer = open_stream(path, f"{command}/start", {"Tty": has_terminal})
+    with sock, answer:
+        relay(path, command, sock, answer, has_terminal=has_terminal)
+    sys.exit(read_exit_code(path, command))
+
+
+def relay(
+    path: str, command: str, sock: socket.socket, answer: http.client.HTTPResponse, *, has_terminal: bool
+) -> None:
+    """Connect the standard streams to a command until its output ends."""
+    with _terminal(path, command) if has_terminal else contextlib.nullcontext():
         threading.Thread(target=_type, args=(sock,), daemon=True).start()
-        # A reset only means unread input. The next call fails if output is missing.
+        # A reset only means unread input. ``read_exit_code`` fails if output is missing.
         with contextlib.suppress(ConnectionResetError):
             for stream, data in _pieces(answer.fp, framed=not has_terminal):
                 _put(stream, data)
-    sys.exit(_exit_code(path, command))
 
 
-def _exit_code(path: str, command: str) -> int:
+def read_exit_code(path: str, command: str) -> int:
     """Raises Failed if the command has not ended: then only the connection with it has."""
     deadline = time.monotonic() + ENDED_S
     while time.monotonic() < deadline:
@@ -111,12 +119,12 @@ def _allow(path: str, *, allowed: bool) -> None:
     print(f"swarmctl exec is {'allowed' if allowed else 'forbidden'} in the whole swarm")
 
 
-def _started(path: str, target: str, body: Json) -> tuple[socket.socket, http.client.HTTPResponse]:
+def open_stream(path: str, target: str, body: Json | None) -> tuple[socket.socket, http.client.HTTPResponse]:
     """A connection that the command has taken over, for its input, and an answer whose ``fp`` has its output."""
     connection = ApiConnection(path)
     headers = {"Content-Type": "application/json", "Connection": "Upgrade", "Upgrade": "tcp"}
     try:
-        connection.request("POST", target, json.dumps(body), headers)
+        connection.request("POST", target, None if body is None else json.dumps(body), headers)
         sock: socket.socket = connection.sock
         answer = http.client.HTTPResponse(sock, method="POST")
         answer.begin()
@@ -133,6 +141,7 @@ def _type(sock: socket.socket) -> None:
     with contextlib.suppress(OSError):
         while typed := os.read(sys.stdin.fileno(), CHUNK):
             sock.sendall(typed)
+    with contextlib.suppress(OSError):  # also if the input is unreadable, as under nohup
         sock.shutdown(socket.SHUT_WR)
 
 
@@ -272,6 +281,15 @@ def _put(stream: int, data: bytes) -> None:
     output.flush()
 
 
+def add_process_options(command: argparse.ArgumentParser) -> None:
+    command.add_argument("-u", "--user", default="", metavar="USER", help="user name or UID")
+    command.add_argument("-w", "--workdir", default="", metavar="PATH", help="working directory")
+    command.add_argument(
+        "-e", "--env", action="append", metavar="NAME=VALUE", help="set a variable; may be repeated"
+    )
+    command.add_argument("-T", "--no-tty", action="store_true", help="do not allocate a TTY")
+
+
 def register(commands: Any) -> None:
     command = add_command(commands, "exec", "run a command in a task on any node", execute)
     command.add_argument(
@@ -283,12 +301,7 @@ def register(commands: Any) -> None:
     command.add_argument(
         "words", metavar="COMMAND", nargs=argparse.REMAINDER, help="the command and its arguments"
     )
-    command.add_argument("-u", "--user", default="", metavar="USER", help="user name or UID")
-    command.add_argument("-w", "--workdir", default="", metavar="PATH", help="working directory")
-    command.add_argument(
-        "-e", "--env", action="append", metavar="NAME=VALUE", help="set a variable; may be repeated"
-    )
-    command.add_argument("-T", "--no-tty", action="store_true", help="do not allocate a TTY")
+    add_process_options(command)
     change = command.add_mutually_exclusive_group()
     change.add_argument(
         "--allow", action="store_true", help="enable exec for the swarm (disabled by default)"

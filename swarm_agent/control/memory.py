@@ -40,6 +40,9 @@ class Memory:
         self.slots: dict[str, KeptSlots] = {}  # by service id
         # by node id; a node's entries are dropped when it changes
         self.node_fits: dict[NodeFitKey, dict[str, int]] = {}
+        self.unrenewed: dict[
+            str, tuple[int, int]
+        ] = {}  # one-off jobs: missed checks, and the next one's time
         self._forgotten: list[str] = []  # ids of deleted revisions
         usage.on_task = self._task_changed
 
@@ -52,6 +55,7 @@ class Memory:
         elif isinstance(row, Service):
             if change.old is None or change.new is None:
                 self.slots.pop(row.id, None)
+                self.unrenewed.pop(row.id, None)
             self._make_room()
         elif isinstance(row, Revision) and change.new is None:
             self._forgotten.append(row.id)

@@ -35,7 +35,7 @@ POLL_S = 0.02
 EXIT_S = 0.5  # a dying process may close its sockets before it releases its locks
 RETENTION_S = 7 * 24 * 3600
 
-_CALL = re.compile(r"/(exec|containers)/([\w.-]{1,200})/(start|json|attach|wait)\Z", re.ASCII)
+_CALL = re.compile(r"/(exec|runs|containers)/([\w.-]{1,200})/(start|json|attach|wait)\Z", re.ASCII)
 
 
 def _derive_name(request: h11.Request, kind: str, verb: str) -> str:
@@ -79,6 +79,7 @@ class StreamLedger:
     def track(self, request: h11.Request) -> Iterator[Callable[[], None]]:
         """Record the request's stream as interrupted, unless the yielded function is called."""
         name = _derive_name(request, "exec", "start") or _derive_name(request, "containers", "attach")
+        name = name or _derive_name(request, "runs", "attach")
         file = self._create(name)
         if file is None:
             yield lambda: None
@@ -100,8 +101,8 @@ class StreamLedger:
             file.close()
 
     async def is_interrupted(self, request: h11.Request) -> bool:
-        """Whether the request inspects an exec whose stream was interrupted."""
-        name = _derive_name(request, "exec", "json")
+        """Whether the request inspects an exec or a one-off task whose stream was interrupted."""
+        name = _derive_name(request, "exec", "json") or _derive_name(request, "runs", "json")
         with self._open("" if name in self._own else name) as file:
             if file is None:
                 return False

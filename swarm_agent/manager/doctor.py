@@ -299,7 +299,7 @@ class Doctor:
         self._timed.add(service_id)  # after an error, it is evaluated again
         with self._supervisor.contain(DOCTOR):  # one service must not hide the findings of all others
             service, found = store.services.get(service_id), []
-            if service is not None:
+            if service is not None and service.one_off is None:
                 found = list(doctor.find_in_service(store, service, now))
                 found += resource_pressure.check_service(store, service, samples, now)
             self._set(service_id, found)

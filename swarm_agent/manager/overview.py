@@ -161,7 +161,8 @@ def taken(
             yield
         services = []
         for service in sorted(store.services.all(), key=lambda one: one.spec.name or ""):
-            services.append(service_fact(store, service, by_service[service.id], now))
+            if service.one_off is None:
+                services.append(service_fact(store, service, by_service[service.id], now))
             yield
         shown, _ = mutes.apart(findings, store.cluster, now)
         return SwarmFacts(

@@ -123,6 +123,26 @@ class RunJob(Command, frozen=True):
     force: bool = False
 
 
+class CreateOneOff(Command, frozen=True):
+    """Prepare a one-off task of a service. Feature level 10, like the next."""
+
+    service: str
+    args: tuple[str, ...]
+    entrypoint: tuple[str, ...] | None = None
+    env: tuple[str, ...] = ()
+    user: str = ""
+    workdir: str = ""
+    tty: bool = False
+    slot: int = 0
+
+
+class RenewOneOff(Command, frozen=True):
+    """Keep a one-off task from expiring. ``service``: the id of its job."""
+
+    service: str
+    start: bool = False
+
+
 class Rebalance(Command, frozen=True):
     """``services``: () for all. ``parallel``: how many tasks of a service move at a time. Without ``apply``, only report what would move."""
 
@@ -471,6 +491,8 @@ AnyCommand = (
     | PauseUpdate
     | RetryService
     | RunJob
+    | CreateOneOff
+    | RenewOneOff
     | Rebalance
     | PlanService
     | Examine

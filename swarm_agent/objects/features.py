@@ -129,9 +129,11 @@ LEVELS: dict[int, Level] = {
             "the number of keys that were removed from a repository",
             "the authors and images of a stack's deployments, and rollbacks that are bound to their preview",
             "the failure of a deployment that does not roll back by itself",
+            "one-off tasks, and policies that allow deployers to run commands and back up volumes",
             "manual runs of a job that respect its overlap label",
             "changes of a stack that exceed one log entry, and files and lines in its errors",
         ),
+        in_task=lambda revision: revision.one_off,
     ),
 }
 _LABEL_LEVELS = dict.fromkeys(label.level for label in (SOCKET, *OPTIONS.values(), *VERSIONS.values()))

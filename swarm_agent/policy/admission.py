@@ -38,6 +38,7 @@ from swarm_agent.objects.stored.records import (
     Stack,
     Task,
 )
+from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.policy import field_rules, label_rules, outsiders, quota
 from swarm_agent.policy.lookup import find_policy, get_policy
 from swarm_agent.policy.references import check_image, find_uploading_stack
@@ -207,6 +208,8 @@ def _find_stack(view: View, row: Record) -> str | None:
         return row.id
     if isinstance(row, Attachment):
         return None  # a stopped container loses its address when the network is removed
+    if isinstance(row, ManagedVolume):
+        return row.id.partition("_")[0] if "_" in row.id else ""
     if isinstance(row, StoredImage):
         return find_uploading_stack(row.repository)
     if isinstance(row, Revision | Task):

@@ -28,6 +28,7 @@ from swarm_agent.store import View
 # Every manager holds these in memory, so they are limited even without a quota.
 MAX_TASKS = 5000
 MAX_OBJECTS = 1000
+MAX_ONE_OFFS = 3  # they count against no other limit, so that they cannot block a deployment
 MAX_CONTENT_BYTES = 64 << 20
 TASK_BYTES = 1024  # of a task's row, besides what it copies from the spec
 
@@ -42,6 +43,7 @@ class StackUsage(NamedTuple):
     networks: int = 0  # its own, each of which takes a subnet from the address pools
     addresses: int = 0  # of tasks and virtual IPs on shared networks
     routes: int = 0  # pairs of host name and path
+    one_offs: int = 0
 
 
 def list_members(view: View, kind: type[Record], stack: str) -> list[Service | Network | Secret | Config]:
@@ -52,6 +54,8 @@ def measure_usage(view: View, stack: str, changed: Service | None = None) -> Sta
     """Count desired tasks, but not the extra ones of a start-first update. ``changed`` replaces its row."""
     rows = [row for kind in (Service, Network, Secret, Config) for row in list_members(view, kind, stack)]
     rows = [changed if changed is not None and row.id == changed.id else row for row in rows]
+    one_offs = {row.id for row in rows if type(row) is Service and row.one_off is not None}
+    rows = [row for row in rows if row.id not in one_offs]
     specs = [row.spec for row in rows if type(row) is Service]
     services = [
         (_count_tasks(view, spec), _count_rows(view, spec), _measure_task(view, spec)) for spec in specs
@@ -67,6 +71,7 @@ def measure_usage(view: View, stack: str, changed: Service | None = None) -> Sta
         objects=len(rows),
         content_bytes=contents + sum(stored * task.content_bytes for _, stored, task in services),
         pids=sum(count * task.pids for count, _, task in services),
+        one_offs=len(one_offs),
         networks=sum(type(row) is Network for row in rows),
         addresses=vips + sum(count * task.addresses for count, _, task in services),
         routes=sum(len(list_claims(spec.labels)) for spec in specs),
@@ -93,6 +98,7 @@ def list_excesses(policy: StackPolicy, usage: StackUsage, before: StackUsage) ->
         ("networks", str),
         ("addresses on shared networks", str),
         ("routes", str),
+        ("one-off tasks", str),
     )
     for (noun, text), used, was, limit in zip(units, usage, before, _get_limits(policy.spec), strict=True):
         if limit and used > max(limit, was):
@@ -131,6 +137,7 @@ def _get_limits(allowed: PolicySpec) -> StackUsage:
         networks=allowed.max_networks,
         addresses=allowed.max_addresses,
         routes=allowed.max_routes,
+        one_offs=MAX_ONE_OFFS,
     )
 
 

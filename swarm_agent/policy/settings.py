@@ -15,6 +15,7 @@ from swarm_agent.objects.registries import HUB, repository, scope_of
 from swarm_agent.objects.spec.constraints import parse_constraint
 from swarm_agent.objects.stored.policy_records import PolicySpec
 from swarm_agent.policy import label_rules
+from swarm_agent.policy.permissions import PERMISSIONS
 
 MAX_ENTRIES = 1000  # of each list
 _STACK = re.compile(r"[a-z0-9]([a-z0-9-]{0,48}[a-z0-9])?")
@@ -40,6 +41,7 @@ def check_stack_name(name: str) -> None:
 def normalise(spec: PolicySpec) -> PolicySpec:
     """Raises InvalidSpec for an entry that is malformed, or could never have an effect."""
     parsers: dict[str, Callable[[str], str]] = {
+        "allow": _parse_permission,
         "images": _parse_image,
         "ports": _parse_ports,
         "hosts": _parse_host,
@@ -67,6 +69,12 @@ def normalise(spec: PolicySpec) -> PolicySpec:
             "a number without a unit counts bytes, so write a size such as 512M or 4G"
         )
     return msgspec.structs.replace(spec, **lists)
+
+
+def _parse_permission(text: str) -> str:
+    if text not in PERMISSIONS:
+        raise ValueError(f"{text!r} is not one of {', '.join(PERMISSIONS)}")
+    return text
 
 
 def _parse_image(text: str) -> str:

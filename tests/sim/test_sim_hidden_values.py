@@ -14,7 +14,7 @@ from tests.sim.test_sim_findings import play
 
 PASSWORD = "pw-7f3a91c2"
 # Streams, the engine's own data, and what needs a child process or has no data of the swarm.
-SKIPPED = ("/events", "/lines", "/blobs/", "/engine/", "/exec/", "/what-if", "/openapi.json")
+SKIPPED = ("/events", "/lines", "/blobs/", "/engine/", "/exec/", "/runs/", "/what-if", "/openapi.json")
 SHARE = {"type": "cifs", "device": "//nas/share", "o": f"username=shop,password={PASSWORD}"}
 TEMPLATE = {
     "ContainerSpec": {

@@ -55,6 +55,7 @@ def create_body(
         "StopTimeout": defaults.stop_grace(spec) // defaults.SECOND,
     }
     optional = {
+        "StdinOnce": revision.one_off,  # passes the client's EOF on
         "Cmd": spec.args,
         "Entrypoint": spec.command,
         "Env": spec.env,

@@ -91,7 +91,7 @@ async def parse_set(backend: Reader, request: Request) -> SetPolicies:
             policies[stack] = None if document is None else settings.normalise(parse_document(document))
         except (ValueError, InvalidSpec) as error:
             raise InvalidSpec(f"policy of stack {stack}: {error}") from error
-        for key in _LEVEL_10_COUNTS if backend.store.feature_level < features.LEVEL_10 else ():
+        for key in (*_LEVEL_10_COUNTS, "allow") if backend.store.feature_level < features.LEVEL_10 else ():
             if getattr(policies[stack], key, 0):
                 raise HttpError(501, f"{key} needs feature level 10: upgrade all managers")
     return SetPolicies(policies, given.replace)

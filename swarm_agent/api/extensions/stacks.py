@@ -25,7 +25,7 @@ from swarm_agent.compose.budget import MAX_ADMIN_VALUES, MAX_VALUES
 from swarm_agent.compose.export import compose_file
 from swarm_agent.compose.sources import FilesNeeded, Sources
 from swarm_agent.compose.stack import read_stack
-from swarm_agent.control.deployments import networks, stack_warnings
+from swarm_agent.control.deployments import history, networks, stack_warnings
 from swarm_agent.control.deployments.failures import find_failure
 from swarm_agent.control.deployments.history import with_network_names
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
@@ -305,7 +305,7 @@ def known(store: Store) -> dict[str, int]:
     names: dict[str, int] = {stack.id: 0 for stack in store.stacks.all()}
     for service in store.services.all():
         name = service.spec.labels.get(STACK_LABEL)
-        if name:
+        if name and service.one_off is None:
             names[name] = names.get(name, 0) + 1
     return dict(sorted(names.items()))
 
@@ -320,7 +320,7 @@ async def inspect(backend: Reader, request: Request, wanted: str) -> Response:
 def described(store: Store, wanted: str, now: int = 0) -> Json:
     """A stack's services with their progress, its deployments, and what was changed since by other means."""
     stack = store.stacks.get(wanted)
-    services = sorted(list_of_stack(store, Service, wanted), key=lambda service: service.spec.name or "")
+    services = sorted(history.list_services(store, wanted), key=lambda service: service.spec.name or "")
     if stack is None and not services:
         raise HttpError(404, f"stack {wanted} not found")
     latest, failure = None, ""
@@ -360,7 +360,7 @@ def _describe_result(deployment: Deployment, failure: str) -> Json:
 async def export(backend: Reader, request: Request, wanted: str) -> Response:  # noqa: ARG001
     """A stack as it runs, as a Compose file. Its secrets and configs are named in it."""
     store = backend.store
-    services = sorted(list_of_stack(store, Service, wanted), key=lambda service: service.spec.name or "")
+    services = sorted(history.list_services(store, wanted), key=lambda service: service.spec.name or "")
     if not services:
         raise HttpError(404, f"stack {wanted} not found")
     specs = [with_network_names(store, service.spec) for service in services]

@@ -15,6 +15,7 @@ from swarm_agent.access.route_classes import RouteClass, require
 from swarm_agent.access.scoped_store import get_scoped_store
 from swarm_agent.access.visibility import ReadScope
 from swarm_agent.api.resolve import resolve
+from swarm_agent.control.volumes import managed
 from swarm_agent.http.server import HttpError
 from swarm_agent.objects import commands
 from swarm_agent.objects.commands import AnyCommand
@@ -24,6 +25,7 @@ from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.identity_records import Identity
 from swarm_agent.objects.stored.records import Config, Network, Secret, Service
 from swarm_agent.policy.admission import check_ownership
+from swarm_agent.policy.permissions import require_permission
 from swarm_agent.policy.references import find_uploading_stack
 from swarm_agent.store import Store
 
@@ -45,6 +47,8 @@ def check_command(store: Store, identity: Identity, command: AnyCommand) -> None
         names = " or ".join(f"{UPLOAD_DOMAIN}/{name}/" for name in sorted(identity.stacks))
         raise PermissionDenied(f"this deployer can change only images below {names}")
     check_ownership(store, stack, identity.stacks)
+    if permission := PERMISSION_OF.get(type(command)):
+        require_permission(store, stack, permission)
     if isinstance(command, commands.UpdateService):  # or another stack's policy would judge the new spec
         check_ownership(store, command.spec.labels.get(STACK_LABEL, ""), identity.stacks)
     spec = getattr(command, "spec", None)
@@ -78,7 +82,35 @@ def _by_row(kind: type[Service | Network | Secret | Config], field: str) -> Find
     return find_stack
 
 
+def _by_volume(
+    store: Store, identity: Identity, command: commands.StartVolumeOperation | commands.ListVolumeBackups
+) -> str:
+    """Only plain backups are possible, with the settings that the policy has admitted."""
+    name, given = command.volume, command.backup
+    if isinstance(command, commands.StartVolumeOperation) and (
+        command.operation != "backup" or command.force
+    ):
+        require(identity, RouteClass.ADMIN, "any operation but a backup to the existing repository")
+    if given is not None and (given.repository or given.secret or given.env_secret):
+        require(identity, RouteClass.ADMIN, "choosing a repository or its secrets")
+    stack = name.partition("_")[0]
+    writers = managed.list_writers(store, name) if "_" in name and stack in identity.stacks else []
+    if {user.service.spec.labels.get(STACK_LABEL) for user in writers} != {stack}:
+        raise HttpError(
+            404, f"volume {name} not found among the stack's own volumes that a service writes to"
+        )
+    for other in managed.list_siblings(store, name) if given is None else ():
+        if not other.startswith(f"{stack}_") and managed.find_backup(store, other):
+            require(identity, RouteClass.ADMIN, f"a backup that includes the shared volume {other}")
+    return stack
+
+
+PERMISSION_OF: dict[type[Any], str] = {
+    **dict.fromkeys((commands.CreateOneOff, commands.RenewOneOff), "run"),
+    **dict.fromkeys((commands.StartVolumeOperation, commands.ListVolumeBackups), "backup"),
+}
 STACK_OF: dict[type[Any], FindStack] = {
+    **dict.fromkeys((commands.StartVolumeOperation, commands.ListVolumeBackups), _by_volume),
     **dict.fromkeys((commands.ApplyStack, commands.RollBackStack, commands.RemoveStack), _by_name),
     **dict.fromkeys((commands.CreateService, commands.PlanService, commands.CreateNetwork), _by_spec),
     **dict.fromkeys((commands.CreateSecret, commands.CreateConfig), _by_spec),
@@ -92,6 +124,8 @@ STACK_OF: dict[type[Any], FindStack] = {
             commands.PauseUpdate,
             commands.RetryService,
             commands.RunJob,
+            commands.CreateOneOff,
+            commands.RenewOneOff,
         ),
         _by_row(Service, "service"),
     ),

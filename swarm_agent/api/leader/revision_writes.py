@@ -6,7 +6,7 @@ import msgspec
 
 from swarm_agent.api.answers import JobStartedView
 from swarm_agent.api.backend import Leader
-from swarm_agent.api.leader.service_rows import back_to
+from swarm_agent.api.leader.service_rows import back_to, check_changeable
 from swarm_agent.api.leader.writes import write_spec
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.views import host_name, time_text
@@ -89,7 +89,11 @@ async def run(backend: Leader, command: RunJob) -> Response:
     await backend.read_barrier()
     service = resolve(backend.store, Service, command.service)
     if not defaults.is_job(service.spec):
-        raise InvalidSpec(f"service {service.spec.name} is not a job; only jobs can be run again")
+        raise InvalidSpec(
+            f"service {service.spec.name} is not a job; only jobs can be run again. "
+            f"For a one-off task, add a command: swarmctl run {service.spec.name} -- COMMAND"
+        )
+    check_changeable(service)
     iteration, replaced = 0, ""
 
     def change(now: Service) -> list[Put | Delete]:

@@ -103,6 +103,7 @@ def updated(
 
     ``auth``: the registry credentials that came with the update, or "".
     """
+    check_changeable(now)
     if spec.name != now.spec.name:
         raise Unimplemented("renaming services is not supported")
     if defaults.mode(spec) != defaults.mode(now.spec):
@@ -140,6 +141,7 @@ def back_to(
     backend: Leader, view: View, now: Service, spec: ServiceSpec, revision: Revision, message: str
 ) -> list[Put | Delete]:
     """The writes of a rollback to ``spec`` and its ``revision``."""
+    check_changeable(now)
     must_be_kept(view, revision)
     spec = keep_live_count(spec, now.spec, rollback=True)
     check_scalable(view, spec)
@@ -163,6 +165,11 @@ def back_to(
         must_be_free(view, changed)
         volume_admission.check_service(view, changed)
     return [*(() if known else (Put(revision, 0),)), Put(changed, now.version)]
+
+
+def check_changeable(service: Service) -> None:
+    if service.one_off is not None:
+        raise FailedPrecondition(f"{service.spec.name} is a one-off task, which can only be removed")
 
 
 def _before(now: Service, spec: ServiceSpec) -> ServiceSpec | None:

@@ -31,7 +31,7 @@ States = dict[str, DeployedService]
 
 
 def list_services(view: View, stack: str) -> list[Service]:
-    return [service for service in view.services.all() if service.spec.labels.get(STACK_LABEL) == stack]
+    return [s for s in view.services.all() if s.spec.labels.get(STACK_LABEL) == stack and s.one_off is None]
 
 
 def capture(view: View, stack: str) -> States:

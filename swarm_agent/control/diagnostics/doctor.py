@@ -111,6 +111,8 @@ def find_in_objects(view: View, usage: ClusterUsage | None) -> Iterator[Finding 
 
 
 def find_in_service(view: View, service: Service, now: int) -> Iterator[Finding]:
+    if service.one_off is not None:  # its client reports the result
+        return
     yield from _held_ports(view, service)
     find = jobs.find_problems if defaults.is_job(service.spec) else jobs.find_service_problems
     found = list(find(view, service, now))

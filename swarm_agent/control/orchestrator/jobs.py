@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import msgspec
 
-from swarm_agent.control.orchestrator import global_
+from swarm_agent.control.orchestrator import global_, one_off
 from swarm_agent.control.orchestrator.slot import given_up, reconcile_tasks
 from swarm_agent.control.orchestrator.slot_index import AGAIN, KEPT
 from swarm_agent.control.orchestrator.task_reaper import forget_removed, history_limit, reap_slot
@@ -58,6 +58,10 @@ class Run:
 
 def reconcile(p: Transaction, service: Service) -> None:
     """Start a run that is due, end the tasks of older runs, and create the tasks that the current run still needs."""
+    if service.one_off is not None:
+        reconcile_tasks(p, service, 0)
+        one_off.expire(p, service)
+        return
     service = _by_the_clock(p, service)
     run = _look(p, service)
     slot_keys, run.changed = sorted(run.changed), set()

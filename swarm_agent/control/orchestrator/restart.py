@@ -90,7 +90,7 @@ def _may(service: Service, task: Task, tasks: list[Task]) -> bool:
     policy = defaults.restart(service.spec.task_template)
     node_fault = task.status.message == NODE_FAULT
     if node_fault and not task.status.started_at:
-        return True  # it never ran, so the next task is no restart
+        return service.one_off is None  # it never ran, so the next task is no restart
     on_failure = policy.condition == "on-failure" or defaults.is_job(service.spec)
     if policy.condition == "none" or (on_failure and task.status.state == TaskState.COMPLETE):
         return False

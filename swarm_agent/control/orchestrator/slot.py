@@ -59,7 +59,7 @@ def reconcile_tasks(
         _hand_over(p, service, tasks)
         tasks, written = _as_they_are(p, service, slot_key, tasks, written)
     for task in tasks:
-        if task.desired_state == TaskState.READY:
+        if task.desired_state == TaskState.READY and service.one_off is None:  # else its client starts it
             # a task that is started keeps the others from starting
             tasks, written = _as_they_are(p, service, slot_key, tasks, written)
             _start(p, service, task, tasks)
@@ -157,7 +157,7 @@ def _check(p: Transaction, service: Service, task: Task) -> None:
 def evict(p: Transaction, service: Service, task: Task) -> None:
     """Reject a task whose node no longer suits it, as Swarm's constraint enforcer does; the restart policy decides what follows. A strict
     singleton is stopped instead, because it must not count as ended before it has."""
-    if options(service.spec.labels).singleton:
+    if options(service.spec.labels).singleton or service.one_off is not None:
         _lost(p, service, task, "constraint")
         return
     _reject(p, task)
@@ -183,7 +183,7 @@ def _lost(p: Transaction, service: Service, task: Task, cause: str) -> None:
         exclusive = task.preset or defaults.is_job(service.spec) or options(service.spec.labels).singleton
         task = msgspec.structs.replace(task, displaced=not exclusive)
     aim(p, task, TaskState.SHUTDOWN)
-    if task.preset or _stood_in_for(p, service, task):
+    if task.preset or service.one_off is not None or _stood_in_for(p, service, task):
         return
     make(
         p,

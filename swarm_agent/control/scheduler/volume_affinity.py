@@ -163,7 +163,7 @@ def _name_user(task: Task, other: Task) -> str:
 
 
 def _writes(view: View, service: Service | None, task: Task, name: str) -> bool:
-    is_job = service is not None and defaults.is_job(service.spec)
+    is_job = service is not None and defaults.is_job(service.spec) and service.one_off is None
     return not is_job and not claims.get_mounts(view, task)[name].read_only
 
 

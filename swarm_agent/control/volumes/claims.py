@@ -30,7 +30,7 @@ def is_tracked(service: Service) -> bool:
     """Whether slots keep their data. Global tasks never move, and the slots of a batch job are arbitrary."""
     if defaults.is_global(service.spec) or options_of(service).volume_affinity == "ignore":
         return False
-    return not defaults.is_job(service.spec) or has_one_slot(service)
+    return not defaults.is_job(service.spec) or (has_one_slot(service) and service.one_off is None)
 
 
 def has_one_slot(service: Service) -> bool:

@@ -164,6 +164,11 @@ def list_mounted(view: View, task: Task) -> list[ManagedVolume]:
     return list(filter(None, map(view.volumes.get, claims.get_mounts(view, task))))
 
 
+def writes_managed(view: View, task: Task) -> bool:
+    mounts = claims.get_mounts(view, task)
+    return any(not mounts[volume.id].read_only for volume in list_mounted(view, task))
+
+
 def list_tasks(view: View, volume: ManagedVolume) -> list[Task]:
     """The tasks on the owner that mount the volume and are not known to have ended."""
     return [

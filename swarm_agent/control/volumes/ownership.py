@@ -268,9 +268,11 @@ def _replace_tasks(tx: Transaction, tasks: list[Task]) -> None:
         service = tx.view.services.get(task.service_id)
         if service is None or service.id in tx.quarantined:
             continue
+        if service.one_off is not None and managed.writes_managed(tx.view, task):
+            continue  # it could not be repeated, so the operation waits or times out
         tx.view.group(service.id)
         aim(tx, task, TaskState.SHUTDOWN)
-        if not any(map(at_work, tx.at(service.id, task.slot))):
+        if service.one_off is None and not any(map(at_work, tx.at(service.id, task.slot))):
             revision_id = service.revision_id if is_current(tx, service, task) else task.revision_id
             make(tx, service, task.slot, ready=True, cause="volume operation", revision_id=revision_id)
     tx.view.group(_GROUP)

@@ -104,7 +104,11 @@ def expanded(spec: ContainerSpec, dot: Fields, budget: TemplateBudget | None = N
     if not has_template(spec):
         return spec
     budget = budget or TemplateBudget()  # one for all
-    fill = functools.partial(expand, dot=dot, functions=FUNCTIONS, budget=budget)
+    return map_texts(spec, functools.partial(expand, dot=dot, functions=FUNCTIONS, budget=budget))
+
+
+def map_texts(spec: ContainerSpec, fill: _Fill) -> ContainerSpec:
+    """Apply a function to each field that may contain a template."""
     return msgspec.structs.replace(
         spec,
         env=spec.env and tuple(_env(i, line, fill) for i, line in enumerate(spec.env)),

@@ -38,6 +38,7 @@ from swarm_agent.objects.stored.deployment_records import ContentRef, Deployment
 from swarm_agent.objects.stored.identity_records import ClientTrust, Identity
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.notification_records import Notifications
+from swarm_agent.objects.stored.one_off_records import OneOff
 from swarm_agent.objects.stored.policy_records import StackPolicy
 from swarm_agent.objects.stored.scaling_records import ScalingStatus
 from swarm_agent.objects.stored.staging_records import GroupPart
@@ -261,6 +262,7 @@ class Revision(Record, frozen=True, kw_only=True, tag="revision"):
     singleton: bool = False  # never two tasks at once, even in a partition: they run under a lease
     discovery: bool = False  # its tasks get the read-only socket (feature level 8)
     http_port: int = 0  # at which the reverse proxy reaches its tasks (feature level 8)
+    one_off: bool = False  # a client attaches to its task (feature level 10)
     has_run: bool = (
         False  # set when a task that ran is deleted; the only field that changes (feature level 6)
     )
@@ -315,6 +317,7 @@ class Service(Record, frozen=True, kw_only=True, tag="service"):
     evened: int = 0  # ``active_since`` of the last node for which the on-join policy rebalanced it
     tracked: tuple[ContentRef, ...] = ()  # newest handled version of each tracked secret and config
     scaling: ScalingStatus | None = None  # feature level 8
+    one_off: OneOff | None = None  # feature level 10
 
 
 # --- tasks -------------------------------------------------------------------------------------------------------

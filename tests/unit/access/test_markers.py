@@ -74,6 +74,7 @@ def list_references(store, stack):
     found = {
         "services": [service.id, service.spec.name],
         "tasks": tasks[:1],
+        "runs": [service.id],
         "logs": [service.id, tasks[0]],
         "stacks": [stack],
         "volumes": [f"{stack}_data"],

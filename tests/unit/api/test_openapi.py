@@ -136,7 +136,11 @@ def test_answers_fit(tmp_path: Path) -> None:
         await post("/swarm-agent/identities/{id}", {"Role": "admin", "Expires": "2099-01-01"}, "ops")
         asked = 0
         for (method, path), call in CALLS.items():
-            if method != "GET" or isinstance(call.gives, str) or "/exec/" in path or "/engine/" in path:
+            if (
+                method != "GET"
+                or isinstance(call.gives, str)
+                or any(f"/{word}/" in path for word in ("exec", "runs", "engine"))
+            ):
                 continue
             if path.endswith("/backups"):  # needs a node's session
                 continue

@@ -267,7 +267,10 @@ def test_a_job_runs_again(tmp_path: Path, capsys: pytest.CaptureFixture[str]) ->
         status, text = await home.refusal("POST", "/swarm-agent/services/web/run")
         assert (status, text) == (
             400,
-            "rpc error: code = InvalidArgument desc = service web is not a job; only jobs can be run again",
+            (
+                "rpc error: code = InvalidArgument desc = service web is not a job; only jobs can be run again. "
+                "For a one-off task, add a command: swarmctl run web -- COMMAND"
+            ),
         )
 
     play(tmp_path, story)

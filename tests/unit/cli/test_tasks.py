@@ -19,11 +19,11 @@ def answering(*codes: int | None) -> Callable[..., Any]:
 
 def test_the_engine_learns_the_exit_code_a_moment_later(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tasks, "call", answering(None, None, 7))
-    assert tasks._exit_code("", "") == 7
+    assert tasks.read_exit_code("", "") == 7
 
 
 def test_a_lost_connection_is_no_success(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tasks, "call", answering(None))
     monkeypatch.setattr(tasks, "ENDED_S", 0.1)
     with pytest.raises(Failed, match="the connection with the command was lost; it may still run"):
-        tasks._exit_code("", "")
+        tasks.read_exit_code("", "")

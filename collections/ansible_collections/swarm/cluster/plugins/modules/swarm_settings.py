@@ -112,6 +112,7 @@ options:
       - Policies of restricted stacks, by the stack's name. They replace the existing ones.
       - Each may have the lists C(images), C(hosts), C(ports), C(networks), C(secrets), C(configs), C(volumes), C(bind_mounts), C(backup_targets)
         and C(constraints), the dictionary C(labels), and the quota C(max_tasks), C(max_memory) and C(max_cpus).
+      - The list C(allow) lets the stack's deployers use V(run), V(exec) and V(backup). It needs feature level 10.
       - The quotas C(max_pids), C(max_networks), C(max_addresses), C(max_routes) and C(max_certificates) need feature level 10.
       - Nothing is changed if an existing object would violate a policy. Needs feature level 8.
     type: dict
@@ -385,6 +386,8 @@ def declare_policies(module, client):
         return []
     if any(isinstance(policy, dict) and policy.get(key) for policy in policies.values() for key in LATER_QUOTAS):
         reach_level(client, QUOTAS_LEVEL, "the quotas " + ", ".join(LATER_QUOTAS), True)
+    if any(isinstance(policy, dict) and policy.get("allow") for policy in policies.values()):
+        reach_level(client, QUOTAS_LEVEL, "policies with the key allow", True)
     body = {"Policies": {stack: {} if policy is None else policy for stack, policy in policies.items()}, "Replace": True}
     response = client.change("POST", "/swarm-agent/policies", body=body)
     for warning in response["Warnings"]:

@@ -1,0 +1,10 @@
+"""What distinguishes the job of a one-off task from other jobs (feature level 10)."""
+
+from __future__ import annotations
+
+from swarm_agent.objects.base import Part
+
+
+class OneOff(Part, frozen=True, kw_only=True):
+    task_id: str  # its only task
+    deployer: str = ""  # the identity that created it; "" for an admin

@@ -1,0 +1,233 @@
+"""One-off tasks with real daemons: at most one run, beside the service's data, and nothing left behind."""
+
+import asyncio
+
+import pytest
+
+from swarm_agent.objects.enums import TaskState
+from tests.lib.sim_host import ApiError
+from tests.sim import test_sim_policies as policies
+from tests.sim.test_sim_volumes import AUTOMATIC, BACKED_UP, MOVES, simulate
+
+ON_WORKERS = {"Placement": {"Constraints": ["node.role==worker"]}}
+
+
+class Client:
+    def __init__(self, cluster):
+        self.cluster = cluster
+
+    async def create(self, service, **body):
+        await self.cluster.until(
+            "level 10", lambda: "" if self.cluster.store.feature_level >= 10 else "lower"
+        )
+        path = f"/swarm-agent/services/{service}/runs"
+        created = await self.cluster.api("POST", path, {"Cmd": ["migrate"], **body})
+        self.id, self.warnings = created["ID"], created["Warnings"]
+        return self
+
+    async def send(self, verb="renew"):
+        return await self.cluster.api("POST", f"/swarm-agent/runs/{self.id}/{verb}")
+
+    async def wait(self, state=""):
+        async with asyncio.timeout(90):
+            while not (status := await self.send())["Ended"] and status["State"] != state:
+                await asyncio.sleep(0.5)
+        return status
+
+    async def start(self, service, **body):
+        await self.create(service, **body)
+        assert not (await self.wait("ready"))["Ended"]
+        await self.send("start")
+        await self.wait("running")
+        return self
+
+    @property
+    def task(self):
+        (only,) = self.cluster.store.tasks.by("service", self.id)
+        return only
+
+    @property
+    def host(self):
+        return self.cluster.host_of(self.task.node_id)
+
+    @property
+    def container(self):
+        return next(c.body for c in self.host.engine.running() if self.id in c.body["Labels"].values())
+
+    @property
+    def volumes(self):
+        mounts = self.container["HostConfig"]["Mounts"]
+        return {m["Source"]: "ro" if m["ReadOnly"] else "rw" for m in mounts if m["Type"] == "volume"}
+
+
+def test_result_is_the_commands_and_raises_no_finding():
+    async def story(cluster):
+        for name, code in (("batch", 0), ("crash", 3)):
+            await cluster.create(name, 0, f"{name}:1")
+            client = await Client(cluster).create(name)
+            await asyncio.sleep(3)
+            assert client.task.status.state == TaskState.READY
+            await client.send("start")
+            ended = await client.wait()
+            assert (ended["ExitCode"], ended["Error"]) == (code, "")
+            assert await client.send("start") == ended
+        with pytest.raises(ApiError, match="can only be removed"):
+            await cluster.api("POST", f"/swarm-agent/services/{client.id}/run")
+        with pytest.raises(ApiError, match="can only be removed"):
+            await cluster.set_image(client.id, "web:1")
+        await asyncio.sleep(10)
+        assert client.task.status.state == TaskState.FAILED
+        assert "-run-" not in str(await cluster.api("GET", "/swarm-agent/doctor"))
+        await cluster.create("broken", 0, "broken:1")
+        ended = await (await Client(cluster).start("broken")).wait()
+        assert ended["ExitCode"] != 0
+        assert "no such file" in ended["Error"]
+
+    policies.play(story)
+
+
+def test_stack_and_quota_ignore_one_off_tasks():
+    async def story(cluster):
+        await policies.set_policy(cluster, {"images": ["web"], "max_tasks": 1})
+        await policies.deploy(cluster, policies.build_service("web"))
+        await cluster.until_running("shop_web", 1)
+        await asyncio.sleep(10)
+        before = await cluster.api("GET", policies.STACK)
+        clients = [await Client(cluster).start("shop_web") for _ in range(3)]
+        with pytest.raises(ApiError, match="4 one-off tasks, and its limit is 3"):
+            await Client(cluster).create("shop_web")
+        assert await cluster.api("GET", policies.STACK) == before
+        spec = {"Services": [policies.build_service("api")]}
+        response = await cluster.api("POST", f"{policies.STACK}/deploy", {"Spec": spec, "Prune": True})
+        assert "-run-" not in f"{response} {cluster.store.stacks.get('shop')}"
+        await cluster.until_running("shop_api", 1)
+        assert all(client.task.ready for client in clients)
+        assert not (await cluster.api("DELETE", policies.STACK))["Warnings"]
+        assert not len(cluster.store.services)
+
+    policies.play(story)
+
+
+def test_task_expires_only_without_renewals():
+    async def story(cluster):
+        await cluster.create("web", 0)
+        kept, abandoned = await Client(cluster).start("web"), await Client(cluster).start("web")
+        for _ in range(4):
+            await asyncio.sleep(20)
+            assert (await kept.send())["State"] == "running"
+        with pytest.raises(ApiError, match="not found"):
+            await abandoned.send()
+        assert len(kept.host.engine.running()) == len(cluster.store.tasks) == 1
+
+    policies.play(story)
+
+
+@pytest.mark.parametrize("cause", ["drain", "node down"])
+def test_lost_task_is_not_replaced(cause):
+    async def story(world):
+        cluster = world.cluster
+        await cluster.start(1, 2)
+        await cluster.create("web", 0, TaskTemplate=ON_WORKERS)
+        client = await Client(cluster).start("web")
+        first = client.task.id
+        if cause == "drain":
+            await cluster.set_node(client.host.name, Availability="drain")
+        else:
+            cluster.isolate(client.host.name)
+        await client.wait()
+        await asyncio.sleep(6)
+        status = await client.send("start")
+        assert (status["ExitCode"], status["Error"], client.task.id) == (None, cause, first)
+
+    simulate(story)
+
+
+@pytest.mark.slow
+def test_task_outlives_the_leader_and_still_expires():
+    async def story(world):
+        cluster = world.cluster
+        await cluster.start(3, 1)
+        await cluster.create("web", 0, TaskTemplate=ON_WORKERS)
+        client = await Client(cluster).start("web")
+        cluster.isolate(cluster.leader().name)
+        await asyncio.sleep(40)
+        assert client.task.ready
+        await cluster.until("expiry", lambda: "running" if cluster["w1"].engine.running() else "", 60)
+
+    simulate(story)
+
+
+def test_task_finds_the_data_of_a_stopped_replica():
+    async def story(world):
+        cluster = world.cluster
+        await cluster.start(1, 2)
+        mounts = [{"Type": "volume", "Source": "{{.Service.Name}}-{{.Task.Slot}}", "Target": "/data"}]
+        await cluster.create("db", 2, Container={"Mounts": mounts})
+        await cluster.until_running("db", 2)
+        nodes = {task.slot: task.node_id for task in cluster.running("db")}
+        await cluster.scale("db", 0)
+        await asyncio.sleep(8)
+        for slot, node_id in nodes.items():
+            client = await Client(cluster).start("db", Slot=slot, Env=["TEXT={{.Node}} {{{"])
+            assert (client.task.node_id, client.volumes) == (node_id, {f"db-{slot}": "rw"})
+            assert (client.container["Env"], client.container["StdinOnce"]) == (("TEXT={{.Node}} {{{",), True)
+        assert {claim.service for claim in cluster.store.volume_claims.all()} == {"db"}
+        with pytest.raises(ApiError, match="no replica 3"):
+            await Client(cluster).create("db", Slot=3)
+
+    simulate(story)
+
+
+@pytest.mark.parametrize("labels", [MOVES, pytest.param(AUTOMATIC, marks=pytest.mark.slow)])
+def test_managed_volume_keeps_one_writer(labels):
+    async def story(world):
+        cluster = world.cluster
+        owner, _ = await world.deploy(labels)
+        reader = await Client(cluster).start("db")
+        assert (reader.host.name, reader.volumes) == (owner, {"data": "ro"})
+        assert "read-only" in reader.warnings[0]
+        await cluster.scale("db", 0)
+        await asyncio.sleep(0.2)
+        writer = await Client(cluster).start("db")
+        assert (writer.host.name, writer.volumes, writer.warnings) == (owner, {"data": "rw"}, [])
+        second = await Client(cluster).create("db")
+        await cluster.scale("db", 1)
+        await asyncio.sleep(5)
+        assert "still in use" in (await second.send())["Error"]
+        assert (world.list_writers()["data"], cluster.running("db")) == ([owner], [])
+        await cluster.remove(second.id)
+        await cluster.remove(writer.id)
+        await world.settle()
+
+    simulate(story)
+
+
+@pytest.mark.slow
+def test_backup_does_not_interrupt_a_writing_command():
+    async def story(world):
+        await world.deploy({key: value for key, value in BACKED_UP.items() if "schedule" not in key})
+        await world.cluster.scale("db", 0)
+        await asyncio.sleep(1)
+        client = await Client(world.cluster).start("db")
+        await world.request("backup")
+        async with asyncio.timeout(900):
+            while world.record.operation:
+                await asyncio.sleep(10)
+                assert (await client.send())["State"] == "running"
+        assert world.record.results["backup"].error
+
+    simulate(story)
+
+
+@pytest.mark.slow
+def test_failover_fences_a_writing_command():
+    async def story(world):
+        owner, other = await world.deploy(AUTOMATIC)
+        await world.cluster.scale("db", 0)
+        await asyncio.sleep(1)
+        await Client(world.cluster).start("db")
+        await world.cluster.scale("db", 1)
+        world.cluster.isolate(owner)
+        await world.until("the failover", lambda: world.list_writers()["data"] == [other])
+
+    simulate(story)

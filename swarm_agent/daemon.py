@@ -14,7 +14,7 @@ import secrets
 import signal
 import socket
 import sys
-from collections.abc import AsyncGenerator, Callable, Mapping
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -54,6 +54,7 @@ from swarm_agent.objects.errors import (
 from swarm_agent.objects.findings import FindingSet
 from swarm_agent.objects.ids import new_id
 from swarm_agent.objects.ports import PortKey
+from swarm_agent.objects.stored.path_records import PathSurvey
 from swarm_agent.objects.underlay import Underlay
 from swarm_agent.observe.server import ObserveServer
 from swarm_agent.rpc.grpc import Grpc
@@ -285,6 +286,9 @@ class Daemon:
 
     def audited(self) -> list[AuditEntry]:
         return list(self.manager.audit.entries)
+
+    async def survey_paths(self, paths: Sequence[str]) -> dict[str, PathSurvey]:
+        return await self.manager.leader.survey_paths(paths)
 
     async def query_usage(self, query: UsageQuery) -> UsageResponse:
         return await self.manager.leader.query_usage(query)

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from swarm_agent.agent.checks.path_check import InspectPath, inspect_path
 from swarm_agent.agent.checks.port_report import Connect, connect
 from swarm_agent.agent.disk_room import Room
 from swarm_agent.agent.engine.engine_client import Engine
@@ -100,6 +101,9 @@ class Environment:
 
     engine_disks: Callable[[], ReadDisks] = lambda: EngineDiskReader().read
     """Reads the free space of the engine's disks."""
+
+    inspect_path: InspectPath = inspect_path
+    """Checks a path of this host, and creates the directory on request."""
 
     processes: ContainerProcesses = field(default_factory=KernelProcesses)
     """Watches and signals containers without the engine."""

@@ -13,7 +13,8 @@ Rules:
 7. The certificates of a visible service's host names and their issuers are visible without keys.
 8. An uploaded image is visible if it is below ``swarm.internal/STACK``, or if the stack's policy lists it.
 9. The deployments of named stacks lack the addresses of their clients, and the names of admins.
-10. Every other kind of row is invisible.
+10. A host path is visible if a visible service uses it.
+11. Every other kind of row is invisible.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ from swarm_agent.objects.registries import scopes
 from swarm_agent.objects.spec.specs import STACK_LABEL, CAConfig, NetworkCreate, TaskDefaults
 from swarm_agent.objects.stored.certificate_records import AcmeSettings
 from swarm_agent.objects.stored.identity_records import ALL_STACKS, Identity
+from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.policy_records import StackPolicy
 from swarm_agent.objects.stored.records import (
     Cluster,
@@ -93,6 +95,9 @@ def select_rows(store: Store, scope: ReadScope) -> Iterator[Record]:
         ):
             yield image
     yield from (volume for volume in store.volumes.all() if volume.id in volumes)
+    for path in store.tables[HostPath].all():
+        if not ids.isdisjoint(store.services.ids("host-path", path.id)):
+            yield path
     for claim in store.volume_claims.all():
         is_removed = not store.services.has("name", claim.service.lower())
         is_own = claim.service in names or (is_removed and _has_prefix(scope, claim.service))

@@ -7,7 +7,7 @@ commands take a ``Leader``, and only handlers for admins take the whole ``Backen
 from __future__ import annotations
 
 import socket
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
@@ -19,6 +19,7 @@ from swarm_agent.network.model.contract import NetworkView
 from swarm_agent.objects.findings import FindingSet
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.spec.specs import InitRequest, JoinRequest, RecoverOptions
+from swarm_agent.objects.stored.path_records import PathSurvey
 from swarm_agent.rpc.messages import CommandReply, ManagerHealth, Order, UsageQuery, UsageResponse
 from swarm_agent.store import ApplyResult, Group, Store
 
@@ -159,6 +160,9 @@ class Reader(NodeInfo, Protocol):
 
     def audited(self) -> list[AuditEntry]:
         """Who changed what, oldest first."""
+
+    async def survey_paths(self, paths: Sequence[str]) -> dict[str, PathSurvey]:
+        """Which nodes have these host paths. Needs feature level 10. Raises SwarmError."""
 
     async def query_usage(self, query: UsageQuery) -> UsageResponse:
         """Resource usage, from the leader. Raises SwarmError."""

@@ -206,6 +206,18 @@ class ComposeFields:
             for name, part in node.value.items()
         }
 
+    def list_mixed(self, key: str) -> list[ComposeFields | str]:
+        """The mappings and texts in a list, or a single one."""
+        node, path = self._node(key), self._path(key)
+        if node is None:
+            return []
+        return [
+            ComposeFields(self.reading, part, f"{path}[{i}]")
+            if isinstance(part.value, dict)
+            else self._parsed(part, f"{path}[{i}]", str) or ""
+            for i, part in enumerate(node.value if isinstance(node.value, list) else [node])
+        ]
+
     def items(self, key: str) -> list[ComposeFields]:
         """The mappings in a list."""
         node = self._node(key)

@@ -5,8 +5,9 @@ from __future__ import annotations
 import msgspec
 
 from swarm_agent.compose.fields import ComposeFields, parse_mode, parse_size
+from swarm_agent.compose.host_paths import note_bind
 from swarm_agent.compose.names import StackNames
-from swarm_agent.compose.short_forms import UNKNOWN_OPTIONS
+from swarm_agent.compose.short_forms import SHORT_ABSOLUTE, UNKNOWN_OPTIONS
 from swarm_agent.objects.spec.specs import BindOptions, DriverSpec, Mount, TmpfsOptions, VolumeOptions
 
 _RECURSIVE: dict[str, dict[str, bool]] = {
@@ -18,7 +19,11 @@ _RECURSIVE: dict[str, dict[str, bool]] = {
 
 
 def mounts(service: ComposeFields, names: StackNames) -> tuple[Mount, ...]:
-    out = [_mount(item, names) for item in service.entries("volumes").values()]
+    items = service.entries("volumes").values()
+    out = [_mount(item, names) for item in items]
+    for item, mount in zip(items, out, strict=True):
+        if item.truth(SHORT_ABSOLUTE):
+            note_bind(service, mount.source or "")
     out += [_tmpfs(service, text) for text in service.texts("tmpfs") or ()]
     shared = service.size("shm_size")
     if shared is not None:

@@ -7,6 +7,7 @@ import msgspec
 from swarm_agent.compose.builds import ServiceBuild
 from swarm_agent.compose.containers import container
 from swarm_agent.compose.fields import ComposeFields
+from swarm_agent.compose.host_paths import note_devices
 from swarm_agent.compose.names import DEFAULT_NETWORK, StackNames
 from swarm_agent.objects.labels.options import PREFIX
 from swarm_agent.objects.spec.specs import (
@@ -64,6 +65,7 @@ def service(
         networks=_networks(given, name, names, used) or None,
         log_driver=_logging(given.fields("logging")),
     )
+    note_devices(given)
     ports, addresses = _ports(given)
     own_labels = deploy.labels("labels") or {}
     labels = {
@@ -113,7 +115,6 @@ def _refuse(given: ComposeFields) -> None:
         cpuset="Docker has it for single containers only",
         credential_spec="it is for Windows",
         device_cgroup_rules="Docker has it for single containers only",
-        devices="give the hosts generic resources, and reserve these in deploy.resources.reservations.generic_resources",
         domainname="write the whole name as hostname:",
         external_links="put both services on a network with external: true, and write aliases: [NAME] there",
         gpus="reserve generic resources in deploy.resources.reservations.generic_resources",

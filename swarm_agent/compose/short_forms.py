@@ -17,6 +17,7 @@ from swarm_agent.compose.nodes import ComposeError, YamlNode, scalar_text
 UNKNOWN_OPTIONS = "x-unknown-options"  # of a short mount; Docker's tools drop them, and we warn
 DEFAULT_CONTEXT = "x-default-context"  # of a build; apart from context:, which an earlier file may have set
 BUILD_ERROR = "x-error"  # of a build; reported only if the service is built
+SHORT_ABSOLUTE = "x-short-absolute"  # of a mount: it has an absolute source in the short syntax
 _REMOTE_CONTEXT = re.compile(r"[a-z][a-z0-9+.-]*://|git@|github\.com/|service:")
 _PROPAGATIONS = ("private", "rprivate", "shared", "rshared", "slave", "rslave")
 _CONSISTENCIES = ("consistent", "cached", "delegated")
@@ -301,6 +302,8 @@ def _short_mount(item: YamlNode, budget: ExpansionBudget) -> YamlNode:
     source, target = parts[:2]
     kind = "bind" if source[0] in "./~" else "volume"
     mount = {"type": at(kind), "source": at(source), "target": at(target)}
+    if source[0] in "/~":
+        mount[SHORT_ABSOLUTE] = at(value=True)
     options: dict[str, YamlNode] = {}
     unknown = []
     for option in filter(None, parts[2].split(",")) if len(parts) == 3 else ():

@@ -8,6 +8,7 @@ import msgspec
 
 from swarm_agent.compose.budget import MAX_ERRORS, MAX_VALUES, ExpansionBudget, ProjectTooLarge
 from swarm_agent.compose.nodes import ComposeError, Place
+from swarm_agent.objects.labels.host_paths import DeviceMapping
 from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.objects.text_files import decode_text
 
@@ -54,6 +55,9 @@ class Reading:
         self.warnings: dict[Remark, None] = {}  # above all, what the files ask for and a swarm does not do
         self.notes: dict[Remark, None] = {}  # advice, which does not fail --strict
         self.needed: dict[str, None] = {}
+        # By the service's path in the file: its devices, and whether each host path may be created.
+        self.devices: dict[str, tuple[DeviceMapping, ...]] = {}
+        self.host_paths: dict[str, dict[str, bool]] = {}
         self.includes = 0
         self.env_files: dict[tuple[str, str | None], dict[str, str | None]] = {}  # by path and format
         self.input = ExpansionBudget(sources.max_values)  # of the files

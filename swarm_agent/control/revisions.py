@@ -60,6 +60,7 @@ def revision_of(
         contents=contents,
         pre_start=wanted.pre_start,
         singleton=wanted.singleton,
+        devices=wanted.devices,
         discovery=wants_discovery(spec.labels),
         http_port=wanted.http.port if wanted.http is not None else 0,
     )
@@ -178,6 +179,8 @@ _cores: dict[str, str] = {}  # digest without placement, by revision id
 def _digest(revision: Revision, template: TaskTemplate) -> str:
     plain = msgspec.to_builtins((template, revision.endpoint))
     rest = msgspec.to_builtins((revision.contents, revision.pre_start, revision.singleton))
+    if revision.devices:
+        rest = (*rest, msgspec.to_builtins(revision.devices))
     if revision.discovery:  # only if set, so that the ids of other revisions stay
         rest = (*rest, "discovery")
     if revision.http_port:  # the digests of all other revisions must stay as they are

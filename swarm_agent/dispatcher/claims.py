@@ -32,6 +32,7 @@ from swarm_agent.rpc.messages import (
     Described,
     Hello,
     NetworksWanted,
+    PathsChecked,
     Statuses,
     Up,
     UsageReport,
@@ -153,7 +154,7 @@ def units(message: Up) -> int:
             return DESCRIPTION_UNITS + len(found.troubles)
         case VolumeReports(reports):
             return 1 + len(reports)
-        case Described():
+        case Described() | PathsChecked():
             return DESCRIPTION_UNITS
         case Hello() | NetworksWanted():
             return HELLO_UNITS

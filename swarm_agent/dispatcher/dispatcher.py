@@ -24,6 +24,7 @@ from swarm_agent.dispatcher.network_feed import NetworkFeeds
 from swarm_agent.dispatcher.node_session import NodeSession
 from swarm_agent.dispatcher.node_status import mark_left, with_description, with_pause
 from swarm_agent.dispatcher.node_writer import NodeWriter
+from swarm_agent.dispatcher.path_tracker import PathTracker
 from swarm_agent.dispatcher.send_pacer import SendPacer
 from swarm_agent.dispatcher.session_timing import compute_timing
 from swarm_agent.dispatcher.status_writer import StatusWriter
@@ -57,6 +58,7 @@ from swarm_agent.rpc.messages import (
     Managers,
     NetworksWanted,
     NodeChanged,
+    PathsChecked,
     Pausing,
     ProbeReply,
     Silent,
@@ -104,6 +106,7 @@ class Dispatcher:
         self._pacer = SendPacer(self.sessions)
         self.networks = NetworkFeeds(store)
         self.volumes = VolumeDispatcher(store, propose, self.sessions, now)
+        self.paths = PathTracker(store, propose, self.sessions)
         self._usage = UsageHistory(store, asyncio.get_running_loop().time())
         self._fence = Fence(store, confirm, self.sessions.get, self.change_node)
         self._identities = IdentityGuard(store, self.sessions, self._liveness, self.change_node)
@@ -155,6 +158,7 @@ class Dispatcher:
         session.period_s, session.reconnect_s = compute_timing(self._store)
         self.sessions[node_id] = session
         self.on_level()
+        self.paths.open(session)
         self._beat(session, session.period_s)
         session.networks = self.networks.open(node_id, session.touch, hello.networks)
         reader = asyncio.create_task(self._read(session, requests), name=f"session {node_id}")
@@ -223,6 +227,8 @@ class Dispatcher:
                         self.on_check(node_id, claims.examination(found, by_manager=node.role == "manager"))
                 case VolumeReports(reports):
                     await self.volumes.receive(session, reports)
+                case PathsChecked():
+                    self.paths.receive(session, message)
                 case ProbeReply(number):
                     session.probe_reply = number
                 case NetworksWanted():

@@ -8,9 +8,10 @@ from swarm_agent.dispatcher.network_feed import NetworkFeed
 from swarm_agent.dispatcher.node_outbox import NodeOutbox
 from swarm_agent.objects import features
 from swarm_agent.objects.ports import PortKey
+from swarm_agent.objects.stored.path_records import PathState
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.objects.volume_steps import VolumeStep
-from swarm_agent.rpc.messages import Down, Hello, Trust, Welcome
+from swarm_agent.rpc.messages import Down, Hello, PathsWanted, Trust, Welcome
 from swarm_agent.store import Store
 from swarm_agent.system import slowness
 
@@ -39,6 +40,9 @@ class NodeSession:
         self.node_dirty = True
         self.volumes_dirty = True
         self.volume_steps: dict[str, VolumeStep] | None = None  # as last sent, by id
+        self.paths_wanted = PathsWanted("")  # as last sent
+        self.paths_due = False  # the node has not responded to that yet
+        self.paths: dict[str, PathState] = {}  # as last reported
         self.last_managers: object = None
         self.last_node: Node | None = None
         self.last_trust: Trust | None = None

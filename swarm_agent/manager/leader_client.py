@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from swarm_agent.ca import ca
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.ca.join_server import Issued, IssueRequest, ReissueRequest
+from swarm_agent.dispatcher.path_tracker import SURVEY_TIMEOUT_S
 from swarm_agent.manager.certificate_issuer import CertificateIssuer
 from swarm_agent.manager.doctor import evaluate_state
 from swarm_agent.manager.replica import LEADER_WAIT_S, Replica
@@ -17,6 +18,7 @@ from swarm_agent.manager.rpc_handlers import Execute
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import NodeRemoved, NoLeader, NotLeading, SwarmError, Unavailable
 from swarm_agent.objects.findings import FindingSet
+from swarm_agent.objects.stored.path_records import PathSurvey
 from swarm_agent.rpc.grpc import Client, NotTaken, Redirect, Rpc
 from swarm_agent.rpc.messages import (
     CommandReply,
@@ -27,6 +29,8 @@ from swarm_agent.rpc.messages import (
     ManagersHealth,
     Nothing,
     Order,
+    PathQuery,
+    PathResponse,
     Told,
     TunnelWanted,
     UsageQuery,
@@ -121,6 +125,21 @@ class LeaderClient:
         except SwarmError:
             return replica.health()
         return answer.managers
+
+    async def survey_paths(self, paths: Sequence[str]) -> dict[str, PathSurvey]:
+        """Raises Unavailable if no leader responds in time."""
+        try:
+            async with slowness.timeout(3 * SURVEY_TIMEOUT_S):
+                while (leadership := self._replica.leadership) is None:
+                    try:
+                        response: PathResponse = await self.unary("Paths", PathQuery(tuple(paths)))
+                    except (Redirect, SwarmError):  # as during an election; a survey changes nothing
+                        await asyncio.sleep(0.5)
+                    else:
+                        return response.surveys
+                return await leadership.dispatcher.paths.survey(paths)
+        except TimeoutError as err:
+            raise Unavailable("cannot check host paths, because no leader responds: try again") from err
 
     async def query_usage(self, query: UsageQuery) -> UsageResponse:
         """Raises Unavailable if the leader cannot be asked."""

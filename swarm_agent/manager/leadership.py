@@ -85,6 +85,7 @@ class Leadership:
         # Each start constructs the feature, so that the supervisor covers its constructor, too.
         optional: dict[str, LoopFunction] = {
             DOCTOR: self.doctor.run,
+            "host paths": dispatcher.paths.run,
             "manager reachability": lambda: ReachabilityMonitor(
                 store, raft.status, dispatcher.sessions, dispatcher.change_node, raft_port
             ).run(),

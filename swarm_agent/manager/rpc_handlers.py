@@ -42,6 +42,8 @@ from swarm_agent.rpc.messages import (
     Members,
     Nothing,
     Order,
+    PathQuery,
+    PathResponse,
     Renew,
     Told,
     TunnelPiece,
@@ -98,6 +100,7 @@ class RpcHandlers:
             Method("FilterImages", False, False, True, self._filter_images),
             Method("Health", False, False, False, self._health),
             Method("Usage", False, False, False, self._query_usage),
+            Method("Paths", False, False, False, self._survey_paths),
             Method("Findings", False, False, False, self._query_findings),
             Method("Discovery", False, False, True, self._query_discovery),
             Method("JoinRaft", False, False, False, self._join_raft),
@@ -204,6 +207,9 @@ class RpcHandlers:
     async def _health(self, caller: Subject, request: Nothing) -> ManagersHealth:  # noqa: ARG002 - managers only
         self._replica.must_lead()
         return ManagersHealth(self._replica.health())
+
+    async def _survey_paths(self, _caller: Subject, query: PathQuery) -> PathResponse:
+        return PathResponse(await self._replica.must_lead().dispatcher.paths.survey(query.paths))
 
     async def _query_usage(self, caller: Subject, query: UsageQuery) -> UsageResponse:  # noqa: ARG002 - managers only
         return self._replica.must_lead().dispatcher.query_usage(query)

@@ -145,6 +145,7 @@ class LocalMember:
             "state directory check": lambda: self.monitor.run(self.node_files.hints, self.in_session),
             "volume events": self._describer.watch_volumes,
             "host ports": self._describer.watch_ports,
+            "host path checks": self.workload.paths.run,
             "port handover": self._describer.handover.run,
             "node certificate": self.managing.certificate.keep,
             "attachments": self.workload.attachments.run,

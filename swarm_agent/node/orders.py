@@ -72,6 +72,7 @@ class MemberOrders:
         """Set the recipients. They report to the session, so they are built after it and after its orders."""
         worker = self._worker = workload.worker
         self._volume_steps = workload.volume_steps
+        self.assign_paths = workload.paths.assign
         self._views, self._handover = views, handover
         self._managing, self._checks, self._leader = managing, checks, leader
         self.statuses, self.lease_wanted = worker.statuses, worker.lease_wanted

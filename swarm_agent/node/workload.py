@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from swarm_agent.agent.attached.attachment_client import AttachmentClient
 from swarm_agent.agent.attached.attachment_watcher import create_watcher
+from swarm_agent.agent.checks.path_check import PathChecker
 from swarm_agent.agent.network_applier import NetworkApplier
 from swarm_agent.agent.session.session import SessionAgent
 from swarm_agent.agent.tasks.lease import Lease
@@ -42,6 +43,7 @@ class Workload:
         self.attachments = create_watcher(
             client, engine, network, node_files.state_dir, environment.write_state
         )
+        self.paths = PathChecker(environment.inspect_path, session.report_paths)
         self.images = NodeImages(context, node_files, managing, leader)
         images = self.images.images
 

@@ -124,6 +124,7 @@ LEVELS: dict[int, Level] = {
             "backups of the swarm's state after changes and on request, and of new volumes",
             "new volumes that wait beside their backups, and updates that resume when a volume is back",
             "checks for data outside a managed volume",
+            "placement by host paths, and devices",
             "backups on request that displace no scheduled ones, and a record of deleted backups",
             "listing and fetching the files of a backup",
             "the number of keys that were removed from a repository",
@@ -133,7 +134,7 @@ LEVELS: dict[int, Level] = {
             "manual runs of a job that respect its overlap label",
             "changes of a stack that exceed one log entry, and files and lines in its errors",
         ),
-        in_task=lambda revision: revision.one_off,
+        in_task=lambda revision: revision.one_off or bool(revision.devices),
     ),
 }
 _LABEL_LEVELS = dict.fromkeys(label.level for label in (SOCKET, *OPTIONS.values(), *VERSIONS.values()))

@@ -82,6 +82,7 @@ CALLS: Final = {
     "Leave": 1 * KIB,
     "Health": 1 * KIB,
     "Usage": 64 * KIB,
+    "Paths": 1 * MIB,
     "Findings": 1 * KIB,
     "Discovery": 1 * KIB,
 }
@@ -96,6 +97,7 @@ SESSION: Final = {
     "pausing": 1 * KIB,
     "usage": 512 * KIB,
     "check": 1 * MIB,
+    "paths-checked": 1 * MIB,
     "volume-reports": 4 * MIB,
 }
 """Bytes of a session's message, by kind."""

@@ -14,6 +14,7 @@ from swarm_agent.objects.findings import FindingSet
 from swarm_agent.objects.samples import NodeSample, UsagePoint
 from swarm_agent.objects.stored.identity_records import ClientCredential
 from swarm_agent.objects.stored.image_records import StoredImage
+from swarm_agent.objects.stored.path_records import PathState, PathSurvey
 from swarm_agent.objects.stored.records import Node, NodeDescription, Revision, Task, TaskStatus
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 
@@ -117,6 +118,13 @@ class ProbeReply(msgspec.Struct, frozen=True, tag="probe-reply"):
     number: int
 
 
+class PathsChecked(msgspec.Struct, frozen=True, tag="paths-checked"):
+    """The state of each path of this session's last ``PathsWanted``, in its order."""
+
+    request_id: str
+    states: tuple[PathState, ...]
+
+
 Up = (
     Hello
     | Beat
@@ -129,6 +137,7 @@ Up = (
     | CheckReport
     | VolumeReports
     | ProbeReply
+    | PathsChecked
 )
 
 
@@ -267,6 +276,14 @@ class Probe(msgspec.Struct, frozen=True, tag="probe"):
     number: int
 
 
+class PathsWanted(msgspec.Struct, frozen=True, tag="paths"):
+    """All host paths that the node has to watch, and those of them to create (feature level 10)."""
+
+    request_id: str
+    paths: tuple[str, ...] = ()
+    create: tuple[str, ...] = ()
+
+
 Down = (
     Welcome
     | Assignments
@@ -283,6 +300,7 @@ Down = (
     | Silent
     | VolumeSteps
     | Probe
+    | PathsWanted
 )
 
 
@@ -365,6 +383,14 @@ class UsageQuery(msgspec.Struct, frozen=True):
 class UsageResponse(msgspec.Struct, frozen=True):
     nodes: dict[str, NodeSample] = {}
     history: dict[str, tuple[UsagePoint, ...]] = {}
+
+
+class PathQuery(msgspec.Struct, frozen=True):
+    paths: tuple[str, ...]
+
+
+class PathResponse(msgspec.Struct, frozen=True):
+    surveys: dict[str, PathSurvey]
 
 
 class DiscoveryQuery(msgspec.Struct, frozen=True):
@@ -465,6 +491,7 @@ TYPES: dict[str, tuple[Any, Any]] = {
     "Attach": (AttachContainer | DetachContainer, CommandReply),
     "Health": (Nothing, ManagersHealth),
     "Usage": (UsageQuery, UsageResponse),
+    "Paths": (PathQuery, PathResponse),  # feature level 10
     "Findings": (Nothing, FindingSet),  # feature level 7
     "Discovery": (DiscoveryQuery, DiscoveryResponse),  # feature level 8
     "FindImage": (ImageQuery, StoredImage),  # feature level 8, like the next two

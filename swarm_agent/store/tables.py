@@ -9,12 +9,13 @@ from typing import Any, Generic, Protocol, TypeVar
 
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.enums import TaskState
-from swarm_agent.objects.labels import http_routes
+from swarm_agent.objects.labels import host_paths, http_routes
 from swarm_agent.objects.ports import published_ports
 from swarm_agent.objects.stored.certificate_records import CertificateIssuers, SiteCertificate
 from swarm_agent.objects.stored.identity_records import ClientTrust, Identity
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.notification_records import Notifications
+from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.policy_records import StackPolicy
 from swarm_agent.objects.stored.records import (
     Attachment,
@@ -71,6 +72,7 @@ INDEXES: dict[type[Record], dict[str, KeyOf]] = {
     },
     ManagedVolume: {},
     StoredImage: {"repository": attrgetter("repository")},
+    HostPath: {},
     GroupPart: {},
 }
 
@@ -78,6 +80,9 @@ MULTI_INDEXES: dict[type[Record], dict[str, KeysOf]] = {
     Service: {
         "port": published_ports,
         "volume": list_volume_keys,
+        "host-path": lambda s: {
+            path for spec in (s.spec, s.previous_spec) if spec for path in host_paths.list_paths(spec.labels)
+        },
         "http-host": lambda s: http_routes.list_index_keys(s.spec.labels),
     },
     Node: {"held-port": lambda n: {(p.protocol, p.number) for p in n.description.held_ports}},

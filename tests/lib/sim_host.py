@@ -29,6 +29,8 @@ from swarm_agent.manager.manager import Manager
 from swarm_agent.network.kernel.bound_sockets import BoundSocket
 from swarm_agent.node.membership import load_membership
 from swarm_agent.objects.errors import SwarmError
+from swarm_agent.objects.labels.host_paths import list_parents
+from swarm_agent.objects.stored.path_records import PathState
 from swarm_agent.raft import Disk, SameLoop
 from tests.lib.fake_addresses import FakeAddresses
 from tests.lib.fake_disk import FakeDisk
@@ -105,6 +107,8 @@ class SimHost:
         self.engine.now = self.now
         self.network = FakeNodeNetwork()
         self.files = FakeFiles()
+        self.paths = set()  # that exist
+        self.path_faults = {}  # by path: "hang", or the error of creating it
         self.sockets = [BoundSocket("tcp", 80, "0.0.0.0"), BoundSocket("udp", 53, "0.0.0.0")]  # of each task
         self.resolver_error = ""
         self.path_limits: dict[str, int] = {}  # by gateway: echo requests of this size or more are dropped
@@ -147,6 +151,14 @@ class SimHost:
 
     async def read_sockets(self, pids):
         return dict.fromkeys(pids, self.sockets)
+
+    async def inspect_path(self, path, create):
+        while self.path_faults.get(path) == "hang":
+            await asyncio.sleep(1)
+        parts, error = {path, *list_parents(path)}, self.path_faults.get(path, "") if create else ""
+        if create and not error:
+            self.paths |= parts
+        return PathState() if path in self.paths else PathState(missing=len(parts - self.paths), error=error)
 
     async def check_resolver(self):
         return self.resolver_error
@@ -372,6 +384,7 @@ class Process:
             image_disk=lambda folder: SimBlobDisk(host, folder),
             listen_on_loopback=host.engine.loopback.listen,
             files=host.files,
+            inspect_path=host.inspect_path,
             transmit=lambda request: host.transmit(request),  # noqa: PLW0108 - replaced while it runs
             run_certificate_job=lambda job: host.run_certificate_job(job),  # noqa: PLW0108
             echoes=lambda: SimEchoes(host.path_limits),

@@ -43,6 +43,8 @@ from swarm_agent.rpc.messages import (
     Networks,
     NetworksWanted,
     NodeChanged,
+    PathsChecked,
+    PathsWanted,
     Pausing,
     Piece,
     Probe,
@@ -94,6 +96,7 @@ class Orders(Protocol):
     async def trust(self, told: Trust) -> None: ...
     def silent(self, nodes: tuple[str, ...]) -> None: ...
     def assign_volume_steps(self, steps: tuple[VolumeStep, ...]) -> None: ...
+    def assign_paths(self, wanted: PathsWanted) -> None: ...
     def logs_wanted(self, wanted: LogsWanted) -> None: ...
     def tunnel_wanted(self, wanted: TunnelWanted) -> None: ...
     def examination_wanted(self, wanted: ExaminationWanted, outdated: tuple[str, ...]) -> None:
@@ -154,6 +157,8 @@ class SessionAgent:
         self.build_check_report: Callable[[], Examination | None] = lambda: None
         self._takes_volume_reports = False  # this session has delivered volume steps
         self._volume_reports: dict[str, VolumeReport] = {}
+        self._paths_request = ""  # the id of this session's last ``PathsWanted``
+        self._paths: PathsChecked | None = None
         self._pausing = False  # a pause has to be announced
         self._paused = False  # the pause was announced: open no more sessions
         self._over = asyncio.Event()
@@ -184,6 +189,11 @@ class SessionAgent:
     def report_volume(self, report: VolumeReport) -> None:
         if self._takes_volume_reports:
             self._volume_reports[report.id] = report
+            self._news.set()
+
+    def report_paths(self, report: PathsChecked) -> None:
+        if report.request_id == self._paths_request:
+            self._paths = report
             self._news.set()
 
     def described(self, description: NodeDescription) -> None:
@@ -341,6 +351,7 @@ class SessionAgent:
             self._takes_usage = welcome.usage
             self._takes_checks, self._check_due = welcome.checks, True
             self._takes_volume_reports, self._volume_reports = False, {}
+            self._paths_request, self._paths = "", None
             self._networks_wanted = self._ask_networks = False
             self._pending = dict(self._orders.statuses())
             self._news.set()
@@ -448,6 +459,9 @@ class SessionAgent:
                 case VolumeSteps(steps):
                     self._takes_volume_reports = True
                     self._orders.assign_volume_steps(steps)
+                case PathsWanted(request_id):
+                    self._paths_request = request_id
+                    self._orders.assign_paths(message)
                 case LogsWanted():
                     self._orders.logs_wanted(message)
                 case TunnelWanted():
@@ -548,6 +562,9 @@ class SessionAgent:
             items = tuple(self._pending.items())
             out += [Statuses(items[n : n + STATUSES_AT_ONCE]) for n in range(0, len(items), STATUSES_AT_ONCE)]
             self._pending = {}
+        if self._paths is not None:
+            out.append(self._paths)
+            self._paths = None
         if self._volume_reports:
             out.append(VolumeReports(tuple(self._volume_reports.values())))
             self._volume_reports = {}

@@ -76,6 +76,14 @@ def create_body(
             mount = {"Type": "bind", "Source": source, "Target": target}
             body["HostConfig"]["Mounts"].append({**mount, "ReadOnly": bool(spec.read_only)})
     _give(body, task)
+    for device in revision.devices:
+        body["HostConfig"].setdefault("Devices", []).append(
+            {
+                "PathOnHost": device.source,
+                "PathInContainer": device.target,
+                "CgroupPermissions": device.permissions,
+            }
+        )
     if network.first is not None:
         body["NetworkingConfig"] = {"EndpointsConfig": network.first}
     return body

@@ -17,6 +17,7 @@ from swarm_agent.api.backend import Reader
 from swarm_agent.api.extensions.build_platforms import assign_platforms
 from swarm_agent.api.extensions.images import resolve as resolve_uploaded
 from swarm_agent.api.extensions.progress import describe_change, progress_of
+from swarm_agent.api.extensions.stack_paths import apply_host_paths
 from swarm_agent.api.identities.scoped_backend import ScopedBackend, open_for_image
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.stack_draft import list_of_stack, with_ids
@@ -106,6 +107,8 @@ async def read(backend: Reader, request: Request) -> Response:
         if backend.store.feature_level < features.LEVEL_8:
             raise HttpError(501, "services with build: need feature level 8: upgrade all managers")
         project = assign_platforms(project, list(backend.store.nodes.all()))
+    if readiness.is_managing(backend):
+        project = await apply_host_paths(backend, project, is_admin=_is_admin(request))
     built = {build.service for build in project.builds}
     spec, unknown = project.spec, []
     if given.digests:

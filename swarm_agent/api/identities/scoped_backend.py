@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
@@ -22,6 +22,7 @@ from swarm_agent.objects.findings import FindingSet
 from swarm_agent.objects.ports import hide_holders
 from swarm_agent.objects.samples import ALL_TASKS
 from swarm_agent.objects.stored.identity_records import ALL_STACKS, ClientCredential, Identity
+from swarm_agent.objects.stored.path_records import PathSurvey
 from swarm_agent.objects.stored.policy_records import StackPolicy
 from swarm_agent.objects.stored.records import Node, Task
 from swarm_agent.policy.references import check_image
@@ -149,6 +150,10 @@ class ScopedBackend:
                 if service is not None and not self._scope.owns(service.spec.labels):
                     return
                 yield batch
+
+    async def survey_paths(self, paths: Sequence[str]) -> dict[str, PathSurvey]:
+        """Only admins may examine the hosts' files, so every node counts as unknown."""
+        return dict.fromkeys(paths, PathSurvey(unknown=tuple(node.id for node in self.store.nodes.all())))
 
     async def query_usage(self, query: UsageQuery) -> UsageResponse:
         """An invisible id has no history, like an unknown one. Samples are by task id, and have no names."""

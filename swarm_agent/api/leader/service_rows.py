@@ -25,7 +25,7 @@ from swarm_agent.http.server import HttpError
 from swarm_agent.objects import features, ports
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, Unimplemented
 from swarm_agent.objects.images import known_digest_kept
-from swarm_agent.objects.labels import http_routes
+from swarm_agent.objects.labels import host_paths, http_routes
 from swarm_agent.objects.labels.options import PREFIX, SOCKET_LABEL, options, wants_discovery
 from swarm_agent.objects.spec import (
     defaults,
@@ -36,6 +36,7 @@ from swarm_agent.objects.spec import (
     validate,
     without_effect,
 )
+from swarm_agent.objects.spec.diff import service_diff
 from swarm_agent.objects.spec.specs import NetworkAttachmentConfig, Placement, ServiceSpec
 from swarm_agent.objects.spec.validate import PREDEFINED_NETWORKS
 from swarm_agent.objects.stored.records import (
@@ -202,8 +203,16 @@ def _runs_again(now: Service, spec: ServiceSpec) -> bool:
     if not defaults.is_job(spec):
         return False
     if options(spec.labels).schedule is None:
-        return True
+        return not _changes_only_paths(now.spec, spec)
     return spec.task_template.force_update != now.spec.task_template.force_update
+
+
+def _changes_only_paths(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """An unchanged Compose file gains these labels after an upgrade, which must not run its jobs again."""
+    changed = {label for label, _ in old.labels.items() ^ new.labels.items()}
+    if not changed or changed - {host_paths.CREATE, host_paths.REQUIRE}:
+        return False
+    return not service_diff(old, msgspec.structs.replace(new, labels=old.labels))
 
 
 def _no_circle(view: View, service: Service) -> None:

@@ -18,6 +18,7 @@ from swarm_agent.control.orchestrator.update_progress import (
     find_stop_time,
 )
 from swarm_agent.control.revisions import up_to_date
+from swarm_agent.control.scheduler import host_paths
 from swarm_agent.control.scheduler.capacity import CapacityForecast, list_candidates
 from swarm_agent.control.scheduler.feasibility import static_refusal
 from swarm_agent.control.scheduler.rejections import ADDRESS
@@ -131,6 +132,9 @@ class _Outlook:
 
     def _evaluate(self, task: Task, old: list[Task], began: int, codes: frozenset[str]) -> bool:
         p, service = self._p, self._service
+        paths = host_paths.find_current(p.view, service)
+        if paths is not None and paths.is_checking and p.now < began + BRIEF_OUTAGE:
+            return True
         stop_first = not starts_first(service, task)
         if stop_first and is_blocked_by(p, service, task, old):
             p.wake_by(Key(KeyKind.SLOT, service.id, task.slot_key), p.now + SECOND)

@@ -6,6 +6,7 @@ Going back would not help, because the old revision needs the same volume, and i
 from __future__ import annotations
 
 from swarm_agent.control.orchestrator import dependencies
+from swarm_agent.control.scheduler.host_paths import lacks_path
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import claims, lookups, managed
 from swarm_agent.objects import features
@@ -16,7 +17,7 @@ from swarm_agent.store import View
 
 
 def lacks_volume(view: View, service: Service) -> bool:
-    """Whether a volume that a slot needs is lost, missing or held."""
+    """Whether a volume that a slot needs is lost, missing or held, or a host path is unavailable."""
     for user in managed.list_slots(view, service):
         own = view.volume_claims.by("slot", (service.spec.name, user.slot))
         copies = {claim.volume: claim.current for claim in own}
@@ -35,15 +36,17 @@ def lacks_volume(view: View, service: Service) -> bool:
                 )
             ):
                 return True
-    return False
+    return lacks_path(view, service)
 
 
 def waits_for_volume(view: View, service: Service, task: Task) -> bool:
     """Whether a new task has no node because its volume is unavailable (feature level 10)."""
     if view.cluster is None or view.cluster.feature_level < features.LEVEL_10:
         return False
-    waits = task.status.state == TaskState.PENDING and any(r.code == "volume" for r in task.reasons)
-    return waits and lacks_volume(view, service)
+    if task.status.state != TaskState.PENDING:
+        return False
+    lacks = lacks_volume if any(r.code == "volume" for r in task.reasons) else lacks_path
+    return lacks(view, service)
 
 
 def may_resume(view: View, service: Service) -> bool:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 
 from swarm_agent.control.names import named_service
+from swarm_agent.control.scheduler.host_paths import HOST_PATH, PathFilter, build_filter
 from swarm_agent.control.scheduler.usage import ClusterUsage, NodeUsage
 from swarm_agent.objects import features, ports
 from swarm_agent.objects.enums import NodeState
@@ -71,6 +72,7 @@ class Preferences(NamedTuple):
     preferred: tuple[str, ...] = ()  # existing volumes that the node should hold
     avoid: str = ""  # id of the node that the task must leave
     spread: tuple[str, ...] = ()  # spread descriptors, most important first
+    paths: PathFilter | None = None
 
 
 # --- from specs -----------------------------------------------------------------------------------------------------------
@@ -191,6 +193,7 @@ def preferences_of(
         preferred=() if required else volumes,
         avoid=avoid,
         spread=spread_of(revision),
+        paths=build_filter(view, service, revision),
     )
 
 
@@ -321,6 +324,8 @@ def _platform(requirements: Requirements, node: Node) -> bool:
 
 def wish_refusal(preferences: Preferences, node_id: str, use: NodeUsage, usage: ClusterUsage) -> str:
     """The code of the first service-specific filter that rejects the node; "" if none does."""
+    if preferences.paths is not None and node_id not in preferences.paths.nodes:
+        return HOST_PATH
     if preferences.max_replicas and use.by_service.get(preferences.service_id, 0) >= preferences.max_replicas:
         return "max-replicas"
     hosting = usage.hosting
@@ -343,6 +348,7 @@ def unmet(preferences: Preferences, node_id: str, usage: ClusterUsage) -> int:
         sum(node_id not in hosting.get(other, ()) for other in preferences.with_soft)
         + sum(node_id in hosting.get(other, ()) for other in preferences.apart_soft)
         + sum(node_id not in usage.volumes.get(name, ()) for name in preferences.preferred)
+        + (preferences.paths is not None and node_id not in preferences.paths.preferred)
     )
 
 
@@ -362,6 +368,7 @@ TEXTS: Mapping[str, Callable[[int], str]] = {
     "agent": _on_nodes("agent too old for the task"),
     "source-guard": _on_nodes("source guard for a restricted stack not enforced"),
     "addresses": _on_nodes("no free address on the node network"),
+    HOST_PATH: _on_nodes("host path not present"),
     "max-replicas": lambda n: "max replicas per node limit exceed",  # noqa: ARG005 - Docker's text has no count
     "affinity": _on_nodes("affinity not satisfied"),
     "volume": _on_nodes("volume not present"),

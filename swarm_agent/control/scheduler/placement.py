@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from swarm_agent.control.allocator import allocate
 from swarm_agent.control.controller import Controller, Wanted
 from swarm_agent.control.memory import Memory
+from swarm_agent.control.scheduler.host_paths import HOST_PATH
 from swarm_agent.control.scheduler.rejections import ADDRESS
 from swarm_agent.control.scheduler.scheduler import pend, place
 from swarm_agent.control.scheduler.unschedulable import NodeDependency, UnschedulableTasks
@@ -20,6 +21,7 @@ from swarm_agent.control.transaction import RESCHEDULE, Key, KeyKind, Transactio
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels import encryption
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.policy_records import StackPolicy
 from swarm_agent.objects.stored.records import Attachment, Cluster, Network, Node, Service, Task
 from swarm_agent.objects.volumes import list_mounts
@@ -30,11 +32,14 @@ TASK_ENDED = Key(KeyKind.PENDING, "task-ended")
 """A task has ended, or has to."""
 OTHERS_CHANGED = Key(KeyKind.PENDING, "others-changed")
 """A service, a network or an attached container came, went or changed, or a task that others wait to be placed beside has a node."""
+PATHS_CHANGED = Key(KeyKind.PENDING, "paths-changed")
+"""A host path has appeared or vanished on a node."""
 _HELPS: Mapping[Key, frozenset[str]] = {
     TASK_ENDED: frozenset(
         ("resources", "ports", "addresses", "max-replicas", "affinity", "moves", "volume", ADDRESS)
     ),
-    OTHERS_CHANGED: frozenset(("affinity", "addresses", ADDRESS)),
+    OTHERS_CHANGED: frozenset(("affinity", "addresses", ADDRESS, HOST_PATH)),
+    PATHS_CHANGED: frozenset((HOST_PATH,)),
 }
 """The codes of the reasons that each of these may take away. Whatever is not listed depends on nodes alone."""
 
@@ -43,7 +48,7 @@ class PlacementController(Controller):
     """Places tasks at the end of each pass. Its keys stand for all waiting tasks, or for those that one kind of change may help."""
 
     kind = KeyKind.PENDING
-    watches = (Service, Node, Network, Attachment, Cluster, StackPolicy)
+    watches = (Service, Node, Network, Attachment, Cluster, StackPolicy, HostPath)
 
     def __init__(self, store: Store, memory: Memory) -> None:
         super().__init__(store, memory)
@@ -66,6 +71,8 @@ class PlacementController(Controller):
                 return self._of_service(change)
             case Node():
                 return self._handle_node(change)
+            case HostPath():
+                return self._if_it_helps(PATHS_CHANGED)
             case Cluster():
                 return (RESCHEDULE,) if encryption.of_all(change.old) != encryption.of_all(change.new) else ()
             case Network() as network if network.spec.ingress:
@@ -175,7 +182,8 @@ class PlacementController(Controller):
         dependency = NodeDependency(
             self.memory.rankings.requirements(revision, p.view),
             defaults.constraints(service.spec.task_template),
-            broad=bool(list_mounts(revision.template)) or any(r.code == ADDRESS for r in task.reasons),
+            broad=bool(list_mounts(revision.template))
+            or any(r.code in (ADDRESS, HOST_PATH) for r in task.reasons),
         )
         self._unschedulable.add(task.id, dependency)
 

@@ -34,6 +34,7 @@ def is_simple(preferences: Preferences) -> bool:
         or preferences.with_soft
         or preferences.apart_soft
         or preferences.held
+        or preferences.paths
         or preferences.preferred
         or preferences.avoid
     )
@@ -61,7 +62,7 @@ class Ranking:
         # the number of soft preferences that a plain node does not meet
         self._plain = len(preferences.with_soft) + len(preferences.preferred)
         # if set, only special nodes are feasible
-        self._restricted = bool(preferences.with_hard or preferences.held)
+        self._restricted = bool(preferences.with_hard or preferences.held or preferences.paths)
         self._simple = is_simple(preferences)
         self._part = pool.parted(preferences.spread) if preferences.spread else None
         self._fill()
@@ -119,6 +120,8 @@ class Ranking:
             found.update(usage.hosting.get(other, {}))
         for volume in (*preferences.held, *preferences.preferred):
             found.update(usage.volumes.get(volume, {}))
+        if preferences.paths is not None:
+            found.update(dict.fromkeys(sorted(preferences.paths.nodes)))
         return found
 
     def _special(self, node_id: str) -> bool:
@@ -130,7 +133,7 @@ class Ranking:
             return True
         if self._simple:
             return False
-        if node_id == preferences.avoid:
+        if node_id == preferences.avoid or preferences.paths is not None:
             return True
         for others in (
             preferences.with_hard,

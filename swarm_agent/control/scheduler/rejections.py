@@ -20,6 +20,7 @@ from swarm_agent.control.scheduler.feasibility import (
     wish_refusal,
 )
 from swarm_agent.control.scheduler.feasible_nodes import FeasibleNodes
+from swarm_agent.control.scheduler.host_paths import HOST_PATH
 from swarm_agent.control.scheduler.usage import ClusterUsage, NodeUsage, takes_tasks
 from swarm_agent.objects import ports
 from swarm_agent.objects.spec.constraints import parse_constraint, value_of
@@ -101,10 +102,16 @@ def texts(usage: ClusterUsage, preferences: Preferences, counts: Mapping[str, in
     """Reasons without nearest misses, sorted by number of nodes, then by the order of the filters."""
     order = list(TEXTS)
     return tuple(
-        Reason(code=code, nodes=n, text=_volumes(usage, preferences) if code == "volume" else TEXTS[code](n))
+        Reason(code=code, nodes=n, text=_format_refusal(usage, preferences, code, n))
         for code, n in sorted(counts.items(), key=lambda item: (-item[1], order.index(item[0])))
         if n
     )
+
+
+def _format_refusal(usage: ClusterUsage, preferences: Preferences, code: str, nodes: int) -> str:
+    if code == HOST_PATH and preferences.paths is not None and preferences.paths.text:
+        return preferences.paths.text
+    return _volumes(usage, preferences) if code == "volume" else TEXTS[code](nodes)
 
 
 def reasons(

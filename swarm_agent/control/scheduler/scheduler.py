@@ -12,7 +12,7 @@ import msgspec
 
 from swarm_agent.control.allocator import allocate_task
 from swarm_agent.control.names import names_itself
-from swarm_agent.control.scheduler import volume_affinity
+from swarm_agent.control.scheduler import host_paths, volume_affinity
 from swarm_agent.control.scheduler.feasibility import (
     Preferences,
     Requirements,
@@ -32,6 +32,7 @@ from swarm_agent.control.subnets import Exhausted
 from swarm_agent.control.tasks import moved_from
 from swarm_agent.control.transaction import PLACING, Transaction
 from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Node, Reason, Revision, Service, Task
 from swarm_agent.objects.volumes import VOLUME_MOVED, list_mounts
 
@@ -165,6 +166,8 @@ def _assign(
     preferences: Preferences,
     message: str,
 ) -> None:
+    if preferences.paths is not None and _await_directories(p, task, revision, node):
+        return
     status = msgspec.structs.replace(
         task.status, state=TaskState.ASSIGNED, message=message, err="", timestamp=p.now
     )
@@ -177,6 +180,19 @@ def _assign(
         generic=generic,
     )
     allocate_task(p, placed, revision)
+
+
+def _await_directories(p: Transaction, task: Task, revision: Revision, node: Node) -> bool:
+    """Have the node create the host directories that it lacks. Return whether the task waits for that."""
+    service = p.view.services.get(task.service_id)
+    records = [] if service is None else host_paths.request_creation(p.view, service, revision, node.id)
+    for record in records:
+        if record != p.view.tables[HostPath].get(record.id):
+            p.put(record)
+    if records:
+        text = host_paths.describe_creation(p.view, records[0])
+        _pend(p, task, (Reason(code=host_paths.HOST_PATH, nodes=1, text=text),))
+    return bool(records)
 
 
 def _moved(p: Transaction, task: Task, preferences: Preferences, node: Node) -> tuple[Reason, ...]:

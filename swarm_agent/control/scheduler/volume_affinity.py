@@ -27,6 +27,7 @@ from swarm_agent.control.scheduler.feasibility import (
     state_of,
     static_refusal,
 )
+from swarm_agent.control.scheduler.host_paths import HOST_PATH
 from swarm_agent.control.scheduler.rejections import refusal_of, texts
 from swarm_agent.control.scheduler.shared_volumes import choose_common_node
 from swarm_agent.control.scheduler.usage import ClusterUsage
@@ -227,7 +228,7 @@ def _list_inherited(view: View, service: Service, task: Task) -> list[VolumeClai
 
 def _is_temporary(view: View, task: Task, preferences: Preferences, node: Node, code: str) -> bool:
     """Whether the node is expected to accept the task again."""
-    if node.spec.labels.get(MAINTENANCE_LABEL) == "true" or code == "moves" or not node.number:
+    if node.spec.labels.get(MAINTENANCE_LABEL) == "true" or code in ("moves", HOST_PATH) or not node.number:
         return True
     if code == "ready":  # reconnecting, as after a leader election
         undecided = node.status.state not in (NodeState.READY, NodeState.DOWN)

@@ -17,6 +17,7 @@ from swarm_agent.objects.base import Record
 from swarm_agent.objects.stored.certificate_records import CertificateIssuers, SiteCertificate
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.notification_records import NotificationJournal, Notifications
+from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import (
     Attachment,
     Cluster,
@@ -55,6 +56,7 @@ _REDUCERS: Final[dict[type[Record], Callable[[Any], object]]] = {
     Node: lambda node: (node.spec, node.role),
     Service: _reduce_service,
     ManagedVolume: _reduce_volume,
+    HostPath: lambda path: path.seen,
     StoredImage: lambda image: replace(image, pushed_at=0, holders=(), errors={}),
     SiteCertificate: lambda site: site.current,
     CertificateIssuers: _reduce_issuers,

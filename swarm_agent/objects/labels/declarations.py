@@ -15,7 +15,7 @@ import msgspec
 
 from swarm_agent.objects.durations import parse_duration
 from swarm_agent.objects.errors import UNDECODABLE
-from swarm_agent.objects.labels import autoscale_options, handover, http_routes, volume_options
+from swarm_agent.objects.labels import autoscale_options, handover, host_paths, http_routes, volume_options
 from swarm_agent.objects.labels.label_types import (
     LabelLevel,
     LabelRefusal,
@@ -148,10 +148,12 @@ _LEVEL_5 = LabelLevel(5, prefixes=(volume_options.PREFIX, handover.LABEL))
 _TARGETS = LabelLevel(6, "a backup target")
 _ROUTES = LabelLevel(8, "a route", applies=lambda labels: http_routes.HOSTS_LABEL in labels)
 _AUTOSCALING = LabelLevel(8, "autoscaling", applies=lambda labels: autoscale_options.MAX_LABEL in labels)
+_HOST_PATHS = LabelLevel(10)
 _VERIFICATIONS = LabelLevel(10, "scheduling verifications")
 
 _FREE, _LISTED = LabelRule.FREE, LabelRule.LISTED
 _MIGRATION_ONLY = LabelRefusal("only a migration sets it")
+_HOST_ACCESS = LabelRefusal("a restricted stack gets no host paths or devices")
 _RUNS_AS_ROOT = LabelRefusal(
     "restic runs as root with these settings: use a target from the policy's backup_targets"
 )
@@ -177,6 +179,15 @@ OPTIONS = {
     "placement.affinity": ServiceLabel("affinities",
         LabelValue(_affinities, "`service==db, service!=~batch`"), _FIRST, LabelRule.SERVICES,
         "Places tasks with or apart from a service; `~` makes it a preference. Running tasks are not moved."),
+    "host-paths.require": ServiceLabel("required_paths", LabelValue(host_paths.parse_paths, "`/a, /b`"),
+        _HOST_PATHS, _HOST_ACCESS,
+        "Places tasks on nodes that have these sources of their bind mounts. A path's comma is `%2C`."),
+    "host-paths.create": ServiceLabel("created_paths", LabelValue(host_paths.parse_paths, "`/srv/db`"),
+        _HOST_PATHS, _HOST_ACCESS,
+        "Does the same, and [creates a directory once](../services.md#host-directories-and-devices)."),
+    "devices": ServiceLabel("devices", LabelValue(host_paths.parse_devices, "`/dev/dri, /dev/sdb:/dev/x:r`"),
+        _HOST_PATHS, _HOST_ACCESS,
+        "Maps these devices, and places tasks on nodes that have them. A change replaces the tasks."),
     "volume-affinity": ServiceLabel("volume_affinity", one_of("prefer", "require", "ignore"), _FIRST, _FREE,
         "Decides whether a task [waits for its data](../volumes.md#when-the-node-is-unavailable). "
         "Any `volume.*` label implies `require`."),

@@ -19,6 +19,7 @@ import msgspec
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.labels import autoscale_options, http_routes, volume_options
 from swarm_agent.objects.labels.declarations import OPTIONS, VERSIONS, Affinity, Dependency, MinHealthy
+from swarm_agent.objects.labels.host_paths import DeviceMapping
 from swarm_agent.objects.labels.label_types import LabelLevel, LabelRule, ServiceLabel, one_of
 from swarm_agent.objects.spec.defaults import SECOND
 
@@ -81,6 +82,9 @@ class Options(NamedTuple):
     strategy: str = "spread"
     affinities: tuple[Affinity, ...] = ()
     volume_affinity: str = "prefer"
+    required_paths: tuple[str, ...] = ()
+    created_paths: tuple[str, ...] = ()
+    devices: tuple[DeviceMapping, ...] = ()
     volume: volume_options.VolumePolicy | None = None
     singleton: bool = False
     balance: str = "round-robin"  # or "source": connections from one address go to one task

@@ -18,6 +18,7 @@ from typing import Literal
 from swarm_agent.objects.base import Part, Record
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.ipv6 import Subnets6
+from swarm_agent.objects.labels.host_paths import DeviceMapping
 from swarm_agent.objects.labels.options import PreStart, wants_discovery
 from swarm_agent.objects.spec.specs import (
     ClusterSpec,
@@ -39,6 +40,7 @@ from swarm_agent.objects.stored.identity_records import ClientTrust, Identity
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.notification_records import Notifications
 from swarm_agent.objects.stored.one_off_records import OneOff
+from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.policy_records import StackPolicy
 from swarm_agent.objects.stored.scaling_records import ScalingStatus
 from swarm_agent.objects.stored.staging_records import GroupPart
@@ -263,6 +265,7 @@ class Revision(Record, frozen=True, kw_only=True, tag="revision"):
     discovery: bool = False  # its tasks get the read-only socket (feature level 8)
     http_port: int = 0  # at which the reverse proxy reaches its tasks (feature level 8)
     one_off: bool = False  # a client attaches to its task (feature level 10)
+    devices: tuple[DeviceMapping, ...] = ()  # feature level 10
     has_run: bool = (
         False  # set when a task that ran is deleted; the only field that changes (feature level 6)
     )
@@ -576,5 +579,6 @@ AnyRecord = (
     | VolumeClaim
     | ManagedVolume
     | StoredImage
+    | HostPath
     | GroupPart
 )

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import itertools
 import socket
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
 from typing import Any
 
 import msgspec
@@ -49,6 +49,7 @@ from swarm_agent.objects.spec.specs import (
     NodeSpec,
     RecoverOptions,
 )
+from swarm_agent.objects.stored.path_records import PathSurvey
 from swarm_agent.objects.stored.records import Cluster, Network, Node, NodeDescription, NodeStatus, TaskStatus
 from swarm_agent.objects.volume_steps import VolumeReport
 from swarm_agent.rpc.messages import CommandReply, ManagerHealth, Order, UsageQuery, UsageResponse
@@ -93,6 +94,7 @@ class BackendDouble:
         self.transmitted: list[Transmission] = []
         self.transmit_error = ""
         self.notifier_context = NotifierContext(self.store, NODE_ID, self.now, self._transmit)
+        self.paths = {}
         self.usage = UsageResponse()
         self.stale_s = 0.0
         self.join_warnings: tuple[str, ...] = ()
@@ -159,6 +161,9 @@ class BackendDouble:
 
     async def manager_health(self) -> dict[str, ManagerHealth]:
         return {NODE_ID: ManagerHealth(leader=True, reachable=True, latencies=(90, 9, 0, 1, 0))}
+
+    async def survey_paths(self, paths: Sequence[str]) -> dict[str, PathSurvey]:
+        return {path: self.paths.get(path, PathSurvey()) for path in paths}
 
     async def query_usage(self, query: UsageQuery) -> UsageResponse:
         if query.history:

@@ -34,6 +34,7 @@ from swarm_agent.objects.stored.deployment_records import ContentRef
 from swarm_agent.objects.stored.identity_records import ClientTrust, Identity
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.notification_records import Notifications
+from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.policy_records import PolicySpec, StackPolicy
 from swarm_agent.objects.stored.records import (
     AttachedNetwork,
@@ -180,6 +181,12 @@ def history(world: World) -> None:
     assert record is not None
     orchestration = OrchestrationConfig(task_history_retention_limit=1)
     world.set_cluster(spec=replace(record.spec, orchestration=orchestration))
+
+
+def wait_for_device(world):
+    world.set_node("n1", feature_level=10)
+    world.make("reader", labels={"swarm-agent.devices": "/dev/x"})
+    world.cluster.settle()
 
 
 def remove_service(world: World, name: str) -> None:
@@ -398,6 +405,11 @@ ROWS: dict[str, tuple[Callable[[World], object] | None, Callable[[World], object
         None,
         lambda w: w.cluster.write(Content(id="s.3", owner="s", number=3, data=b"x")),
         set(),
+    ),
+    "a device appears that a task waits for": (
+        wait_for_device,
+        lambda w: w.cluster.write(HostPath(id="/dev/x", present=("n1",))),
+        {"pending:paths-changed"},
     ),
     "a container is attached": (
         None,

@@ -33,6 +33,7 @@ MANAGERS_MAY = WORKERS_MAY | {
     "CopyBlobs",
     "Execute",
     "Health",
+    "Paths",
     "Usage",
     "Findings",
     "JoinRaft",

@@ -1,0 +1,158 @@
+"""Has the nodes check the host paths that services use, and stores the results in ``HostPath`` records."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Iterator, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from swarm_agent.control.loop import Propose
+from swarm_agent.dispatcher import claims
+from swarm_agent.dispatcher.node_session import NodeSession
+from swarm_agent.objects import features
+from swarm_agent.objects.enums import NodeState
+from swarm_agent.objects.labels.host_paths import list_parents
+from swarm_agent.objects.stored.path_records import HostPath, PathState, PathSurvey
+from swarm_agent.objects.stored.records import Node, Service
+from swarm_agent.rpc.messages import PathsChecked, PathsWanted
+from swarm_agent.store import Change, Delete, Group, Put, Store
+from swarm_agent.system import slowness
+from swarm_agent.system.supervision import guard
+
+SURVEY_TIMEOUT_S = 5.0
+BATCH_S = 0.1
+MAX_WRITES = 8  # in one log entry; a record lists every node
+MAX_UNUSED = 1000  # records of paths that no service uses any more
+MAX_REMOVED = 8  # removed nodes in a record
+MAX_ERROR = 100  # characters
+_PRESENT = PathState()
+
+
+class PathTracker:
+    """Lives for one term of leadership, and sends nothing while no service has a host path."""
+
+    def __init__(self, store: Store, propose: Propose, sessions: Mapping[str, NodeSession]) -> None:
+        self._store, self._propose, self._sessions = store, propose, sessions
+        self._records = store.tables[HostPath]
+        self._numbers = itertools.count(1)
+        self._surveys: dict[int, Sequence[str]] = {}
+        self._due = asyncio.Event()
+
+    def open(self, session: NodeSession) -> None:
+        """Replace the list that the node has from an earlier session."""
+        if len(self._records) or self._surveys:
+            self._request([session], again=True)
+
+    def receive(self, session: NodeSession, report: PathsChecked) -> None:
+        wanted = session.paths_wanted
+        if report.request_id == wanted.request_id and len(report.states) == len(wanted.paths):
+            states = (replace(one, error=claims.line(one.error[:MAX_ERROR])) for one in report.states)
+            session.paths = dict(zip(wanted.paths, states, strict=True))
+            session.paths_due = False
+            self._due.set()
+
+    async def survey(self, paths: Sequence[str]) -> dict[str, PathSurvey]:
+        """Have all nodes check these paths now. Nodes that do not respond in time count as unknown."""
+        loop, number = asyncio.get_running_loop(), next(self._numbers)
+        deadline = loop.time() + SURVEY_TIMEOUT_S * slowness.get_factor()
+        self._surveys[number] = paths
+        try:
+            self._request(list(self._sessions.values()), again=True)
+            while loop.time() < deadline and any(map(self._is_awaited, self._store.nodes.all())):
+                await asyncio.sleep(BATCH_S)
+            return {path: self._summarize(path) for path in paths}
+        finally:
+            del self._surveys[number]
+            self._due.set()
+
+    def _is_awaited(self, node: Node) -> bool:
+        session = self._sessions.get(node.id)
+        return node.status.state != NodeState.DOWN and (session is None or session.paths_due)
+
+    def _get_states(self, path: str) -> dict[str, PathState]:
+        return {id_: session.paths[path] for id_, session in self._sessions.items() if path in session.paths}
+
+    def _summarize(self, path: str) -> PathSurvey:
+        states, record = self._get_states(path), self._records.get(path)
+        known = {id_ for id_, state in states.items() if state.missing or not state.error}
+        return PathSurvey(
+            present=tuple(sorted(id_ for id_ in known if states[id_] == _PRESENT)),
+            unknown=tuple(sorted(self._store.nodes.rows.keys() - known)),
+            existed=record is not None and bool(record.seen),
+        )
+
+    async def run(self) -> None:
+        unwatch = self._store.watch(guard(self._handle_commit))
+        try:
+            while True:
+                self._due.clear()
+                self._request(list(self._sessions.values()))
+                if writes := list(itertools.islice(self._list_writes(), MAX_WRITES)):
+                    await self._propose(tuple(Group("host paths", (write,)) for write in writes))
+                    continue
+                await self._due.wait()
+                # A pass visits every node for every path, so large swarms collect more reports for one.
+                await asyncio.sleep(BATCH_S * len(self._sessions) / 100)
+        finally:
+            unwatch()
+
+    def _handle_commit(self, _index: int, changes: Sequence[Change]) -> None:
+        in_use = len(self._records) or any(self._store.services.keys("host-path"))
+        if in_use and any(isinstance(change.row, Service | Node | HostPath) for change in changes):
+            self._due.set()
+
+    def _list_used(self) -> set[str]:
+        """Include known parents, because creating a directory must not bring back one that has vanished."""
+        used = set(map(str, self._store.services.keys("host-path")))
+        return used | {parent for path in used for parent in list_parents(path) if self._records.get(parent)}
+
+    def _request(self, sessions: Sequence[NodeSession], *, again: bool = False) -> None:
+        paths = tuple(sorted(self._list_used().union(*self._surveys.values())))
+        creating = [record for record in self._records.all() if record.creating]
+        for session in sessions:
+            create = tuple(record.id for record in creating if session.node_id in record.creating)
+            last = session.paths_wanted
+            if session.level >= features.LEVEL_10 and (again or (paths, create) != (last.paths, last.create)):
+                session.paths_wanted = PathsWanted(f"{session.id}.{next(self._numbers)}", paths, create)
+                session.paths_due = True
+                session.tell(session.paths_wanted)
+
+    def _list_writes(self) -> Iterator[Put | Delete]:
+        used = self._list_used()
+        for path in sorted(used):
+            stored = self._records.get(path)
+            record = apply_states(stored or HostPath(id=path), self._store.nodes.rows, self._get_states(path))
+            if record != stored:
+                yield Put(record, record.version)
+        unused = [record for record in self._records.all() if record.id not in used]
+        unused.sort(key=lambda record: (not (record.present or record.absent), -record.version))
+        for rank, record in enumerate(unused):
+            bare = replace(record, present=(), absent={}, unchecked=(), creating=())
+            if not record.seen or rank >= MAX_UNUSED:
+                yield Delete("hostpath", record.id, record.version)
+            elif bare != record:
+                yield Put(bare, record.version)
+
+
+def apply_states(record: HostPath, nodes: Mapping[str, Node], reported: Mapping[str, PathState]) -> HostPath:
+    """Return the record with the nodes' reports. A node that is down has to report again."""
+    unchecked = {id_ for id_, node in nodes.items() if 0 < node.feature_level < features.LEVEL_10}
+    merged = {**record.absent, **dict.fromkeys(record.present, _PRESENT), **reported}
+    valid = {id_ for id_, node in nodes.items() if node.status.state != NodeState.DOWN} - unchecked
+    states = {id_: merged[id_] for id_ in sorted(merged.keys() & valid)}
+    present = {id_: nodes[id_].description.hostname for id_, state in states.items() if state == _PRESENT}
+    forgotten = sorted(record.seen.keys() - nodes.keys())[MAX_REMOVED:]
+    return replace(
+        record,
+        present=tuple(present),
+        absent={id_: state for id_, state in states.items() if id_ not in present},
+        unchecked=tuple(sorted(unchecked)),
+        seen={id_: name for id_, name in (record.seen | present).items() if id_ not in forgotten},
+        creating=tuple(
+            id_
+            for id_ in record.creating
+            if id_ in nodes and id_ not in present and (record.per_node or not present)
+        ),
+    )

@@ -1,0 +1,34 @@
+"""Which nodes have a path that services mount (feature level 10)."""
+
+from __future__ import annotations
+
+from swarm_agent.objects.base import Part, Record
+
+
+class PathState(Part, frozen=True, kw_only=True):
+    """The result of a node's check. The defaults mean that the path exists."""
+
+    missing: int = 0  # how many of its last components do not exist
+    error: str = ""  # why it could not be checked or, with ``missing``, created
+
+
+class HostPath(Record, frozen=True, kw_only=True, tag="hostpath"):
+    """``id`` is the path, and nodes are given by id. The record outlives the services that use the path.
+
+    The scheduler adds to ``creating`` and sets ``per_node``. The dispatcher writes the rest.
+    """
+
+    present: tuple[str, ...] = ()  # a node that is down is neither present nor absent
+    absent: dict[str, PathState] = {}
+    unchecked: tuple[str, ...] = ()  # their agents are too old to check
+    seen: dict[str, str] = {}  # the host names of the nodes that have ever had it
+    creating: tuple[str, ...] = ()
+    per_node: bool = False  # it was created for a global service
+
+
+class PathSurvey(Part, frozen=True, kw_only=True):
+    """Which nodes have a path at present, by id."""
+
+    present: tuple[str, ...] = ()
+    unknown: tuple[str, ...] = ()  # they are down, too old, or could not check it
+    existed: bool = False  # a node had it while a service used it

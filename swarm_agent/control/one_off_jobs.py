@@ -22,6 +22,7 @@ from swarm_agent.objects.commands import CreateOneOff
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
 from swarm_agent.objects.gotemplate import TemplateBudget, TemplateError, expand
+from swarm_agent.objects.labels.host_paths import CREATE, DEVICES, REQUIRE
 from swarm_agent.objects.labels.options import PREFIX, SOCKET_LABEL
 from swarm_agent.objects.spec import defaults, specs, templates
 from swarm_agent.objects.stored.records import Node, Service, Task
@@ -29,7 +30,7 @@ from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import classify_mount
 from swarm_agent.store import View
 
-KEPT_LABELS = (specs.STACK_LABEL, specs.IMAGE_LABEL, SOCKET_LABEL)
+KEPT_LABELS = (specs.STACK_LABEL, specs.IMAGE_LABEL, SOCKET_LABEL, CREATE, REQUIRE, DEVICES)
 """Other labels describe the service's own tasks, and proxies would route to a task that has them."""
 
 

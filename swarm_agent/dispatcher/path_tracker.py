@@ -23,6 +23,7 @@ from swarm_agent.system.supervision import guard
 
 SURVEY_TIMEOUT_S = 5.0
 BATCH_S = 0.1
+GATHER_S = 1.0
 MAX_WRITES = 8  # in one log entry; a record lists every node
 MAX_UNUSED = 1000  # records of paths that no service uses any more
 MAX_REMOVED = 8  # removed nodes in a record
@@ -89,6 +90,7 @@ class PathTracker:
             while True:
                 self._due.clear()
                 self._request(list(self._sessions.values()))
+                await self._gather()
                 if writes := list(itertools.islice(self._list_writes(), MAX_WRITES)):
                     await self._propose(tuple(Group("host paths", (write,)) for write in writes))
                     continue
@@ -97,6 +99,13 @@ class PathTracker:
                 await asyncio.sleep(BATCH_S * len(self._sessions) / 100)
         finally:
             unwatch()
+
+    async def _gather(self) -> None:
+        """Wait briefly for outstanding reports, or the first node to report would get all replicas."""
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + GATHER_S
+        while loop.time() < deadline and any(session.paths_due for session in self._sessions.values()):
+            await asyncio.sleep(BATCH_S)
 
     def _handle_commit(self, _index: int, changes: Sequence[Change]) -> None:
         in_use = len(self._records) or any(self._store.services.keys("host-path"))

@@ -108,6 +108,7 @@ class SimHost:
         self.network = FakeNodeNetwork()
         self.files = FakeFiles()
         self.paths = set()  # that exist
+        self.path_delay_s = 0
         self.path_faults = {}  # by path: "hang", or the error of creating it
         self.sockets = [BoundSocket("tcp", 80, "0.0.0.0"), BoundSocket("udp", 53, "0.0.0.0")]  # of each task
         self.resolver_error = ""
@@ -153,6 +154,7 @@ class SimHost:
         return dict.fromkeys(pids, self.sockets)
 
     async def inspect_path(self, path, create):
+        await asyncio.sleep(self.path_delay_s)
         while self.path_faults.get(path) == "hang":
             await asyncio.sleep(1)
         parts, error = {path, *list_parents(path)}, self.path_faults.get(path, "") if create else ""

@@ -259,6 +259,32 @@ def test_task_does_not_leave_its_volume_for_a_directory_or_device():
     play(story)
 
 
+@slow
+def test_services_that_share_a_volume_start_where_one_has_its_directory():
+    async def story(c):
+        c["m2"].paths.add(DATA)
+        await deploy(c, busy=pin("m2"))
+        await deploy(c, app={"volumes": ["data:/volume"]}, db={"volumes": ["data:/volume", *DB["volumes"]]})
+        assert await locate(c) == await locate(c, "app") == ["m2"]
+
+    play(story)
+
+
+@slow
+def test_replicas_are_spread_although_nodes_report_at_different_times():
+    async def story(c):
+        for host in c.hosts.values():
+            host.paths.add(DATA)
+        c["m2"].path_delay_s = c["m3"].path_delay_s = 0.5
+        mount = {"Type": "bind", "Source": DATA, "Target": "/data"}
+        await c.create(
+            "shop_db", 3, Labels={"swarm-agent.host-paths.require": DATA}, Container={"Mounts": [mount]}
+        )
+        assert await locate(c, replicas=3) == ["m1", "m2", "m3"]
+
+    play(story)
+
+
 def test_task_goes_to_its_device():
     async def story(c):
         c["m2"].paths.add(STICK)

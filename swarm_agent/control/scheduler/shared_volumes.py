@@ -6,6 +6,7 @@ Once a node reports the volume, claims and the preference for that node take ove
    Services that are joined directly or through others form a group.
 2. The task goes to a node that has a volume of the group, else to one with a task of the group.
 3. The first task goes to the node that suits most services of the group, and then has the fewest tasks.
+   It waits until the nodes have checked the group's host paths.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from swarm_agent.control.scheduler.feasibility import (
     static_refusal,
     unmet,
 )
+from swarm_agent.control.scheduler.host_paths import PathFilter, build_filter
 from swarm_agent.control.scheduler.rejections import refusal_of
 from swarm_agent.control.scheduler.usage import FAILURES_THAT_COUNT, ClusterUsage
 from swarm_agent.control.volumes import claims
@@ -42,15 +44,29 @@ def choose_common_node(
     tasks = (t for one in group for t in view.tasks.by("service", one.service_id) if t.revision_id == one.id)
     first = next((t.node_id for t in tasks if t.node_id in usage.up), "")
     demands = [demand_of(one, view) for one in group]
+    paths = _list_filters(view, group)
 
     def rank(node: Node) -> tuple[int, int, int, str]:
         unsuited = sum(bool(static_refusal(demand, node)) for demand in demands)
+        unsuited += sum(node.id not in one.nodes for one in paths)
         use = usage.nodes.get(node.id)
         return unsuited, unmet(preferences, node.id, usage), use.active if use else 0, node.id
 
     nodes = (usage.rows[id_] for id_ in holders or ([first] if first else usage.up))
     feasible = (node for node in nodes if not refusal_of(usage, requirements, preferences, node))
     return min(feasible, key=rank, default=None)
+
+
+def awaits_paths(view: View, task: Task, preferences: Preferences) -> bool:
+    """Whether the group's node depends on a host path that the nodes are still checking."""
+    stack, own = task.service_labels.get(STACK_LABEL, ""), view.revisions.get(task.revision_id)
+    if own is None or view.stacks.get(stack) is None or preferences.held or preferences.preferred:
+        return False
+    return any(one.is_checking for one in _list_filters(view, _list_group(view, stack, own)[1:]))
+
+
+def _list_filters(view: View, group: list[Revision]) -> list[PathFilter]:
+    return [found for one in group if (found := build_filter(view, view.services.get(one.service_id), one))]
 
 
 def _list_group(view: View, stack: str, own: Revision) -> list[Revision]:

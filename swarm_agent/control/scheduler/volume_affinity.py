@@ -29,7 +29,7 @@ from swarm_agent.control.scheduler.feasibility import (
 )
 from swarm_agent.control.scheduler.host_paths import HOST_PATH
 from swarm_agent.control.scheduler.rejections import refusal_of, texts
-from swarm_agent.control.scheduler.shared_volumes import choose_common_node
+from swarm_agent.control.scheduler.shared_volumes import awaits_paths, choose_common_node
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import live, lost_node
 from swarm_agent.control.volumes import claims, location, lookups, managed
@@ -187,6 +187,9 @@ def _choose_claimed(
 ) -> VolumePlacement:
     own = claims.derive_claims(view, task)
     candidates = own or _list_inherited(view, service, task)
+    if not candidates and awaits_paths(view, task, preferences):
+        text = "the nodes are checking the host paths of a service that shares its volume"
+        return VolumePlacement(wait=(Reason(code=HOST_PATH, nodes=len(usage.rows), text=text),))
     if not candidates:
         return VolumePlacement(choose_common_node(view, usage, task, requirements, preferences))
     claim = max(candidates, key=lambda c: (c.pending, c.used_at, c.current.deleted))

@@ -27,6 +27,7 @@ from swarm_agent.control.volumes.steps import RETRY, compute_deadline
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels import volume_options
 from swarm_agent.objects.spec.defaults import MINUTE
+from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Cluster, Node, Secret, Service, Task, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.objects.volumes import has_copy, list_mounts
@@ -40,7 +41,7 @@ Member = tuple[ManagedVolume, VolumeOperation]
 
 class ManagedVolumeController(Controller):
     kind = KeyKind.MANAGED_VOLUME
-    watches = (Cluster, ManagedVolume, Node, Secret, Service, VolumeClaim)
+    watches = (Cluster, HostPath, ManagedVolume, Node, Secret, Service, VolumeClaim)
 
     def __init__(self, store: Store, memory: Memory) -> None:
         super().__init__(store, memory)
@@ -79,6 +80,9 @@ class ManagedVolumeController(Controller):
                 yield from (Key(KeyKind.DRAIN, node_id) for node_id in owners)
         elif isinstance(row, Cluster | Secret):  # a backup target or a password may have changed
             if self._labelled and old is not None and new is not None:
+                yield from self.everything()
+        elif isinstance(row, HostPath):  # it limits the nodes for a volume
+            if self._labelled:
                 yield from self.everything()
         elif isinstance(row, VolumeClaim):
             if self.heeds_tasks:

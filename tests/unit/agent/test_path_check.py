@@ -1,0 +1,59 @@
+"""A node's checks of host paths, on the real file system."""
+
+import asyncio
+import os
+import threading
+
+from swarm_agent.agent.checks import path_check
+from swarm_agent.agent.checks.path_check import PathChecker, inspect_path, read_state
+from swarm_agent.objects.stored.path_records import PathState
+from swarm_agent.rpc.messages import PathsWanted
+
+
+def test_directories_are_created_with_dockers_mode(tmp_path):
+    path = tmp_path / "a/b"
+    assert read_state(str(path), False) == PathState(missing=2)
+    umask = os.umask(0o077)
+    try:
+        assert read_state(str(path), True) == PathState()
+    finally:
+        os.umask(umask)
+    assert [one.stat().st_mode & 0o777 for one in (path, path.parent)] == [0o755, 0o755]
+
+
+def test_target_of_a_dangling_link_is_not_created(tmp_path):
+    (tmp_path / "link").symlink_to(tmp_path / "disk")
+    assert read_state(f"{tmp_path}/link/db", True) == PathState(missing=2, error="File exists")
+    assert not (tmp_path / "disk").exists()
+
+
+def test_hung_path_takes_one_thread_and_delays_no_other(tmp_path, monkeypatch):
+    release, calls, path = threading.Event(), [], tmp_path / "db"
+
+    def read(path, create):
+        if path == "/hung":
+            calls.append(path)
+            release.wait()
+        return read_state(path, create)
+
+    async def run():
+        reports = asyncio.Queue()
+        checker = PathChecker(inspect_path, reports.put_nowait)
+        checker.assign(PathsWanted("1", ("/hung", str(path)), (str(path),)))
+        task = asyncio.create_task(checker.run())
+        hung = PathState(error="the file system does not respond")
+        while (await reports.get()).states != (hung, PathState()):
+            pass
+        path.rmdir()
+        while (await reports.get()).states != (hung, PathState(missing=1)):
+            pass
+        task.cancel()
+
+    monkeypatch.setattr(path_check, "read_state", read)
+    monkeypatch.setattr(path_check, "TIMEOUT_S", 0.05)
+    monkeypatch.setattr(path_check, "INTERVAL_S", 0.01)
+    try:
+        asyncio.run(run())
+    finally:
+        release.set()
+    assert (calls, path.exists()) == (["/hung"], False)

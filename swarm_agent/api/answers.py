@@ -12,6 +12,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 
 from swarm_agent.compose.builds import ServiceBuild
+from swarm_agent.compose.relative.paths import NeededMounts
 from swarm_agent.manager.overview import TaskFact
 from swarm_agent.objects.spec.diff import FieldChange
 from swarm_agent.objects.spec.specs import (
@@ -160,9 +161,10 @@ class LoggedInView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class ComposeReadView(ApiAnswer, frozen=True, kw_only=True):
-    """Either ``needed``, the files to send as well, or all the rest."""
+    """Either ``needed``, the files to send as well, or ``needed_mounts``, or all the rest."""
 
     needed: Maybe[list[str]] = UNSET
+    needed_mounts: Maybe[NeededMounts] = UNSET
     name: Maybe[str] = UNSET
     spec: Maybe[StackSpec] = UNSET
     registry_auth: Maybe[dict[str, str]] = UNSET

@@ -239,7 +239,7 @@ ROUTES = add_dry_runs(
           "Get the convergence progress of services", [answers.ProgressView], query=("services", "revision", "run", "log")),
     route(NODE, DEPLOYER, "POST /swarm-agent/compose", stacks.read,
           "Convert Compose files to a stack spec", answers.ComposeReadView, takes=stacks.ComposeRequest,
-          query=("build",)),
+          query=("build", "mounts")),
     route(MANAGER, VIEWER, "GET /swarm-agent/stacks", stacks.list_,
           "List stacks", [answers.StackListedView]),
     route(MANAGER, VIEWER, "GET /swarm-agent/stacks/{id}", stacks.inspect,

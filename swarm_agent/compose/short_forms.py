@@ -15,6 +15,7 @@ from swarm_agent.compose.budget import ExpansionBudget
 from swarm_agent.compose.nodes import ComposeError, YamlNode, scalar_text
 
 UNKNOWN_OPTIONS = "x-unknown-options"  # of a short mount; Docker's tools drop them, and we warn
+RELATIVE = "x-relative"  # of a bind mount: whether its source was written as a relative path
 DEFAULT_CONTEXT = "x-default-context"  # of a build; apart from context:, which an earlier file may have set
 BUILD_ERROR = "x-error"  # of a build; reported only if the service is built
 SHORT_ABSOLUTE = "x-short-absolute"  # of a mount: it has an absolute source in the short syntax
@@ -280,7 +281,8 @@ def _mounts(node: YamlNode, folder: Folder) -> YamlNode:
         parts = mount.mapping
         source, kind, target = parts.get("source"), parts.get("type"), parts.get("target")
         if kind is not None and kind.value == "bind" and source is not None:
-            mount = mount._replace(value={**parts, "source": _path(source, folder)})
+            is_relative = YamlNode(not _text(source).startswith(("/", "~")), source.place)
+            mount = mount._replace(value={**parts, "source": _path(source, folder), RELATIVE: is_relative})
         if target is None:
             raise ComposeError(item.place, "target is missing")
         out[_text(target)] = mount

@@ -31,6 +31,7 @@ class Project(msgspec.Struct, frozen=True, kw_only=True):
     notes: tuple[Remark, ...] = ()
     builds: tuple[ServiceBuild, ...] = ()
     fields: dict[str, ComposeFields] = {}  # of each object, by "KIND NAME"
+    private_files: tuple[str, ...] = ()  # the paths of secrets and of files with variables
 
 
 class BadProject(InvalidSpec):
@@ -101,6 +102,8 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
     fields |= {f"service {names.scoped(key)}": entry for key, entry in (entries | jobs).items()}
     for kind in ("network", "secret", "config"):
         fields |= {f"{kind} {one.name}": one.fields for one in names.declared[f"{kind}s"].values()}
+    private = [one.fields.text("file") for one in names.declared["secrets"].values()]
+    private += [path for path, _ in reading.env_files]
     return Project(
         name=name,
         spec=spec,
@@ -108,4 +111,5 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
         notes=tuple(reading.notes),
         builds=tuple(builds.values()),
         fields=fields,
+        private_files=tuple(filter(None, private)),
     )

@@ -37,7 +37,8 @@ def install_docker(folder, socket):
 
 def deploy(folder, socket, options):
     (folder / "app").mkdir()
-    (folder / "app/compose.yaml").write_text("services: {web: {image: 'web:1'}}")
+    (folder / "app/compose.yaml").write_text("services: {web: {image: 'web:1', volumes: ['.:/app:ro']}}")
+    (folder / "app/prod.env").write_text("KEY=hush")
     inventory, book = folder / "inventory", folder / "book.yml"
     inventory.write_text(f"localhost ansible_connection=local ansible_python_interpreter={sys.executable}")
     task = {
@@ -56,6 +57,10 @@ def test_project_is_deployed(tmp_path, capsys, option):
         done = await asyncio.to_thread(deploy, tmp_path, home.path, options)
         assert done.code == 0, done.said
         assert [service.spec.name for service in home.backend.store.services.all()] == ["shop_web"]
+        assert "is sent without prod.env" in " ".join(done.said.split())
+        (archive,) = home.backend.store.contents.all()
+        assert b"compose.yaml" in archive.data
+        assert b"hush" not in archive.data
 
     play(tmp_path, scenario)
 

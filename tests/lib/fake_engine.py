@@ -357,6 +357,7 @@ class FakeEngine:
     def _make_volume(self, name: str, options: Any = None) -> dict[str, Any]:
         if name not in self.volumes:
             self.volumes[name] = {"Name": name, "Driver": "local", "Scope": "local", "Options": options}
+            self.volumes[name]["Mountpoint"] = f"/fake/volumes/{name}"
             self._tell("volume", "create", name, {"driver": "local"})
         return self.volumes[name]
 
@@ -653,6 +654,7 @@ def _inspect(container: Container) -> dict[str, Any]:
     if container.health:
         state["Health"] = {"Status": container.health}
     config = {"Image": container.body["Image"], "Labels": container.labels}
+    config["User"] = container.body.get("User", "")
     return {"Id": container.id, "Name": f"/{container.name}", "State": state, "Config": config}
 
 

@@ -11,6 +11,7 @@ class FakeFiles:
     def __init__(self) -> None:
         self.held: dict[str, dict[str, File]] = {}
         self.full = False
+        self.writable = {}
 
     def reboot(self) -> None:
         """What is in memory is gone."""
@@ -21,6 +22,12 @@ class FakeFiles:
             raise FilesError("cannot write secrets and configs: planted")
         self.held[task_id] = {file.name: file for file in files}
         return tuple(f"/fake/{task_id}/{file.name}" for file in files)
+
+    async def is_folder(self, path) -> bool:
+        return True
+
+    async def make_writable(self, folder, owner) -> None:
+        self.writable[folder] = owner
 
     async def wipe(self, task_id: str) -> None:
         self.held.pop(task_id, None)

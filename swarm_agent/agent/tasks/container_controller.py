@@ -373,7 +373,7 @@ class ContainerController:
         if self.task.networks:
             await self._network.write_hosts(attach_request(self.task, revision), container_id)
         # a reboot since the container was created has removed its secrets and configs, which are kept in memory
-        await self._contents.provide(self.task, revision)
+        await self._contents.prepare_start(self.task, revision, self._engine, name)
         await self._socket.prepare(self.task, revision)
         if self._lease is not None:
             self._lease.cover(container_id)

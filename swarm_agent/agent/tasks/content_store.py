@@ -6,6 +6,8 @@ from collections.abc import Iterable
 
 import msgspec
 
+from swarm_agent.agent.engine.engine_client import Engine
+from swarm_agent.agent.tasks.project_mounts import join_archives, open_data_volumes
 from swarm_agent.agent.tasks.tmpfs_files import File, Files
 from swarm_agent.objects.errors import NotFound
 from swarm_agent.objects.gotemplate import Fields, TemplateError
@@ -67,6 +69,7 @@ class ContentStore:
         Raises:
             NotFound: a version of a secret or config was removed while it was in use.
             TemplateError: a template in a secret or config is invalid.
+            InvalidSpec: an archive of project files is invalid.
             FilesError: the directory for the files cannot be used.
         """
         wanted = list(targets(defaults.container(revision.template)))
@@ -75,12 +78,20 @@ class ContentStore:
         ids = content_ids(revision)
         pieces = [self._piece(t, ids[i] if i < len(ids) else "") for i, t in enumerate(wanted)]
         dot = templates.context(task, self.node)
-        files = tuple(
-            File(f"{t.kind}-{i}", self._data(t, piece, dot, wanted, pieces, revision), t.uid, t.gid, t.mode)
+        files = {
+            t.path: File(
+                f"{t.kind}-{i}", self._data(t, piece, dot, wanted, pieces, revision), t.uid, t.gid, t.mode
+            )
             for i, (t, piece) in enumerate(zip(wanted, pieces, strict=True))
-        )
-        paths = await self._files.write(task.id, files)
-        return tuple(FileMount(path, t.path) for path, t in zip(paths, wanted, strict=True))
+        }
+        files = await join_archives(files, defaults.container(revision.template).mounts or (), self._files)
+        paths = await self._files.write(task.id, tuple(files.values()))
+        return tuple(FileMount(path, target) for path, target in zip(paths, files, strict=True))
+
+    async def prepare_start(self, task: Task, revision: Revision, engine: Engine, container: str) -> None:
+        """Restore the files of a created container, and make its data folders writable."""
+        await self.provide(task, revision)
+        await open_data_volumes(engine, container, revision.template, self._files)
 
     async def wipe(self, task_id: str) -> None:
         await self._files.wipe(task_id)

@@ -13,16 +13,20 @@ import ctypes
 import os
 import re
 import shutil
+from collections.abc import Callable
 from pathlib import Path
-from typing import NamedTuple, Protocol
+from typing import NamedTuple, Protocol, TypeVar
 
 from swarm_agent.objects.errors import Unavailable
+from swarm_agent.objects.spec.project_files import ArchiveEntry
 from swarm_agent.system.selinux import label_for_containers
 
 FOLDER = Path("/run/swarm-agent/contents")
 _SAFE = re.compile(r"[A-Za-z0-9_-]{1,128}")
 _IN_MEMORY = ("tmpfs", "ramfs")
 _NOSUID, _NODEV, _NOEXEC = 2, 4, 8  # of mount(2)
+_DISK_TIMEOUT_S = 30.0
+T = TypeVar("T")
 
 
 class File(NamedTuple):
@@ -31,6 +35,7 @@ class File(NamedTuple):
     uid: int
     gid: int
     mode: int
+    entries: tuple[ArchiveEntry, ...] = ()  # of a checked archive, instead of the data
 
     def __repr__(self) -> str:
         return f"File(name={self.name})"
@@ -54,6 +59,13 @@ class Files(Protocol):
         """Ids of the tasks that have a directory."""
         ...
 
+    async def is_folder(self, path: Path) -> bool:
+        """Return whether the source of a bind mount is a directory, or is yet to be created as one."""
+        ...
+
+    async def make_writable(self, folder: Path, owner: tuple[int, int] | None) -> None:
+        """Let a container write to a volume that root still owns. ``owner``: its user, if that is numeric."""
+
 
 class TmpfsFiles:
     def __init__(self, folder: Path = FOLDER) -> None:
@@ -70,6 +82,12 @@ class TmpfsFiles:
             return sorted(entry.name for entry in self._folder.iterdir())
         return []
 
+    async def is_folder(self, path: Path) -> bool:
+        return await _access(path, lambda: path.is_dir() or not path.exists())
+
+    async def make_writable(self, folder: Path, owner: tuple[int, int] | None) -> None:
+        await _access(folder, lambda: _make_writable(folder, owner))
+
     # --- in a thread -----------------------------------------------------------------------------------------------
     def _write(self, task_id: str, files: tuple[File, ...]) -> tuple[str, ...]:
         try:
@@ -79,7 +97,7 @@ class TmpfsFiles:
             wanted = {file.name for file in files}
             for entry in folder.iterdir():
                 if entry.name not in wanted:
-                    entry.unlink()
+                    _remove(entry)
             return tuple(self._one(folder, file) for file in files)
         except OSError as err:
             raise FilesError(
@@ -88,7 +106,10 @@ class TmpfsFiles:
 
     def _one(self, folder: Path, file: File) -> str:
         path = folder / _safe(file.name)
-        if not _holds(path, file):
+        if file.entries:
+            if not path.exists():  # it appears whole, and a task's contents never change
+                _extract(folder / f".{file.name}", file.entries).rename(path)
+        elif not _holds(path, file):
             partial = folder / f".{file.name}"
             partial.unlink(missing_ok=True)
             descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600)
@@ -119,6 +140,45 @@ class TmpfsFiles:
         self._folder.chmod(0o700)
         if _file_system(self._folder) not in _IN_MEMORY:
             _mount(self._folder)
+
+
+async def _access(path: Path, call: Callable[[], T]) -> T:
+    try:
+        return await asyncio.wait_for(asyncio.to_thread(call), _DISK_TIMEOUT_S)
+    except OSError as err:
+        raise FilesError(f"cannot prepare the mount of {path}: {err.strerror or 'timeout'}") from err
+
+
+def _make_writable(folder: Path, owner: tuple[int, int] | None) -> None:
+    if folder.stat().st_uid:
+        return
+    if not any(folder.iterdir()):
+        folder.chmod(0o777)  # for users with only a name, programs that change theirs, and other services
+    if owner is not None and owner[0]:
+        os.chown(folder, *owner)
+
+
+def _extract(root: Path, entries: tuple[ArchiveEntry, ...]) -> Path:
+    for entry in entries:
+        path = root / entry.path
+        if entry.kind == "link":
+            path.symlink_to(os.fsdecode(entry.data))
+            continue  # the calls below would follow it
+        if entry.kind == "folder":
+            path.mkdir()
+        else:
+            path.write_bytes(entry.data)
+        os.chown(path, entry.uid, entry.gid)
+        path.chmod(entry.mode)
+        label_for_containers(path)
+    return root
+
+
+def _remove(path: Path) -> None:
+    if path.is_dir() and not path.is_symlink():
+        shutil.rmtree(path)
+    else:
+        path.unlink()
 
 
 def _safe(name: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import posixpath
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import Annotated, TypeVar
@@ -17,6 +18,7 @@ from swarm_agent.api.backend import Reader
 from swarm_agent.api.extensions.build_platforms import assign_platforms
 from swarm_agent.api.extensions.images import resolve as resolve_uploaded
 from swarm_agent.api.extensions.progress import describe_change, progress_of
+from swarm_agent.api.extensions.project_mounts import resolve_relative_mounts
 from swarm_agent.api.extensions.stack_paths import apply_host_paths
 from swarm_agent.api.identities.scoped_backend import ScopedBackend, open_for_image
 from swarm_agent.api.leader import service_rows
@@ -24,6 +26,7 @@ from swarm_agent.api.leader.stack_draft import list_of_stack, with_ids
 from swarm_agent.compose import validation
 from swarm_agent.compose.budget import MAX_ADMIN_VALUES, MAX_VALUES
 from swarm_agent.compose.export import compose_file
+from swarm_agent.compose.relative.paths import LocalPath, NeededMounts
 from swarm_agent.compose.sources import FilesNeeded, Sources
 from swarm_agent.compose.stack import read_stack
 from swarm_agent.control.deployments import history, networks, stack_warnings
@@ -63,12 +66,14 @@ class ComposeRequest(msgspec.Struct, frozen=True, kw_only=True, rename="pascal",
     name: str = ""
     digests: bool = True
     registries: dict[str, Json] = {}
+    mounts: dict[str, LocalPath] = {}
 
 
 async def read(backend: Reader, request: Request) -> Response:
     """Either the specs, or under ``Needed`` the files to send as well.
 
     A client that builds images passes ``build=missing`` or ``build=all``: in the query, which older agents ignore.
+    With ``mounts=1``, it describes the paths of ``NeededMounts`` under ``Mounts``.
     """
     build = request.query.get("build", "")
     if build not in ("", "missing", "all"):
@@ -99,6 +104,12 @@ async def read(backend: Reader, request: Request) -> Response:
         await asyncio.to_thread(check_spec, project.spec)
     await asyncio.to_thread(stack_checks.check_size, project.name, project.spec, {})
     await asyncio.to_thread(validation.check_project, project)
+    if request.query.get("mounts") == "1":
+        folder = posixpath.dirname(given.files[0])
+        resolved = await resolve_relative_mounts(backend, project, folder, given.mounts)
+        if isinstance(resolved, NeededMounts):
+            return json_response({"NeededMounts": msgspec.to_builtins(resolved)})
+        project = resolved
     if project.builds:
         if not backend.is_manager:
             raise HttpError(

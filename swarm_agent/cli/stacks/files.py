@@ -11,6 +11,7 @@ from pathlib import Path
 from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.docker_logins import find_logins
 from swarm_agent.cli.images.stack_builds import build_images
+from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.compose.budget import ExpansionBudget, ProjectTooLarge
 from swarm_agent.compose.env_file import parse_env_file
 from swarm_agent.compose.nodes import ComposeError
@@ -38,7 +39,7 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
         "Name": arguments.stack or "",
         "Digests": arguments.resolve_image == "always",
     }
-    target = f"/swarm-agent/compose?build={'all' if arguments.build else 'missing'}"
+    target = f"/swarm-agent/compose?build={'all' if arguments.build else 'missing'}&mounts=1"
     try:
         if arguments.with_registry_auth:
             # A credential store cannot list its registries, so the images come first.
@@ -49,7 +50,7 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
     finally:  # an error may come from a file that the user did not name
         _print_files(body, env_files)
     for note in answer.get("Notes", ()):
-        print(f"note: {_relative(note)}", file=sys.stderr)
+        print(f"note: {note.removeprefix(f'{Path.cwd()}/')}", file=sys.stderr)
     warnings += answer["Warnings"]
     for warning in warnings:
         print(f"warning: {_relative(warning)}", file=sys.stderr)
@@ -70,11 +71,15 @@ def _print_files(body: Json, env_files: list[Path]) -> None:
 
 
 def _read_files(path: str, target: str, body: Json) -> Json:
-    """Send the files to the agent, adding those that it needs to the body's ``Contents``."""
-    while needed := (answer := call(path, "POST", target, body, STACK_PATIENCE_S)).get("Needed"):
-        body["Contents"].update({name: _content(Path(name)) for name in needed})
-    found: Json = answer
-    return found
+    """Send the files to the agent, adding those that it needs to the body's ``Contents`` and ``Mounts``."""
+    while True:
+        answer: Json = call(path, "POST", target, body, STACK_PATIENCE_S)
+        if answer.get("Needed"):
+            body["Contents"].update({name: _content(Path(name)) for name in answer["Needed"]})
+        elif answer.get("NeededMounts"):
+            body["Mounts"] = read_mounts(answer["NeededMounts"])
+        else:
+            return answer
 
 
 def _default_files() -> list[str]:

@@ -9,6 +9,7 @@ import os
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _hidden_values
 from ansible_collections.swarm.cluster.plugins.module_utils._logins import find_logins
+from ansible_collections.swarm.cluster.plugins.module_utils._project_files import read_mounts
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, warn_if_unquoted
 
 # The keys of a Compose file whose values are arbitrary text.
@@ -20,7 +21,7 @@ SETTLED_S = 5.0  # so long all services must stay as declared before a deploymen
 def read(client, compose, environment, with_logins=False, folder="", build="", **more):
     """The stack's specs, as the swarm reads them from ``compose``: paths of files on this host, and mappings. It asks for further files until it
     has all. On the controller, ``folder`` is the project's directory, and ``build`` selects the services to build."""
-    target = "/swarm-agent/compose" + (build and "?build=" + build)
+    target = "/swarm-agent/compose?mounts=1" + (build and "&build=" + build)
     files, contents, inline = [], {}, set()
     for number, item in enumerate(compose):
         if isinstance(item, str):
@@ -60,9 +61,12 @@ def _warn_about_numbers(definition, path):
 def _send(client, target, body):
     while True:
         answer = client.call("POST", target, body=body)
-        if not answer.get("Needed"):
+        if answer.get("Needed"):
+            body["Contents"].update((path, _content(path)) for path in answer["Needed"])
+        elif answer.get("NeededMounts"):
+            body["Mounts"] = read_mounts(answer["NeededMounts"])
+        else:
             return answer
-        body["Contents"].update((path, _content(path)) for path in answer["Needed"])
 
 
 def _content(path):

@@ -15,6 +15,8 @@ description:
   - What it deploys is the same as with C(docker stack deploy) and C(swarmctl stack deploy), so all three can be used on one stack.
   - Variables in the files come from O(secret_variables) and the task's C(environment).
   - With O(project_dir), services with C(build:) are built on the controller, and their images are uploaded to the managers.
+  - Files and folders that are mounted by a relative path travel with the deployment, read-only. A missing or empty folder becomes a volume.
+    A path that exists on a node stays a bind mount, so use O(project_dir) for files that all nodes need.
   - Must run on a manager.
 extends_documentation_fragment:
   - swarm.cluster.connection

@@ -1,0 +1,78 @@
+"""Gathers what the swarm knows about the relative mounts of a project, for ``compose.relative``."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Iterator, Mapping
+
+from msgspec.structs import replace
+
+from swarm_agent.api import readiness
+from swarm_agent.api.backend import Reader
+from swarm_agent.api.identities.scoped_backend import ScopedBackend
+from swarm_agent.api.leader.stack_draft import list_of_stack
+from swarm_agent.compose.relative.decisions import DeployedMounts, MountResolver, PathOnNodes
+from swarm_agent.compose.relative.paths import LocalPath, NeededMounts, list_paths
+from swarm_agent.compose.stack import BadProject, Project
+from swarm_agent.objects import features
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.stored.path_records import HostPath
+from swarm_agent.objects.stored.records import Service
+from swarm_agent.policy.lookup import get_policy
+from swarm_agent.store import View
+
+MAX_PATHS = 500  # each has up to two candidates on the nodes
+
+
+async def resolve_relative_mounts(
+    backend: Reader, project: Project, folder: str, local: Mapping[str, LocalPath]
+) -> Project | NeededMounts:
+    """Return the project with its final mounts and the notes about them, or what the client has to send."""
+    paths = await asyncio.to_thread(list_paths, project, folder)
+    if not paths:
+        return project
+    if not readiness.is_managing(backend) or backend.store.feature_level < features.LEVEL_10:
+        text = "must exist on the nodes: sending it needs a manager at feature level 10, or configs:"
+        return replace(project, notes=(*project.notes, *(path.remark(text) for path in paths)))
+    if len(paths) > MAX_PATHS:
+        text = f"is past the limit of {MAX_PATHS} relative paths: mount whole folders, or divide the stack"
+        raise BadProject((paths[MAX_PATHS].remark(text),))
+    store = backend.store
+    policy = get_policy(store, project.name)
+    is_restricted = policy is not None or isinstance(backend, ScopedBackend)
+    known = () if is_restricted else store.tables[HostPath].all()
+    deployed = DeployedMounts(
+        (service.spec for service in list_of_stack(store, Service, project.name)),
+        (name for node in store.nodes.all() for name in node.description.volumes),
+        policy.spec.bind_mounts if policy else (),
+        [one.id for one in known if one.seen and not any(store.services.by("host-path", one.id))],
+    )
+    candidates = sorted({one for path in paths for one in deployed.list_candidates(path)})
+    on_nodes = await _survey(backend, project.name, candidates) if candidates and not is_restricted else {}
+    resolver = MountResolver(project, paths, deployed, on_nodes)
+    if needed := await asyncio.to_thread(resolver.find_needed, local):
+        return needed
+    return await asyncio.to_thread(resolver.resolve, local)
+
+
+def _list_used(view: View, stack: str) -> Iterator[str]:
+    """Yield the sources that have existed, because the engine creates no container without them."""
+    for service in list_of_stack(view, Service, stack):
+        tasks = view.tasks.by("service", service.id)
+        ids = {one.revision_id for one in tasks if one.status.container and one.status.container.container_id}
+        for revision in filter(None, map(view.revisions.get, ids)):
+            yield from (mount.source or "" for mount in defaults.container(revision.template).mounts or ())
+
+
+async def _survey(backend: Reader, stack: str, paths: list[str]) -> dict[str, PathOnNodes]:
+    found = await backend.survey_paths(paths)
+    used = set(_list_used(backend.store, stack))
+    names = {node.id: node.description.hostname for node in backend.store.nodes.all()}
+
+    def name(ids: Iterable[str]) -> list[str]:
+        return sorted(names.get(id_) or id_ for id_ in ids)
+
+    return {
+        path: PathOnNodes(name(one.present), name(one.unknown), one.existed or path in used)
+        for path, one in found.items()
+    }

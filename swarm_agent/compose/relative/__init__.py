@@ -1,0 +1,1 @@
+"""Turns the relative bind mounts of a project into configs, volumes or paths of nodes."""

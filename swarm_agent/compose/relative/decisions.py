@@ -1,0 +1,270 @@
+"""Decides what each relative path becomes. The first rule that applies wins:
+
+1. A path that the stack's policy lists, or that has ``create_host_path``, is a path of the nodes.
+2. What the stack has as a volume or as configs is not looked up on the nodes, unless a service binds it.
+3. A path that a node has stays a bind mount.
+4. A folder that is a volume stays one while a service may write to it, whatever the client has there.
+5. The client's files travel as configs.
+6. A folder without files, or with a database, becomes a volume, unless its data may be on a node.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from swarm_agent.compose.relative.paths import LocalPath, MountedPath, NeededMounts, build_query, list_mounts
+from swarm_agent.compose.relative.specs import MountRewriter
+from swarm_agent.compose.sources import Remark
+from swarm_agent.compose.stack import BadProject, Project
+from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.project_files import MAX_BYTES, MAX_ENTRIES
+from swarm_agent.objects.spec.specs import ServiceSpec
+
+_FILE_NAME = re.compile(r"[^.].*\.(?!d$)[a-zA-Z][a-zA-Z0-9]*|[A-Z][a-z]+file|\.env|\.ht[a-z]+")
+_MAX_NAMES = 5
+_REFUSALS = {
+    "too large": f"takes the project's mounted files past {MAX_BYTES >> 20} MiB or {MAX_ENTRIES} entries: "
+    "COPY it into the image, or use a named volume for data",
+    "database file": "is a database, and would be read-only: keep it in a named volume, "
+    "or add :ro to deploy this copy",
+}
+_STATES = {"missing": "does not exist", "database": "holds local data", "data": "was deployed as data before"}
+
+
+class PathOnNodes(NamedTuple):
+    """The names of the nodes that have a path, and of those that did not respond."""
+
+    present: Sequence[str] = ()
+    unknown: Sequence[str] = ()
+    was_used: bool = False
+
+
+class DeployedMounts:
+    """What a stack mounts today.
+
+    ``volumes``: those that nodes have. ``allowed``: the host paths of its policy. ``abandoned``: those that
+    only removed services have used.
+    """
+
+    def __init__(
+        self,
+        services: Iterable[ServiceSpec],
+        volumes: Iterable[str],
+        allowed: Collection[str],
+        abandoned: Sequence[str],
+    ) -> None:
+        self.mounted: set[str] = set()
+        self._allowed = allowed
+        self.abandoned = abandoned
+        self._configs: set[str] = set()
+        self._binds: dict[tuple[str | None, str], str] = {}
+        for service in services:
+            for config in defaults.container(service.task_template).configs or ():
+                self._configs.add(re.sub(r"\.[0-9]+of[0-9]+$", "", config.config_name or ""))
+            for mount in list_mounts(service):
+                if mount.type == "volume":
+                    self.mounted.add(mount.source or "")
+                elif (mount.type or "bind") == "bind":
+                    target = posixpath.normpath(mount.target or "")
+                    self._binds[service.name, target] = posixpath.normpath(mount.source or "")
+        self.volumes = {*volumes, *self.mounted}
+        self._sources = set(self._binds.values())
+
+    def list_replaced(self, path: MountedPath) -> list[str]:
+        """Return the host paths that the services have where they are to mount this path."""
+        return list(filter(None, (self._binds.get((use.service.name, use.target)) for use in path.uses)))
+
+    def find_bind(self, path: MountedPath) -> str:
+        """Return the host path that stands for this path, perhaps from another checkout; "" if none does."""
+        if path.absolute in self._sources:
+            return path.absolute
+        return next(filter(path.resembles, self.list_replaced(path)), "")
+
+    def is_explicit(self, path: MountedPath) -> bool:
+        options = (use.mount.bind_options for use in path.uses)
+        return path.absolute in self._allowed or any(one and one.create_mountpoint for one in options)
+
+    def list_candidates(self, path: MountedPath) -> set[str]:
+        """Return the paths to look up on the nodes."""
+        bound = self.find_bind(path)
+        is_settled = not bound and (path.volume in self.volumes or path.config in self._configs)
+        return set() if is_settled or self.is_explicit(path) else {path.absolute, bound} - {""}
+
+
+class MountResolver:
+    """Applies the rules to one project. ``on_nodes`` has the candidates of ``deployed``."""
+
+    def __init__(
+        self,
+        project: Project,
+        paths: Sequence[MountedPath],
+        deployed: DeployedMounts,
+        on_nodes: Mapping[str, PathOnNodes],
+    ) -> None:
+        self._project = project
+        self._deployed = deployed
+        self._on_nodes = on_nodes
+        self._rewriter = MountRewriter(project)
+        self._errors: list[Remark] = []
+        self._warnings: list[Remark] = []
+        self._data: list[MountedPath] = []
+        self._notes: list[Remark] = []
+        self._open = [path for path in paths if not self._keep_on_nodes(path, is_data=path.is_writable)]
+
+    def find_needed(self, local: Mapping[str, LocalPath]) -> NeededMounts | None:
+        """Return what the client has yet to describe."""
+        if all(path.absolute in local for path in self._open):
+            return None
+        queries = {
+            path.absolute: build_query(
+                path, self._project, is_data=path.is_writable and path.volume in self._deployed.volumes
+            )
+            for path in self._open
+        }
+        return NeededMounts(queries, MAX_BYTES, MAX_ENTRIES)
+
+    def resolve(self, local: Mapping[str, LocalPath]) -> Project:
+        """Return the project with its final mounts and the remarks about them. Raises BadProject."""
+        for path in self._open:
+            found = local[path.absolute]
+            if found.kind == "error":
+                self._errors.append(path.remark(f"cannot be read: {found.error}"))
+            elif found.kind in _REFUSALS:
+                self._errors.append(path.remark(_REFUSALS[found.kind]))
+            elif found.kind == "files":
+                self._ship(path, found)
+            elif not self._keep_on_nodes(path, is_data=True):
+                self._hold_data(path, found)
+        if self._errors:
+            raise BadProject(tuple(self._errors))
+        self._warn_of_nesting()
+        project = self._rewriter.finish()
+        notes, warnings = (*project.notes, *sorted(self._notes)), (*project.warnings, *self._warnings)
+        return replace(project, notes=notes, warnings=warnings)
+
+    def _look_up(self, source: str) -> PathOnNodes:
+        return self._on_nodes.get(source, PathOnNodes())
+
+    def _keep_on_nodes(self, path: MountedPath, *, is_data: bool) -> bool:
+        if self._deployed.is_explicit(path):
+            return True
+        source, bound = path.absolute, self._deployed.find_bind(path)
+        # From another checkout, read-only files are the client's, and data stays where it is.
+        if bound and is_data and not self._look_up(source).present:
+            source = bound
+        found = self._look_up(source)
+        if found.present:
+            where = f"on {_join(found.present)}, and tasks run only where it exists"
+        elif source == bound and (found.unknown or (found.was_used and is_data)):
+            where = "as before, though no node that responds has it"
+        else:
+            return False
+        self._rewriter.bind(path, source)
+        self._notes.append(path.remark(f"is not sent: it is the host path {source} {where}"))
+        return True
+
+    def _ship(self, path: MountedPath, found: LocalPath) -> None:
+        if path.is_writable and self._refuse_lost(path):
+            return
+        try:
+            self._rewriter.ship(path, found.entries)
+        except InvalidSpec as error:
+            self._errors.append(path.remark(f"cannot be deployed: {error}"))
+            return
+        if path.is_writable:
+            text = (
+                "is deployed as a read-only copy: add :ro, or use a named volume if the service writes to it"
+            )
+            self._notes.append(path.remark(text))
+        if found.omitted:
+            names = _join([f"{name} ({reason})" for name, reason in found.omitted.items()])
+            self._warn(path, f"is sent without {names}: to send such a file, mount it by its own name")
+        links = {one.path: one.data.decode(errors="replace") for one in found.entries if one.kind == "link"}
+        if outside := [name for name, destination in links.items() if _leads_outside(name, destination)]:
+            self._notes.append(path.remark(f"has links to files that are not sent with it: {_join(outside)}"))
+        if path.volume in self._deployed.mounted:
+            self._warn(path, f"is sent from here, and replaces volume {path.volume}, which keeps its data")
+        if not path.is_writable:
+            return
+        if unknown := self._look_up(path.absolute).unknown:
+            self._warn(path, f"is sent from here, but may also exist on {_join(unknown)} (no response)")
+        self._warn_of_replaced(path)
+
+    def _refuse_lost(self, path: MountedPath) -> bool:
+        was_used = self._look_up(path.absolute).was_used
+        if was_used:
+            text = (
+                f"was the host path {path.absolute}, which no node that responds has now: "
+                "bring it back, or write a named volume to start without its data"
+            )
+            self._errors.append(path.remark(text))
+        return was_used
+
+    def _hold_data(self, path: MountedPath, found: LocalPath) -> None:
+        if self._refuse_lost(path):
+            return
+        if unknown := self._look_up(path.absolute).unknown:
+            text = (
+                f"may have data on {_join(unknown)}, which did not respond or needs an upgrade: "
+                "try again when the node is ready, or write a named volume"
+            )
+            self._errors.append(path.remark(text))
+            return
+        self._rewriter.use_volume(path)
+        self._data.append(path)
+        is_new = path.volume not in self._deployed.volumes
+        text = (
+            f"{_STATES.get(found.kind, 'has no files')}, so it holds the stack's data in volume {path.volume}"
+        )
+        if found.kind == "data":
+            text += "; its local files are sent only if all its mounts have :ro"
+        self._notes.append(path.remark(text))
+        names = map(posixpath.basename, (path.relative, path.uses[0].target))
+        if found.kind == "missing" and any(map(_FILE_NAME.fullmatch, names)):
+            self._warn(path, "looks like a file, but is mounted as a folder: correct its name, or create it")
+        elif found.kind == "missing" and not path.is_writable:
+            self._warn(path, "stays empty, because no service writes to it: correct its name, or create it")
+        elif is_new and found.kind == "database":
+            self._warn(
+                path, "has a database or an unreadable folder, and is not sent: the volume starts empty"
+            )
+        elif is_new and found.kind == "folders":
+            self._warn(path, "has empty subfolders, which the volume lacks: the service has to create them")
+        if is_new and (former := list(filter(path.resembles, self._deployed.abandoned))):
+            advice = "if that is its data, mount it by that path"
+            self._warn(path, f"starts empty, but a removed service used {_join(former)}: {advice}")
+        self._warn_of_replaced(path)
+
+    def _warn_of_replaced(self, path: MountedPath) -> None:
+        for source in dict.fromkeys(self._deployed.list_replaced(path)):
+            self._warn(path, f"replaces the host path {source}: if that has data, mount it by that path")
+
+    def _warn_of_nesting(self) -> None:
+        for outer in self._data:
+            users = {use.service.name for use in outer.uses}
+            for inner in (one for one in self._open if one.absolute.startswith(outer.absolute + "/")):
+                if users - {use.service.name for use in inner.uses}:
+                    self._warn(
+                        inner, f"is separate from the volume of {outer}: mount it wherever it is needed"
+                    )
+
+    def _warn(self, path: MountedPath, text: str) -> None:
+        self._warnings.append(path.remark(text))
+
+
+def _leads_outside(link: str, destination: str) -> bool:
+    return posixpath.normpath(posixpath.join(posixpath.dirname(link), destination)).split("/")[0] in (
+        "",
+        "..",
+    )
+
+
+def _join(names: Sequence[str]) -> str:
+    more = f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else ""
+    return ", ".join(names[:_MAX_NAMES]) + more

@@ -1,0 +1,150 @@
+"""How a service's spec carries the files and data folders of a Compose project. Pure.
+
+A folder, or a file that one config cannot hold, is an *archive*: a list of entries that is divided among
+configs. The target ``/.swarm-agent-archive/NUMBER/PATH`` marks a config as one part of the archive for PATH.
+Each part begins with the digest of the whole, so all parts get a new version together.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import posixpath
+import re
+from collections.abc import Iterable, Sequence
+from typing import Annotated, Literal
+
+import msgspec
+
+from swarm_agent.objects.errors import UNDECODABLE, InvalidSpec
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import STACK_LABEL, Mount, TaskTemplate
+
+MAX_BYTES = 5 << 20  # of a stack; in base64, this fits into a deployer's request
+MAX_ENTRIES = 2000
+MAX_DEPTH = 64
+MAX_PATH_BYTES = 2048
+PART_BYTES = 1_000_000
+DATA_INFIX = "_dir."  # between the stack's name and the folder's, in the name of a volume
+_DIGEST_BYTES = 32
+_PART = re.compile(r"/\.swarm-agent-archive/([0-9]{1,2})(/.+)", re.DOTALL)
+_NUMERIC_USER = re.compile(r"([0-9]{1,9})(?::([0-9]{1,9})|:.*)?")
+_Id = Annotated[int, msgspec.Meta(ge=0, lt=(1 << 32) - 1)]
+
+
+class ArchiveEntry(msgspec.Struct, frozen=True, rename="pascal", omit_defaults=True):
+    """A file, folder or symbolic link. The root has the path "", and a link's data is its destination."""
+
+    path: str
+    kind: Literal["file", "folder", "link"]
+    mode: Annotated[int, msgspec.Meta(ge=0, le=0o777)]
+    data: bytes = b""
+    uid: _Id = 0
+    gid: _Id = 0
+
+    @property
+    def is_private(self) -> bool:
+        """Whether the owner may read or execute what others may not."""
+        return bool(self.mode >> 6 & ~self.mode & 0o5)
+
+
+def pack(entries: Sequence[ArchiveEntry]) -> list[bytes]:
+    """Return the parts of an archive. They are not compressed, so that all managers get the same bytes."""
+    check_entries(entries)
+    whole = msgspec.msgpack.encode(entries)
+    digest = hashlib.sha256(whole).digest()
+    return [digest + whole[start : start + PART_BYTES] for start in range(0, len(whole), PART_BYTES)]
+
+
+def unpack(parts: Sequence[bytes]) -> list[ArchiveEntry]:
+    """Return the checked entries. Raises InvalidSpec, because anybody who deploys can write such configs."""
+    if sum(map(len, parts)) > 2 * MAX_BYTES:
+        raise InvalidSpec("the archive is too large")
+    whole = b"".join(part[_DIGEST_BYTES:] for part in parts)
+    if hashlib.sha256(whole).digest() != parts[0][:_DIGEST_BYTES]:
+        raise InvalidSpec("the configs are not the parts of one archive: deploy the stack again")
+    try:
+        entries = msgspec.msgpack.decode(whole, type=list[ArchiveEntry])
+    except UNDECODABLE as error:
+        raise InvalidSpec(f"the archive is damaged: {error}") from error
+    check_entries(entries)
+    return entries
+
+
+def check_entries(entries: Sequence[ArchiveEntry]) -> None:
+    """Raise InvalidSpec unless writing the entries in order stays below the root and follows no link."""
+    if not 0 < len(entries) <= MAX_ENTRIES or entries[0].path or entries[0].kind == "link":
+        raise InvalidSpec(f"an archive begins with a file or folder, and has at most {MAX_ENTRIES} entries")
+    kinds: dict[str, str] = {"": entries[0].kind}
+    for entry in entries[1:]:
+        path = entry.path
+        if not _is_valid_path(path) or path in kinds or kinds.get(posixpath.dirname(path)) != "folder":
+            raise InvalidSpec(f"the path {path[:200]!r} is invalid, too long or too deep")
+        if entry.kind == "link" and (b"\0" in entry.data or not 0 < len(entry.data) <= MAX_PATH_BYTES):
+            raise InvalidSpec(f"the link {path!r} has an invalid destination")
+        kinds[path] = entry.kind
+
+
+def _is_valid_path(path: str) -> bool:
+    names = path.encode().split(b"/")
+    if len(path.encode()) > MAX_PATH_BYTES or len(names) > MAX_DEPTH or "\0" in path:
+        return False
+    return all(name not in (b"", b".", b"..") and len(name) <= 255 for name in names)
+
+
+def add_mount_points(
+    entries: Sequence[ArchiveEntry], root: str, targets: Iterable[tuple[str, bool]]
+) -> list[ArchiveEntry]:
+    """Add what other mounts below ``root`` need, because the engine cannot create it in a read-only mount.
+
+    ``targets``: the path of each mount, and whether it is a folder.
+    """
+    found = {entry.path: entry for entry in entries}
+    for target, is_folder in targets:
+        if not target.startswith(root + "/"):
+            continue
+        path, names = "", target[len(root) + 1 :].split("/")
+        for depth, name in enumerate(names, 1):
+            if found[path].kind != "folder":
+                break
+            path = posixpath.join(path, name)
+            is_file = depth == len(names) and not is_folder
+            found.setdefault(path, ArchiveEntry(path, "file" if is_file else "folder", 0o755))
+            if not _is_valid_path(path) or len(found) > 2 * MAX_ENTRIES:
+                raise InvalidSpec("the mounts inside it are too many or too deep")
+    return list(found.values())
+
+
+def format_part(number: int, target: str) -> str:
+    """Return the target of the config with one part of the archive for ``target``."""
+    return f"/.swarm-agent-archive/{number}{target}"
+
+
+def parse_part(target: str) -> tuple[int, str] | None:
+    """Reverse ``format_part``. Return None for an ordinary config."""
+    match = _PART.fullmatch(target)
+    return (int(match[1]), match[2]) if match else None
+
+
+def parse_user(user: str) -> tuple[int, int] | None:
+    """Return the uid and gid of a numeric user, or None for a name."""
+    match = _NUMERIC_USER.fullmatch(user)
+    return (int(match[1]), int(match[2] or 0)) if match else None
+
+
+def has_archive(template: TaskTemplate) -> bool:
+    configs = defaults.container(template).configs or ()
+    return any(parse_part(one.file.name or "") for one in configs if one.file)
+
+
+def list_data_volumes(template: TaskTemplate) -> list[str]:
+    """Return the writable volumes that stand for folders of a project."""
+    mounts = defaults.container(template).mounts or ()
+    return [mount.source or "" for mount in mounts if _is_data(mount) and not mount.read_only]
+
+
+def _is_data(mount: Mount) -> bool:
+    options = mount.volume_options
+    if options is None or not options.no_copy or options.driver_config:
+        return False
+    stack = (options.labels or {}).get(STACK_LABEL)
+    return bool(stack) and (mount.source or "").startswith(f"{stack}{DATA_INFIX}")

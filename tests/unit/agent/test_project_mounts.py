@@ -1,0 +1,56 @@
+"""A node checks archives before it writes them, and makes data folders writable."""
+
+import asyncio
+import os
+
+import pytest
+
+from swarm_agent.agent.tasks.tmpfs_files import FilesError, TmpfsFiles
+from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.objects.spec import project_files
+from swarm_agent.objects.spec.project_files import ArchiveEntry, add_mount_points, pack, unpack
+
+ROOT = ArchiveEntry("", "folder", 0o755)
+LINK = ArchiveEntry("link", "link", 0o777, b"../elsewhere")
+BAD_PATHS = ("", "..", "../a", "/a", "a/b", "link", "link/a", "a\0", "a" * 256)
+
+
+@pytest.mark.parametrize(
+    "entries",
+    [
+        [],
+        [ArchiveEntry("", "link", 0o777, b"a")],
+        [ArchiveEntry("", "file", 0o4755)],
+        *([ROOT, LINK, ArchiveEntry(path, "file", 0o644)] for path in BAD_PATHS),
+    ],
+)
+def test_invalid_archive_is_rejected(entries, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(project_files, "check_entries", lambda _: None)
+        parts = pack(entries)
+    with pytest.raises(InvalidSpec):
+        unpack(parts)
+
+
+def test_parts_of_two_versions_are_rejected():
+    old, new = (pack([ArchiveEntry("", "file", 0o644, byte * 1_100_000)]) for byte in (b"a", b"b"))
+    with pytest.raises(InvalidSpec, match="not the parts of one archive"):
+        unpack([old[0], new[1]])
+
+
+def test_no_mount_point_is_created_behind_a_link():
+    assert add_mount_points([ROOT, LINK], "/app", [("/app/link/a", True), ("/apple", True)]) == [ROOT, LINK]
+
+
+@pytest.mark.host
+def test_volume_belongs_to_its_first_numeric_user(tmp_path):
+    os.chown(tmp_path, 0, 0)
+    for owner in (None, (1000, 100), (2000, 0)):
+        asyncio.run(TmpfsFiles().make_writable(tmp_path, owner))
+    status = tmp_path.stat()
+    assert (status.st_uid, status.st_gid, status.st_mode & 0o777) == (1000, 100, 0o777)
+
+
+def test_missing_volume_is_reported(tmp_path):
+    with pytest.raises(FilesError, match="cannot prepare the mount"):
+        asyncio.run(TmpfsFiles().make_writable(tmp_path / "gone", None))

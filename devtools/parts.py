@@ -163,6 +163,16 @@ _FEATURES = (
         covers="tests/cluster/applications/ " + _NETWORK,
     ),
     _cluster(
+        "projects",
+        8,
+        HOSTS,
+        setup=f"{PREPARE}, devtools.hosts.images.projects",
+        split="",
+        timeout=1800,
+        covers="tests/cluster/projects/ devtools/hosts/images/projects.py "
+        + _daemon("compose/ cli/stacks/ control/scheduler/ agent/tasks/"),
+    ),
+    _cluster(
         "parity",
         6,
         env="SWARM_PARITY_SEQUENCES=10",

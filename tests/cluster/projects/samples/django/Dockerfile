@@ -1,0 +1,3 @@
+FROM images.test/python
+WORKDIR /app
+COPY notes notes

@@ -1,0 +1,4 @@
+---
+services:
+  web:
+    ports: ["${PORT}:80"]

@@ -1,0 +1,2 @@
+<?php
+const TITLE = 'Café, release 1';

@@ -1,0 +1,5 @@
+#!/bin/sh
+[ -z "$QUERY_STRING" ] || echo "$QUERY_STRING" >>/data/words
+printf 'Content-Type: text/plain\r\n\r\nrelease 1\n'
+cat /data/words
+echo "runs of the update: $(busybox grep -c 2 /data/runs)"

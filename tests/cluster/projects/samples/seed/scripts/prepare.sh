@@ -1,0 +1,3 @@
+#!/bin/sh
+chown nobody /data
+echo "release 1" >>/data/runs

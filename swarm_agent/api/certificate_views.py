@@ -9,8 +9,7 @@ import msgspec
 
 from swarm_agent.api import views
 from swarm_agent.control.diagnostics.routes import list_problems
-from swarm_agent.objects.labels.http_routes import ACME, ANY_HOST
-from swarm_agent.objects.labels.options import options
+from swarm_agent.objects.labels.http_routes import ACME, ANY_HOST, HttpRoute
 from swarm_agent.objects.samples import NodeSample, TrafficSample, sum_traffic
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.certificate_records import SiteCertificate
@@ -69,7 +68,8 @@ class RouteTrafficView(_Json, frozen=True):
 
 
 class HttpRouteView(_Json, frozen=True):
-    """Traffic is null while the leader cannot be asked."""
+    """Name is empty for the main route, whose Traffic includes the others'. Traffic is null for those,
+    and while the leader cannot be asked. Auth is the name of a secret."""
 
     service: str
     service_id: str = msgspec.field(name="ServiceID")
@@ -79,6 +79,12 @@ class HttpRouteView(_Json, frozen=True):
     ready_tasks: int
     certificates: list[SiteCertificateView]
     traffic: RouteTrafficView | None
+    name: str = ""
+    redirect_from: tuple[str, ...] = ()
+    strip_path: bool = False
+    protocol: str = "http"
+    auth: str = ""
+    allow: tuple[str, ...] = ()
 
 
 def describe_certificates(store: Store, now: int) -> CertificatesView:
@@ -126,11 +132,10 @@ def list_routed(store: Store) -> list[Service]:
 
 
 def describe_route(
-    store: Store, service: Service, samples: Mapping[str, NodeSample] | None, now: int
+    store: Store, service: Service, route: HttpRoute, samples: Mapping[str, NodeSample] | None, now: int
 ) -> HttpRouteView:
-    route, traffic = options(service.spec.labels).http, None
-    assert route is not None
-    if samples is not None:
+    traffic = None
+    if samples is not None and not route.name:
         total = sum_traffic(one.routes.get(service.id, TrafficSample()) for one in samples.values())
         traffic = RouteTrafficView(
             round(total.requests, 3), round(total.errors, 3), round(total.latency_s, 6)
@@ -142,8 +147,14 @@ def describe_route(
         route.path or "/",
         route.port,
         store.tasks.tallies["ready"][service.id],
-        [describe_certificate(store, host, now) for host in route.hosts],
+        [describe_certificate(store, host, now) for host in route.all_hosts],
         traffic,
+        route.name,
+        route.redirect_from,
+        route.strip_path,
+        route.protocol,
+        route.auth,
+        route.allow,
     )
 
 

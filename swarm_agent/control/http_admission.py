@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from swarm_agent.objects import ports
+from swarm_agent.control.route_secrets import list_password_errors
+from swarm_agent.objects import features, ports
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.objects.labels import encryption
 from swarm_agent.objects.labels.http_routes import (
-    CERTIFICATE_LABEL,
     HOSTS_LABEL,
     MAX_ROUTES,
     PROXY_LABEL,
     PROXY_PORTS,
     is_proxy,
+    is_wildcard,
+    list_certificate_labels,
     list_claims,
+    needs_new_proxy,
 )
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import NodeSpec
@@ -30,8 +33,11 @@ def check_service(view: View, service: Service, stored: Service | None) -> None:
         user = _describe_user(view, service, holder)
         raise InvalidSpec(f"route {route} is already in use by {user}: choose another host or path", path)
     if exceeds_route_limit(view.services, service, stored):
-        raise InvalidSpec(f"at most {MAX_ROUTES} services of a swarm can have the label {HOSTS_LABEL}", path)
+        raise InvalidSpec(f"a swarm can have at most {MAX_ROUTES} routes", path)
     _check_certificate_source(view, service)
+    for label, error in list_password_errors(view, service):
+        if stored is None or stored.spec.labels.get(label) != service.spec.labels[label]:
+            raise InvalidSpec(f"label {label}: {error}", f"Labels['{label}']")
     if added := _list_proxy_ports(service) - _list_proxy_ports(stored):
         proxy = next((node for node in view.nodes.all() if is_proxy(node.spec.labels)), None)
         if proxy is not None:
@@ -44,17 +50,18 @@ def check_service(view: View, service: Service, stored: Service | None) -> None:
 
 def _check_certificate_source(view: View, service: Service) -> None:
     """Services that share a host name share its certificate."""
-    source = service.spec.labels.get(CERTIFICATE_LABEL)
-    for host, _ in list_claims(service.spec.labels) if source else ():
+    for host, label in list_certificate_labels(service.spec.labels).items():
+        source = service.spec.labels[label]
         for other in view.services.by("http-host", host):
-            theirs = other.spec.labels.get(CERTIFICATE_LABEL, source)
+            their_label = list_certificate_labels(other.spec.labels).get(host)
+            theirs = other.spec.labels[their_label] if their_label else source
             if other.id != service.id and theirs != source:
                 is_hidden = describe_outsider(view, service.spec.labels, other)
                 value = "another value" if is_hidden else f"the value {theirs}"  # it can name a secret
                 raise InvalidSpec(
-                    f"label {CERTIFICATE_LABEL}: {_describe_user(view, service, other)} has {value} for "
+                    f"label {label}: {_describe_user(view, service, other)} has {value} for "
                     f"{host}, and a host name has one certificate",
-                    f"Labels['{CERTIFICATE_LABEL}']",
+                    f"Labels['{label}']",
                 )
 
 
@@ -86,6 +93,17 @@ def list_warnings(view: View, service: Service) -> list[str]:
         warnings.append(
             f"no node serves the route of {service.spec.name}: add hosts to the inventory group swarm_proxies"
         )
+    if outdated := list_outdated_proxies(view, service):
+        warnings.append(
+            f"the routes of {service.spec.name} fail on {', '.join(outdated)}: upgrade these proxy hosts"
+        )
+    for host in dict(list_claims(service.spec.labels)):
+        users = (service, *view.services.by("http-host", host)) if is_wildcard(host) else ()
+        if users and not any(host in list_certificate_labels(one.spec.labels) for one in users):
+            warnings.append(
+                f"{host} gets a certificate from the private CA, which browsers do not trust by default: "
+                "set its route's label certificate to secret:NAME or private"
+            )
     networks = (view.networks.get(one.target or "") for one in service.spec.task_template.networks or ())
     encrypted = [one.spec.name for one in networks if one and encryption.of_network(one, view.cluster)]
     if encrypted and not encryption.of_node_network(view.networks.all(), view.cluster):
@@ -94,6 +112,14 @@ def list_warnings(view: View, service: Service) -> list[str]:
             f"{encrypted[0]} is encrypted: set swarm_encrypt_networks, or encrypt the ingress network"
         )
     return warnings
+
+
+def list_outdated_proxies(view: View, service: Service) -> list[str]:
+    """Return the names of the proxy hosts that are too old for the service's routes."""
+    nodes = view.nodes.all() if needs_new_proxy(service.spec.labels) else ()
+    return sorted(
+        _name(n) for n in nodes if is_proxy(n.spec.labels) and 0 < n.feature_level < features.LEVEL_10
+    )
 
 
 def _list_proxy_ports(service: Service | None) -> set[int]:

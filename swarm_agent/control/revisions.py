@@ -13,6 +13,7 @@ from typing import Any
 
 import msgspec
 
+from swarm_agent.objects.labels.http_routes import list_listeners
 from swarm_agent.objects.labels.options import options, wants_discovery
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
@@ -64,6 +65,8 @@ def revision_of(
         discovery=wants_discovery(spec.labels),
         http_port=wanted.http.port if wanted.http is not None else 0,
     )
+    if (listeners := list_listeners(wanted.routes)) != bare.listeners:
+        bare = msgspec.structs.replace(bare, http_listeners=listeners)
     return _assign_id(bare, suffix=bool(_skipped_entries(bare.template)))
 
 
@@ -184,7 +187,7 @@ def _digest(revision: Revision, template: TaskTemplate) -> str:
     if revision.discovery:  # only if set, so that the ids of other revisions stay
         rest = (*rest, "discovery")
     if revision.http_port:  # the digests of all other revisions must stay as they are
-        rest = (*rest, revision.http_port)
+        rest = (*rest, revision.http_port, *revision.http_listeners)
     return hashlib.sha256(_encoder.encode((canonical(plain), revision.networks, rest))).hexdigest()[:16]
 
 

@@ -156,7 +156,7 @@ def _drain(store: Store, service: Service, task: Task) -> int:
     revision, chosen = store.revisions.get(task.revision_id), options(service.spec.labels)
     if revision is None or not task.node_address:
         return 0
-    if chosen.http is not None and chosen.http.hold:
+    if any(route.hold for route in chosen.routes):
         return chosen.drain
     if revision.singleton or any(
         defaults.publish_mode(port) == "host" for port in revision.endpoint.ports or ()

@@ -118,6 +118,7 @@ LEVELS: dict[int, Level] = {
             "quotas for process ids, networks, addresses, routes and certificates",
             "DNS names that resolve within a task's own stack first",
             "rejection of packets that would leave a host for an address of the swarm's pools",
+            "several routes for a service, wildcards, redirects, passwords, allow lists, h2c and HTTPS tasks",
             "interim certificates for names behind a redirect to HTTPS",
             "uploaded images in the backups of the swarm's state",
             "verification of backups, and repair of their repositories",
@@ -134,7 +135,7 @@ LEVELS: dict[int, Level] = {
             "manual runs of a job that respect its overlap label",
             "changes of a stack that exceed one log entry, and files and lines in its errors",
         ),
-        in_task=lambda revision: revision.one_off or bool(revision.devices),
+        in_task=lambda revision: revision.one_off or bool(revision.devices or revision.http_listeners),
     ),
 }
 _LABEL_LEVELS = dict.fromkeys(label.level for label in (SOCKET, *OPTIONS.values(), *VERSIONS.values()))

@@ -21,7 +21,7 @@ import msgspec
 
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.errors import PermissionDenied, UserError
-from swarm_agent.objects.labels.http_routes import list_claims
+from swarm_agent.objects.labels.http_routes import is_wildcard, list_claims, to_wildcard
 from swarm_agent.objects.labels.options import SOCKET_LABEL, wants_discovery
 from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.objects.stored.image_records import StoredImage
@@ -170,14 +170,20 @@ def _admit_group(store: Store, group: Group, stacks: Collection[str] | None) -> 
 
 
 def _list_foreign_hosts(view: View, old: Service | None, new: Service) -> Iterator[str]:
-    """A longer path would take the other service's requests. Routes that exist already stay."""
+    """A longer path, or a name below a wildcard, would take another's requests. Existing routes stay."""
     policy = find_policy(view, new.spec.labels)
     if policy is None:
         return
     known = list_claims(old.spec.labels) if old is not None else ()
     for host, path in list_claims(new.spec.labels):
-        owners = {other.spec.labels.get(STACK_LABEL) for other in view.services.by("http-host", host)}
-        if owners - {policy.id} and host not in policy.spec.hosts and (host, path) not in known:
+        others = [*view.services.by("http-host", host)]
+        if host not in dict(known):
+            others += view.services.by("http-host", to_wildcard(host))
+        if (host, path) in known or all(one.spec.labels.get(STACK_LABEL) == policy.id for one in others):
+            continue
+        if is_wildcard(host):
+            yield f"service {new.spec.name}: another stack serves {host}, and a wildcard cannot be shared"
+        elif host not in policy.spec.hosts:
             yield f"service {new.spec.name}: another stack serves {host}, so the policy must list it in full"
 
 

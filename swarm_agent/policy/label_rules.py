@@ -105,7 +105,7 @@ def _apply_rule(scope: Scope, label: ServiceLabel, value: str, labels: Mapping[s
             for host in http_routes.parse_hosts(value):
                 if not references.is_host_listed(scope.allowed.hosts, host):
                     yield f"{host} is not in the policy's hosts"
-        case LabelRule.CERTIFICATE:
+        case LabelRule.SECRET:
             source, _, name = value.partition(":")
             secret = _resolve(scope, scope.view.secrets, name) if source == "secret" else None
             if secret is not None and not references.is_usable(scope, secret, scope.allowed.secrets):

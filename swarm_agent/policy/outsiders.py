@@ -51,6 +51,5 @@ def _list_references(spec: ServiceSpec) -> Iterator[tuple[str, str]]:
     yield from (("secret", reference.secret_name or "") for reference in container.secrets or ())
     yield from (("config", reference.config_name or "") for reference in container.configs or ())
     yield from (("secret", spec.labels[label]) for label in _SECRET_LABELS if label in spec.labels)
-    source, _, name = spec.labels.get(http_routes.CERTIFICATE_LABEL, "").partition(":")
-    if source == "secret":
+    for name in http_routes.list_secrets(spec.labels, "certificate", "auth").values():
         yield "secret", name

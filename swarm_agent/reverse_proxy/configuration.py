@@ -1,6 +1,6 @@
 """The text of HAProxy's files. Pure.
 
-The rules and the backends are fixed, because HAProxy cannot add either at run time. Everything else is in two
+The rules and the backends are fixed, because HAProxy cannot add either at run time. Everything else is in
 maps, a certificate list and the servers, which its runtime socket can change.
 """
 
@@ -8,27 +8,39 @@ from __future__ import annotations
 
 import hashlib
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
+from importlib import resources
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from swarm_agent.network.model.proxy_view import ProxyRoute
+from swarm_agent.network.model.proxy_view import ProxyTarget, ProxyView
 from swarm_agent.objects.labels.http_routes import MAX_ROUTES, PROXY_PORTS
+from swarm_agent.objects.stored.certificate_records import TrustedFronts
+from swarm_agent.reverse_proxy import route_map
 from swarm_agent.reverse_proxy.access_log.directives import FRONTEND_RULES, RING_SECTION
 
 CONFIG: Final = "haproxy.cfg"
-HOLD_SCRIPT: Final = "hold.lua"
-ROUTES: Final = "routes.map"  # HOST/PATH/ -> BACKEND:HOLD_MS:SERVICE_ID
+SCRIPT: Final = "route.lua"
+ROUTES: Final = "routes.map"  # see ``route_map``
 HOSTS: Final = "hosts.map"  # host name -> thumbprint of the ACME account, or "-"
+HEADER_FRONTS: Final = "header-fronts.map"  # subnet -> "-"
+PROXY_FRONTS: Final = "proxy-fronts.map"
+FRONTS: Final = (HEADER_FRONTS, PROXY_FRONTS)
 CERTIFICATE_LIST: Final = "certificates.list"
 CERTIFICATES: Final = "certificates"  # a directory with one file for each host name
 SOCKET: Final = "sockets/runtime.sock"
+PASSWORD_SOCKET: Final = "passwords.sock"  # noqa: S105 - the agent listens there
 
 BACKENDS: Final = tuple(f"b{number}" for number in range(MAX_ROUTES + 24))
 """A new route cannot take a backend in the pass that frees it, so there are spare ones."""
 SERVER_OPTIONS: Final = "pool-max-conn -1 pool-purge-delay 250ms"
 """Without the first, a server that is added at run time gets a new connection for each request. Without the
 second, idle connections would make each drain last for its whole limit."""
+_PROTOCOL_OPTIONS = {
+    "http": "",
+    "h2c": " proto h2",
+    "https": " ssl verify none alpn h2,http/1.1 sni var(txn.host)",
+}
 
 
 class ProxyListeners(NamedTuple):
@@ -57,7 +69,7 @@ global
 .if version_atleast(3.1)
     tune.lua.bool-sample-conversion normal
 .endif
-    lua-load {directory}/{hold_script}
+    lua-load {directory}/{script}
     # After a reload, the old process gets no more changes.
     hard-stop-after 30s
     ssl-load-extra-files none
@@ -86,15 +98,38 @@ defaults
 frontend http
 {http_binds}
 {common_rules}
-    http-request {not_found} unless {{ var(txn.thumbprint) -m found }}
-    http-request redirect code 308 location https://%[var(txn.host)]%[pathq]
+    acl ended_tls var(txn.front),field(4,|) -m str -i https wss
+    acl known_host var(txn.host) -M -m str -f {directory}/{hosts}
+    acl known_host var(txn.host),regsub(^[a-z0-9_-]+,*) -M -m str -f {directory}/{hosts}
+    http-request {not_found} unless known_host
+    http-request {to_https} unless ended_tls || {{ fc_rcvd_proxy }} {{ dst_port 443 }}
+{route_rules}
 
 frontend https
 {https_binds}
 {common_rules}
+{route_rules}
+
+"""
+
+# Both ports respond to challenges, because a CA follows the redirect of a CDN or load balancer.
+# txn.front has the last three addresses that a trusted front reports, and the scheme.
+_COMMON_RULES = """\
+    tcp-request connection expect-proxy layer4 if {{ src -M -f {directory}/{proxy_fronts} }}
+    http-request set-var(txn.host) req.fhdr(host),field(1,:),rtrim(.),lower
+    acl challenge path_reg ^/[.]well-known/acme-challenge/[A-Za-z0-9_-]+$
+    acl has_account var(txn.host),map_str({directory}/{hosts}),set-var(txn.thumbprint) -m len gt 1
+    http-request return status 200 content-type text/plain hdr cache-control no-store \
+lf-string "%[path,field(4,/)].%[var(txn.thumbprint)]" if challenge has_account
     http-request set-var-fmt(txn.key) %[var(txn.host)]%[path]/
     http-request set-var(txn.backend) var(txn.key),map_beg({directory}/{routes}),set-var(txn.route),field(1,:)
-    http-request {not_found} if !{{ var(txn.backend) -m found }} || {{ var(txn.host) -m sub / }}
+    acl trusted src -M -f {directory}/{header_fronts}
+    http-request set-var-fmt(txn.front) "%[req.hdr_ip(x-forwarded-for,-1)]|%[req.hdr_ip(x-forwarded-for,-2)]|\
+%[req.hdr_ip(x-forwarded-for,-3)]|%[req.hdr(x-forwarded-proto,-1)]" if trusted"""
+
+# "allow" ends the rules, so a plain route pays for none after the first.
+_ROUTE_RULES = """\
+    http-request {not_found} if {{ var(txn.host) -m sub / }}
     # Some frameworks do not distinguish underscores from hyphens.
     http-request del-header ^(forwarded$|x[-_]forwarded[-_]|x[-_]real[-_]ip$) -m reg
     http-request add-header X-Forwarded-For %[src]
@@ -102,49 +137,56 @@ frontend https
     http-request add-header X-Forwarded-Proto https
     http-request add-header X-Forwarded-Host %[var(txn.host)]
     http-request add-header X-Forwarded-Port %[dst_port]
-    http-request lua.hold if {{ var(txn.backend),nbsrv eq 0 }}
-    use_backend %[var(txn.backend)]
+    acl plain var(txn.backend),nbsrv gt 0
+    acl fronted var(txn.front) -m found
+    http-request allow if !fronted plain
 
-"""
+    # The client is the last address that is not a trusted front.
+    acl second_front var(txn.front),field(1,|) -M -m ip -f {directory}/{header_fronts}
+    acl third_front var(txn.front),field(2,|) -M -m ip -f {directory}/{header_fronts}
+    http-request set-src var(txn.front),field(1,|)
+    http-request set-src var(txn.front),field(2,|) if second_front
+    http-request set-src var(txn.front),field(3,|) if second_front third_front
+    http-request set-header X-Forwarded-For %[src] if fronted
+    http-request set-header X-Real-IP %[src] if fronted
+    http-request set-header X-Forwarded-Port 443 if fronted
+    http-request {to_https} if {{ var(txn.front),field(4,|) -m str -i http }}
+    http-request allow if plain
 
-# Both ports respond to challenges, because a CA follows the redirect of a CDN or load balancer.
-_COMMON_RULES = """\
-    http-request set-var(txn.host) req.fhdr(host),field(1,:),rtrim(.),lower
-    http-request set-var(txn.thumbprint) var(txn.host),map_str({directory}/{hosts})
-    acl challenge path_reg ^/[.]well-known/acme-challenge/[A-Za-z0-9_-]+$
-    acl has_account var(txn.thumbprint) -m len gt 1
-    http-request return status 200 content-type text/plain hdr cache-control no-store \
-lf-string "%[path,field(4,/)].%[var(txn.thumbprint)]" if challenge has_account"""
+    http-request set-var(txn.address) src,hex
+    http-request lua.route
+    http-request allow if {{ var(txn.admitted) -m found }}
+    http-request redirect code 308 location https://%[var(txn.redirect)]%[pathq] if {{ {status} 308 }}
+    http-request return status 400 {text} "the path is ambiguous\\n" if {{ {status} 400 }}
+    http-request return status 401 {text} "a password is required\\n" \
+hdr www-authenticate 'Basic realm="restricted", charset="UTF-8"' if {{ {status} 401 }}
+    http-request return status 403 {text} "this address is not allowed\\n" if {{ {status} 403 }}
+    http-request {not_found} if {{ {status} 404 }}
+    http-request return status 429 {text} "too many login attempts\\n" if {{ {status} 429 }}
+    http-request return status 503 {text} "the route is unavailable\\n"
+    use_backend %[var(txn.backend)]"""
 
-_HOLD_SCRIPT = """\
--- Written by swarm-agent. Holds a request until its route has a server, or the route's limit has passed.
-local routes = Map.new("{directory}/{routes}", Map._beg)
-local STEP_MS = 100
-
-core.register_action("hold", {{"http-req"}}, function(txn)
-  local key, waited = txn:get_var("txn.key"), 0
-  while true do
-    -- Each time, because the backend of a removed route may be given to another service.
-    local backend, limit = (routes:lookup(key) or ""):match("^(%w+):(%d+):")
-    txn:set_var("txn.backend", backend or "")
-    if not backend or txn.f:nbsrv(backend) > 0 or waited >= tonumber(limit) then
-      return
-    end
-    core.msleep(STEP_MS)
-    waited = waited + STEP_MS
-  end
-end)
-"""
-
+_NAMES = {
+    "routes": ROUTES,
+    "hosts": HOSTS,
+    "header_fronts": HEADER_FRONTS,
+    "proxy_fronts": PROXY_FRONTS,
+    "status": "var(txn.status) -m int",
+    "text": "content-type text/plain string",
+    "not_found": 'return status 404 content-type text/plain string "no route for this host and path\\n"',
+    "to_https": "redirect code 308 location https://%[var(txn.host)]%[pathq]",
+}
+_SCRIPT = resources.files(__package__).joinpath(SCRIPT).read_text()
 
 FINGERPRINT: Final = hashlib.sha256(
-    f"{_CONFIG}{_COMMON_RULES}{_HOLD_SCRIPT}{RING_SECTION}{FRONTEND_RULES}{len(BACKENDS)}".encode()
+    f"{_CONFIG}{_COMMON_RULES}{_ROUTE_RULES}{_NAMES}{_SCRIPT}"
+    f"{RING_SECTION}{FRONTEND_RULES}{len(BACKENDS)}".encode()
 ).hexdigest()[:16]
 """Identifies what only a reload can change. HAProxy reports it as its description."""
 
 
 def render_config(directory: Path, listeners: ProxyListeners, servers: Mapping[ServerKey, str]) -> str:
-    """``servers``: the address and port of each ready task."""
+    """``servers``: the result of ``format_server`` for each ready task."""
 
     def bind(port: int, options: str = "") -> str:
         return "\n".join(
@@ -154,48 +196,41 @@ def render_config(directory: Path, listeners: ProxyListeners, servers: Mapping[S
 
     tls = f" ssl crt-list {directory}/{CERTIFICATE_LIST} strict-sni alpn h2,http/1.1"
     lines: defaultdict[str, str] = defaultdict(str)
-    for key, address in servers.items():
-        lines[key.backend] += f"    server {key.task_id} {address} {SERVER_OPTIONS}\n"
+    for key, settings in servers.items():
+        lines[key.backend] += f"    server {key.task_id} {settings}\n"
     return _CONFIG.format(
         directory=directory,
         socket=SOCKET,
-        hold_script=HOLD_SCRIPT,
+        script=SCRIPT,
         fingerprint=FINGERPRINT,
-        routes=ROUTES,
         http_binds=bind(listeners.http_port),
         https_binds=bind(listeners.https_port, tls),
         log_ring=RING_SECTION,
-        common_rules=(FRONTEND_RULES + _COMMON_RULES).format(directory=directory, hosts=HOSTS),
-        not_found='return status 404 content-type text/plain string "no route for this host and path\\n"',
+        common_rules=(FRONTEND_RULES + _COMMON_RULES).format(directory=directory, **_NAMES),
+        route_rules=_ROUTE_RULES.format(directory=directory, **_NAMES),
+        **_NAMES,
     ) + "".join(f"backend {backend}\n{lines.get(backend, '')}" for backend in BACKENDS)
 
 
-def render_hold_script(directory: Path) -> str:
-    return _HOLD_SCRIPT.format(directory=directory, routes=ROUTES)
+def render_script(directory: Path) -> str:
+    script = _SCRIPT.replace("@ROUTES@", str(directory / ROUTES))
+    return script.replace("@PASSWORD_SOCKET@", str(directory / PASSWORD_SOCKET))
 
 
-def build_maps(
-    routes: Iterable[ProxyRoute], backends: Mapping[str, str], thumbprint: str
-) -> dict[str, list[str]]:
-    """Return the lines of each map. ``backends``: by service id; routes without one are left out."""
-    served = [route for route in routes if route.service_id in backends]
-    # HAProxy 2.6 takes the longest prefix. The order gives the same result where the first match counts.
-    served.sort(key=lambda route: -len(route.path))
-    hosts = sorted({host for route in served for host in route.hosts})
+def format_server(target: ProxyTarget) -> str:
+    return f"{target.address}:{target.port} {SERVER_OPTIONS}{_PROTOCOL_OPTIONS[target.protocol]}"
+
+
+def build_maps(view: ProxyView, backends: Mapping[str, str]) -> dict[str, list[str]]:
+    """Return the lines of each map. ``backends``: by route id."""
+    hosts = sorted({host for route in view.routes for host in (*route.hosts, *route.redirect_from)})
+    fronts = view.fronts or TrustedFronts()
     return {
-        ROUTES: [
-            f"{host}{route.path}/ {backends[route.service_id]}:{route.hold // 10**6}:{route.service_id}"
-            for route in served
-            for host in route.hosts
-        ],
-        HOSTS: [f"{host} {thumbprint or '-'}" for host in hosts],
+        HEADER_FRONTS: [f"{subnet} -" for subnet in fronts.headers],
+        PROXY_FRONTS: [f"{subnet} -" for subnet in fronts.proxy_protocol],
+        ROUTES: route_map.build_lines(view.routes, backends),
+        HOSTS: [f"{host} {view.thumbprint or '-'}" for host in hosts],
     }
-
-
-def parse_backends(routes_map: Iterable[str]) -> dict[str, str]:
-    """Return the backend of each service, from the lines of ``ROUTES``."""
-    values = (line.split()[-1].split(":") for line in routes_map)
-    return {value[-1]: value[0] for value in values}
 
 
 def format_certificate_entry(directory: Path, host: str) -> str:

@@ -21,10 +21,11 @@ from swarm_agent.objects.limits import USAGE_TASKS
 from swarm_agent.objects.samples import SAMPLE_INTERVAL_S, NodeSample
 from swarm_agent.objects.stored.conditions import PROXY_FAILING
 from swarm_agent.reverse_proxy.access_log.collector import AccessLog
-from swarm_agent.reverse_proxy.configuration import CERTIFICATES, CONFIG, ProxyListeners
+from swarm_agent.reverse_proxy.configuration import CERTIFICATES, CONFIG, PASSWORD_SOCKET, ProxyListeners
 from swarm_agent.reverse_proxy.driver import ProxyDriver
 from swarm_agent.reverse_proxy.failing_routes import FailingRoutes
 from swarm_agent.reverse_proxy.mirror import delete_files
+from swarm_agent.reverse_proxy.password_server import PasswordServer
 from swarm_agent.reverse_proxy.runtime_api import TIMEOUT_S, ProxyUnavailable
 from swarm_agent.reverse_proxy.traffic import STATISTICS_COMMAND, TrafficMeter
 from swarm_agent.system import service_manager
@@ -60,6 +61,7 @@ class ReverseProxy:
         self._sample_at = 0.0
         self._reloaded_at: float | None = None  # while HAProxy is outdated
         self._reload_error = ""
+        self._passwords = PasswordServer(directory / PASSWORD_SOCKET)
         self.meter = TrafficMeter()
         self.failing = FailingRoutes()
         self.access_log = AccessLog(directory, self._changed.set)
@@ -82,6 +84,7 @@ class ReverseProxy:
                 try:
                     await self._serve()
                 finally:
+                    self._passwords.stop()
                     await self.access_log.stop()
             self._changed.clear()
             await self.remove()
@@ -133,12 +136,13 @@ class ReverseProxy:
         if not self._started:
             await service_manager.control_unit("start", UNIT)
             self._started = True
+        await self._passwords.apply(view.routes)
         unfinished = await driver.apply(view, self._peers)
         await self.access_log.apply(driver, view)
         if (now := asyncio.get_running_loop().time()) >= self._sample_at:
             statistics = await driver.api.send(STATISTICS_COMMAND, "# pxname,")
             self.meter.record(statistics, driver.pid, driver.backends, now)
-            self.failing.record(view, statistics, now)
+            self.failing.record(view, statistics, driver.backends, now)
             self._sample_at = now + SAMPLE_INTERVAL_S
         if not driver.is_outdated:
             self._reloaded_at, self._reload_error = None, ""

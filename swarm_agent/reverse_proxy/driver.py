@@ -3,7 +3,7 @@
 A pass compares with what HAProxy reports, so it can be interrupted anywhere. Its order loses no request:
 
 1. Enable new servers, then disable withdrawn ones.
-2. Replace the maps, so that a new route finds its servers.
+2. Replace the maps, so that a new route finds its servers. Only then disable those of removed routes.
 3. Load certificates, a few per pass, so that many cannot delay the next withdrawal.
 4. Mirror what HAProxy has accepted, so that the files cannot keep it from starting.
 """
@@ -20,6 +20,7 @@ from swarm_agent.reverse_proxy import configuration as files
 from swarm_agent.reverse_proxy.access_log.directives import LOGGED
 from swarm_agent.reverse_proxy.configuration import ProxyListeners, ServerKey
 from swarm_agent.reverse_proxy.mirror import ProxyMirror
+from swarm_agent.reverse_proxy.route_map import parse_backends
 from swarm_agent.reverse_proxy.rules import TargetState, assign_backends, classify_targets
 from swarm_agent.reverse_proxy.runtime_api import LiveServer, ProxyCommandRejected, RuntimeApi
 
@@ -35,7 +36,7 @@ class ProxyDriver:
         self._mirror = ProxyMirror(directory)
         self.pid = ""  # of the process that the following fields describe; "": they are in doubt
         self.is_outdated = False  # it was started with another release's configuration
-        self.backends: dict[str, str] = {}  # by service id
+        self.backends: dict[str, str] = {}  # by route id
         self._maps: dict[str, list[str]] = {}
         self._served: set[str] = set()  # host names in the certificate list
         self._loaded: set[str] = set()  # the same in memory
@@ -49,7 +50,7 @@ class ProxyDriver:
         if not (self._directory / files.CONFIG).exists():
             self._mirror = ProxyMirror(self._directory)
             self.pid = ""
-            empty = dict.fromkeys((files.ROUTES, files.HOSTS, files.CERTIFICATE_LIST), b"")
+            empty = dict.fromkeys((files.ROUTES, files.HOSTS, *files.FRONTS, files.CERTIFICATE_LIST), b"")
             await self._mirror.write(empty | self._render_config({}))
 
     async def apply(self, view: ProxyView, peers: UnreachablePeers) -> bool:
@@ -70,7 +71,7 @@ class ProxyDriver:
         await self.api.abort_transaction()
         self.is_outdated = await self.api.read_description() != files.FINGERPRINT
         self._maps = {files.ROUTES: await self.api.read_map(self._directory / files.ROUTES)}
-        self.backends = files.parse_backends(self._maps[files.ROUTES])
+        self.backends = parse_backends(self._maps[files.ROUTES])
         self._served = await self.api.list_certificates(self._directory / files.CERTIFICATE_LIST)
         self._loaded = await self.api.list_loaded_certificates()
         self._offered, self._applied = {}, None
@@ -80,23 +81,25 @@ class ProxyDriver:
         backends = assign_backends(view.routes, self.backends, {key.backend for key in live})
         by_task = classify_targets(view.targets, peers)
         targets = {
-            ServerKey(backends[one.service_id], one.task_id): one
+            ServerKey(backends[one.route_id], one.task_id): one
             for one in view.targets
-            if one.service_id in backends
+            if one.route_id in backends
         }
         states = {key: by_task[key.task_id] for key in targets}
-        ready = {
-            k: f"{one.address}:{one.port}" for k, one in targets.items() if states[k] is TargetState.READY
-        }
-        await self._switch_servers(live, ready)
-        await self._delete_servers(live, states)
+        ready = {k: files.format_server(one) for k, one in targets.items() if states[k] is TargetState.READY}
+        in_use = set(backends.values())
+        await self._evict_servers(live, ready.keys() & live.keys())
+        await self._switch_servers({key: one for key, one in live.items() if key.backend in in_use}, ready)
 
-        maps = files.build_maps(view.routes, backends, view.thumbprint)
+        maps = files.build_maps(view, backends)
         for name, lines in maps.items():
-            if lines != self._maps.get(name):
+            may_lack_map = self.is_outdated and name in files.FRONTS
+            if lines != self._maps.get(name) and not may_lack_map:
                 await self.api.replace_map(self._directory / name, lines)
         self._maps, self.backends = maps, backends
-        await self._mirror.write(self._render_config(ready) | {n: _join(lines) for n, lines in maps.items()})
+        await self._switch_servers({key: one for key, one in live.items() if key.backend not in in_use}, {})
+        await self._delete_servers(live, states)
+        await self._mirror.write({n: _join(lines) for n, lines in maps.items()} | self._render_config(ready))
 
         finished = await self._apply_certificates({one.host: one.pem for one in view.certificates})
         return finished and len(backends) == len(view.routes)
@@ -104,14 +107,24 @@ class ProxyDriver:
     def _render_config(self, ready: Mapping[ServerKey, str]) -> dict[str, bytes]:
         return {
             LOGGED: b"",
-            files.HOLD_SCRIPT: files.render_hold_script(self._directory).encode(),
+            files.SCRIPT: files.render_script(self._directory).encode(),
             files.CONFIG: files.render_config(self._directory, self._listeners, ready).encode(),
         }
 
+    async def _evict_servers(self, live: dict[ServerKey, LiveServer], wanted: set[ServerKey]) -> None:
+        """Delete a task's server in a backend that changes its route, because it may have another port."""
+        routed = set(self.backends.values())
+        for key in sorted(key for key in wanted if key.backend not in routed):
+            await self.api.send(f"disable server {key}")
+            await self.api.send(f"shutdown sessions server {key}")
+            if not await self.api.delete_server(key):
+                raise ProxyCommandRejected(f"HAProxy has not yet closed the connections of server {key}")
+            del live[key]
+
     async def _switch_servers(self, live: dict[ServerKey, LiveServer], ready: dict[ServerKey, str]) -> None:
-        for key, address in ready.items():
+        for key, settings in ready.items():
             if key not in live:
-                await self.api.add_server(key, address)
+                await self.api.add_server(key, settings)
             if key not in live or not live[key].enabled:
                 await self.api.send(f"enable server {key}")
         for key, server in live.items():

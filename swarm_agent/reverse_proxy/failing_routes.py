@@ -9,7 +9,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from swarm_agent.network.model.proxy_view import ProxyView
@@ -40,7 +40,7 @@ class _Outcomes(NamedTuple):
 
 
 class _Streak(NamedTuple):
-    tasks: frozenset[str]
+    tasks: frozenset[ServerKey]
     first_at: float
     last_at: float
     outcomes: _Outcomes = _Outcomes()
@@ -49,39 +49,41 @@ class _Streak(NamedTuple):
 class FailingRoutes:
     def __init__(self) -> None:
         self._last: dict[ServerKey, _Outcomes] | None = None
-        self._streaks: dict[str, _Streak] = {}  # by service id
+        self._streaks: dict[str, _Streak] = {}  # by route id
         self.troubles: tuple[Trouble, ...] = ()
 
-    def record(self, view: ProxyView, statistics: str, now: float) -> None:
-        ready = {target.task_id: target.service_id for target in view.targets if target.ready}
+    def record(self, view: ProxyView, statistics: str, backends: Mapping[str, str], now: float) -> None:
+        ready = {
+            ServerKey(backends.get(t.route_id, ""), t.task_id): t.route_id for t in view.targets if t.ready
+        }
         self._streaks = {
-            service_id: streak
-            for service_id, streak in self._streaks.items()
+            route_id: streak
+            for route_id, streak in self._streaks.items()
             if not ready.keys().isdisjoint(streak.tasks) and now - streak.last_at < IDLE_S
         }
-        tasks: defaultdict[str, set[str]] = defaultdict(set)
+        tasks: defaultdict[str, set[ServerKey]] = defaultdict(set)
         counts: defaultdict[str, _Outcomes] = defaultdict(_Outcomes)
-        for task_id, outcomes in self._count_new(statistics):
-            if service_id := ready.get(task_id):
-                tasks[service_id].add(task_id)
-                counts[service_id] = counts[service_id].add(outcomes)
-        for service_id, new in counts.items():
-            streak = self._streaks.pop(service_id, _Streak(frozenset(), now, now))
+        for key, outcomes in self._count_new(statistics):
+            if route_id := ready.get(key):
+                tasks[route_id].add(key)
+                counts[route_id] = counts[route_id].add(outcomes)
+        for route_id, new in counts.items():
+            streak = self._streaks.pop(route_id, _Streak(frozenset(), now, now))
             if new.errors > new.good:
                 total = streak.outcomes.add(new)
-                self._streaks[service_id] = _Streak(frozenset(tasks[service_id]), streak.first_at, now, total)
+                self._streaks[route_id] = _Streak(frozenset(tasks[route_id]), streak.first_at, now, total)
         self.troubles = tuple(self._list_troubles())
 
-    def _count_new(self, statistics: str) -> list[tuple[str, _Outcomes]]:
+    def _count_new(self, statistics: str) -> list[tuple[ServerKey, _Outcomes]]:
         """Return each task's outcomes since the previous reading, if it has any."""
         rows = {key: _Outcomes(sum(n[:4]), n[4], n[5] + n[6]) for key, n in parse_rows(statistics, _COLUMNS)}
         last, self._last = rows if self._last is None else self._last, rows
-        new = ((key.task_id, row.add(last.get(key, _Outcomes()), -1)) for key, row in rows.items())
-        return [(task_id, outcomes) for task_id, outcomes in new if any(outcomes)]
+        new = ((key, row.add(last.get(key, _Outcomes()), -1)) for key, row in rows.items())
+        return [(key, outcomes) for key, outcomes in new if any(outcomes)]
 
     def _list_troubles(self) -> Iterator[Trouble]:
-        for service_id, (_, first_at, last_at, outcomes) in self._streaks.items():
+        for route_id, (_, first_at, last_at, outcomes) in self._streaks.items():
             lasts = sum(outcomes) >= MIN_REQUESTS and last_at - first_at >= MIN_DURATION_S
             if lasts and outcomes.errors >= FAILED_SHARE * sum(outcomes):
                 source = TASK_ERRORS if outcomes.task_errors > outcomes.proxy_errors else PROXY_ERRORS
-                yield Trouble(code="ROUTE_FAILING", entry=service_id, what=source)
+                yield Trouble(code="ROUTE_FAILING", entry=route_id, what=source)

@@ -39,13 +39,13 @@ def classify_targets(targets: Collection[ProxyTarget], peers: UnreachablePeers) 
 def assign_backends(
     routes: Iterable[ProxyRoute], current: Mapping[str, str], occupied: Collection[str]
 ) -> dict[str, str]:
-    """Return the backend of each service, by id.
+    """Return the backend of each route, by id.
 
-    A backend in ``current`` is not given to another service, even if its route is gone: HAProxy still sends
-    it that route's requests. A service that finds none is left for the next pass. Backends that are
+    A backend in ``current`` is not given to another route, even if its own is gone: HAProxy still sends
+    it that route's requests. A route that finds none is left for the next pass. Backends that are
     ``occupied`` by the servers of a removed route are taken last.
     """
     taken = set(current.values())
     free = iter(sorted((name for name in BACKENDS if name not in taken), key=occupied.__contains__))
-    assigned = ((route.service_id, current.get(route.service_id) or next(free, "")) for route in routes)
-    return {service_id: backend for service_id, backend in assigned if backend}
+    assigned = ((route.id, current.get(route.id) or next(free, "")) for route in routes)
+    return {route_id: backend for route_id, backend in assigned if backend}

@@ -12,12 +12,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from swarm_agent.objects.errors import SwarmError
-from swarm_agent.reverse_proxy.configuration import SERVER_OPTIONS, ServerKey
+from swarm_agent.reverse_proxy.configuration import ServerKey
 from swarm_agent.system import slowness
 
 TIMEOUT_S = 3.0
 MAX_PAYLOAD = 15_000  # bytes; with its command, it must fit into one buffer, which has 16 KiB by default
-_MAP_LINES = MAX_PAYLOAD // 512  # a line has a host name, a path and about 45 more characters
 
 
 class ProxyUnavailable(SwarmError):
@@ -81,9 +80,9 @@ class RuntimeApi:
             for backend, name, address, port, state in rows
         }
 
-    async def add_server(self, key: ServerKey, address: str) -> None:
+    async def add_server(self, key: ServerKey, settings: str) -> None:
         """Add a server, which is disabled at first."""
-        await self.send(f"add server {key} {address} {SERVER_OPTIONS}", ".*New server registered")
+        await self.send(f"add server {key} {settings}", ".*New server registered")
 
     async def delete_server(self, key: ServerKey) -> bool:
         """Delete a disabled server; returns False while it has connections."""
@@ -97,8 +96,9 @@ class RuntimeApi:
     async def replace_map(self, path: Path, lines: list[str]) -> None:
         """Replace all entries at once."""
         version = (await self.send(f"prepare map {path}", r"New version created: \d+\Z")).split()[-1]
-        for start in range(0, len(lines), _MAP_LINES):
-            payload = "\n".join(lines[start : start + _MAP_LINES]).encode()
+        step = MAX_PAYLOAD // (max(map(len, lines), default=0) + 1)
+        for start in range(0, len(lines), step):
+            payload = "\n".join(lines[start : start + step]).encode()
             await self.send(f"add map @{version} {path}", payload=payload)
         await self.send(f"commit map @{version} {path}")
 

@@ -1,11 +1,12 @@
-"""Turns HAProxy's counters into rates and totals, by route and by task. Pure."""
+"""Turns HAProxy's counters into rates and totals, by service and by task. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from swarm_agent.objects.samples import TrafficSample
+from swarm_agent.objects.labels.http_routes import get_service_id
+from swarm_agent.objects.samples import TrafficSample, sum_traffic
 from swarm_agent.reverse_proxy.configuration import ServerKey
 
 STATISTICS_COMMAND = "show stat -1 6 -1"  # backends and servers
@@ -28,13 +29,14 @@ class TrafficMeter:
         self.totals: dict[tuple[str, str], TrafficCounters] = {}  # by service id, and task id or ""
 
     def record(self, statistics: str, pid: str, backends: Mapping[str, str], now: float) -> None:
-        """``statistics``: the response of the process ``pid``. ``backends``: by service id."""
+        """``statistics``: the response of the process ``pid``. ``backends``: by route id."""
         rows = dict(_parse(statistics))
         last_at, last_pid, last = self._last or (now, pid, rows)
         self._last = now, pid, rows
-        services = {backend: service_id for service_id, backend in backends.items()}
+        services = {backend: get_service_id(route_id) for route_id, backend in backends.items()}
         self.clear_rates()
-        totals = {(service_id, ""): TrafficCounters() for service_id in backends}
+        totals = {(service_id, ""): TrafficCounters() for service_id in services.values()}
+        running = dict(self.totals)  # several routes can add to one total
         for key, row in rows.items():
             if key.backend not in services:
                 continue
@@ -43,14 +45,18 @@ class TrafficMeter:
                 before = TrafficCounters()
             requests, errors = row.requests - before.requests, max(0, row.errors - before.errors)
             service_id, task_id = services[key.backend], "" if key.task_id == _BACKEND else key.task_id
-            total = self.totals.get((service_id, task_id), TrafficCounters())
-            totals[service_id, task_id] = TrafficCounters(
-                total.requests + requests, total.errors + errors, row.latency_s
-            )
+            latency_s = row.latency_s
+            rates, owner = (self.target_rates, task_id) if task_id else (self.route_rates, service_id)
             if requests and now > last_at:
-                sample = TrafficSample(requests / (now - last_at), errors / (now - last_at), row.latency_s)
-                (self.target_rates if task_id else self.route_rates)[task_id or service_id] = sample
-        kept = {key: total for key, total in self.totals.items() if not key[1] and key[0] in backends}
+                sample = TrafficSample(requests / (now - last_at), errors / (now - last_at), latency_s)
+                rates[owner] = sum_traffic((rates[owner], sample)) if owner in rates else sample
+            if owner in rates:
+                latency_s = rates[owner].latency_s
+            total = running.get((service_id, task_id), TrafficCounters())
+            totals[service_id, task_id] = running[service_id, task_id] = TrafficCounters(
+                total.requests + requests, total.errors + errors, latency_s
+            )
+        kept = {key: total for key, total in self.totals.items() if not key[1] and key in totals}
         self.totals = totals | {key: total for key, total in kept.items() if not totals[key].requests}
 
     def clear_rates(self) -> None:

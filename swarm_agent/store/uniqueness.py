@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from swarm_agent.objects import ports
 from swarm_agent.objects.base import Record
-from swarm_agent.objects.labels.http_routes import ANY_HOST, MAX_ROUTES, list_claims
+from swarm_agent.objects.labels.http_routes import ANY_HOST, MAX_ROUTES, count_routes, list_claims
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import PortConfig
@@ -68,10 +68,15 @@ def find_taken_route(
 
 
 def exceeds_route_limit(services: Rows[Service], wanted: Service, stored: Service | None) -> bool:
-    """Whether ``wanted`` gains a route while the other services have as many as a swarm can."""
-    if not list_claims(wanted.spec.labels) or (stored is not None and list_claims(stored.spec.labels)):
+    """Whether ``wanted`` gains a route, and the swarm then has too many."""
+    count, before = (
+        count_routes(one.spec.labels) if one is not None and list_claims(one.spec.labels) else 0
+        for one in (wanted, stored)
+    )
+    if count <= before:
         return False
-    return sum(other.id != wanted.id for other in services.by("http-host", ANY_HOST)) >= MAX_ROUTES
+    others = [other for other in services.by("http-host", ANY_HOST) if other.id != wanted.id]
+    return count + sum(count_routes(other.spec.labels) for other in others) > MAX_ROUTES
 
 
 def _claim(port: PortConfig) -> tuple[PortKey, str]:

@@ -1,12 +1,14 @@
 """A routed task is ready only once its port accepts connections."""
 
 import asyncio
+import base64
 
 import pytest
 from msgspec.structs import replace
 
 from swarm_agent.dispatcher.assignments import SILENT
 from swarm_agent.network.kernel.bound_sockets import BoundSocket
+from swarm_agent.network.model import view_parts
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.examination import PROXY_ERRORS, TASK_ERRORS, Trouble
 from swarm_agent.objects.stored.records import NodeStatus
@@ -209,4 +211,71 @@ def test_only_a_listener_on_an_overlay_address_gets_a_forward(loopback):
         else:
             assert (status.state, host.forwarded) == (TaskState.RUNNING, [(task.node_address, 8000, address)])
 
+    play(story)
+
+
+SECOND_ROUTE = {"swarm-agent.http.api.hosts": "*.api.example.com", "swarm-agent.http.api.port": "9000"}
+
+
+def test_task_is_ready_once_the_ports_of_all_routes_are_open():
+    async def story(c):
+        host = c["m1"]
+        host.deaf |= dict.fromkeys((8000, 9000), "connection refused")
+        await c.api("POST", "/networks/create", {"Name": "back", "Driver": "overlay"})
+        await c.create("web", Labels=ROUTE | SECOND_ROUTE, TaskTemplate={"Networks": [{"Target": "back"}]})
+        await asyncio.sleep(5)
+        (task,) = c.store.tasks.all()
+        host.sockets = []
+        for port in (8000, 9000):
+            assert c.store.tasks.get(task.id).status.message.startswith(f"waiting for port {port}")
+            host.sockets.append(BoundSocket("tcp", port, task.networks[0].address.partition("/")[0]))
+            await asyncio.sleep(15)
+        proxy = host.process.daemon.member.workload.proxy
+        assert [one[1] for one in host.forwarded] == [one.port for one in proxy.view.targets] == [8000, 9000]
+        assert [one.host for one in proxy.view.certificates] == ["*.api.example.com", "shop.internal"]
+        proxy.failing.troubles = (
+            Trouble(code="ROUTE_FAILING", entry=proxy.view.routes[1].id, what=TASK_ERRORS),
+        )
+        await asyncio.sleep(60)
+        assert "requests to https://*.api.example.com" in (await find(c, "ROUTE_FAILING"))[0].what
+        host.deaf[9000], host.sockets = "connection refused", host.sockets[:1]
+        await asyncio.sleep(400)
+        assert "https://*.api.example.com is unavailable" in (await find(c, "ROUTE_UNAVAILABLE"))[0].what
+
+    play(story)
+
+
+def test_proxy_follows_the_password_file_and_fails_closed():
+    async def story(c):
+        async def write(path, text, **more):
+            await c.api("POST", path, {"Data": base64.b64encode(text.encode()).decode(), **more})
+            await asyncio.sleep(2)
+            return [
+                list(one.users.hashes) for one in c["m1"].process.daemon.member.workload.proxy.view.routes
+            ]
+
+        hashed = "{SHA}" + "A" * 27 + "="
+        await write("/secrets/create", f"ann:{hashed}", Name="users")
+        await create(
+            c, labels={"swarm-agent.http.auth": "secret:users", "com.docker.stack.namespace": "shop"}
+        )
+        assert await write("/swarm-agent/secrets/users/versions", f"bob:{hashed}") == [[b"bob"]]
+        assert await write("/secrets/create", "damaged", Name="shop_users") == [[]]
+        assert (
+            "shop_users is not a valid htpasswd file: line 1" in (await find(c, "ROUTE_UNAVAILABLE"))[0].what
+        )
+
+    play(story)
+
+
+def test_older_proxy_host_gets_no_task_of_a_restricted_service(monkeypatch):
+    async def story(c):
+        await create(c, labels={"swarm-agent.http.allow": "10.0.0.0/8"})
+        await c.create("open", Labels=ROUTE | {"swarm-agent.http.path": "/open"})
+        await asyncio.sleep(15)
+        view = c["m1"].process.daemon.member.workload.proxy.view
+        names = {route.id: route.service_name for route in view.routes}
+        assert (len(names), [names[one.route_id] for one in view.targets]) == (2, ["open"])
+
+    monkeypatch.delitem(view_parts._DECODERS, "targets")
     play(story)

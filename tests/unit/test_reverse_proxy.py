@@ -9,7 +9,7 @@ from swarm_agent.network.model.contract import NetworkView
 from swarm_agent.network.model.proxy_view import ProxyRoute, ProxyTarget, ProxyView
 from swarm_agent.objects.examination import PROXY_ERRORS, TASK_ERRORS
 from swarm_agent.objects.samples import TrafficSample, sum_traffic
-from swarm_agent.reverse_proxy import controller
+from swarm_agent.reverse_proxy import controller, route_map
 from swarm_agent.reverse_proxy.configuration import BACKENDS
 from swarm_agent.reverse_proxy.failing_routes import FailingRoutes
 from swarm_agent.reverse_proxy.rules import assign_backends, classify_targets
@@ -78,7 +78,9 @@ def test_route_is_failing_while_nearly_all_requests_fail(readings, expected):
         requests, errors, responses = one or (0, 0, 0)
         good, by_task, by_proxy = good + requests - errors, by_task + responses, by_proxy + errors - responses
         header = "# pxname,svname,stot,econ,eresp,hrsp_1xx,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,"
-        failing.record(view, f"{header}\nb0,a,1,0,{by_proxy},0,{good},0,0,{by_task},", 10.0 * number)
+        failing.record(
+            view, f"{header}\nb0,a,1,0,{by_proxy},0,{good},0,0,{by_task},", {"web": "b0"}, 10.0 * number
+        )
     assert [trouble.what for trouble in failing.troubles] == expected
 
 
@@ -129,3 +131,23 @@ def test_full_backlog_is_reported_as_no_response(tmp_path, monkeypatch):
     monkeypatch.setattr(asyncio, "open_unix_connection", refuse)
     with pytest.raises(ProxyUnavailable, match="HAProxy does not respond"):
         asyncio.run(RuntimeApi(tmp_path / "s").send("show info"))
+
+
+def test_routes_of_one_service_add_up():
+    meter = TrafficMeter()
+    for now in (0, 10, 20):
+        rows = (f"b{n},{name},{now * n},,,0,{n}000," for n in (1, 3) for name in ("a", "BACKEND"))
+        text = "\n".join(("# pxname,svname,stot,econ,eresp,hrsp_5xx,rtime,", *rows))
+        meter.record(text, "1", {"web": "b1", "web.api": "b3"}, now)
+    assert meter.route_rates["web"] == meter.target_rates["a"] == TrafficSample(4, 0, 2.5)
+    assert meter.totals == dict.fromkeys((("web", ""), ("web", "a")), (80, 0, 2.5))
+
+
+def test_backends_are_recovered_from_the_map():
+    routes = [
+        ProxyRoute("a", "a", ("*.a.test",)),
+        ProxyRoute("b.api.80.h2c", "b", ("b.a.test",), "/x", redirect_from=("c.test",), allow=("::1/128",)),
+        ProxyRoute("waiting", "waiting", ("d.test",)),
+    ]
+    backends = {"a": "b10", "b.api.80.h2c": "b7"}
+    assert route_map.parse_backends(route_map.build_lines(routes, backends)) == backends

@@ -44,7 +44,8 @@ def _is_in_range(port: PortKey, targets: Collection[PortKey]) -> bool:
 def _list_targets(runner: Runner) -> set[PortKey]:
     revision = runner.controller.revision
     ports = (p for p in revision.endpoint.ports or () if p.protocol != "sctp")
-    targets = {(defaults.protocol(p), p.target_port or 0) for p in ports} | {("tcp", revision.http_port)}
+    targets = {(defaults.protocol(p), p.target_port or 0) for p in ports}
+    targets |= {("tcp", port) for port, _ in revision.listeners}
     return {target for target in targets if target[1]}
 
 

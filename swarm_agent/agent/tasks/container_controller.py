@@ -120,7 +120,7 @@ class ContainerController:
         self.report_detail: Callable[[str], None] = lambda _detail: None  # for the status message
         self.report_message: Callable[[str], None] = lambda _message: None
         routed = revision.http_port and task.node_address
-        self._route = RoutePort(shared.port_access, task, revision.http_port) if routed else None
+        self._route = RoutePort(shared.port_access, task, dict(revision.listeners)) if routed else None
         self._details: dict[str, str] = {}
         self._news = asyncio.Event()
         self.container = task.status.container or ContainerStatus()

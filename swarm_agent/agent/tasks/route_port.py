@@ -1,4 +1,4 @@
-"""Waits until a starting task accepts connections on the port of its route.
+"""Waits until a starting task accepts connections on the ports of its routes.
 
 1. Only a connection to the address that the proxy uses counts, because a socket can exist and refuse it.
 2. A program that listens only on its address in an overlay, as one that binds ``$HOSTNAME`` does, gets the
@@ -53,10 +53,10 @@ def find_overlay_listener(task: Task, port: int, bound: Iterable[BoundSocket]) -
 
 
 class RoutePort:
-    def __init__(self, access: PortAccess, task: Task, port: int) -> None:
+    def __init__(self, access: PortAccess, task: Task, ports: Iterable[int]) -> None:
         self._access = access
         self._task = task
-        self.port = port
+        self.port, *self._remaining = ports  # ``port`` is the one that is awaited
         self.is_open = False
         self._delays = generate_backoff(*POLL_S)
         self._forwarded_to = ""
@@ -64,7 +64,7 @@ class RoutePort:
         self._report_at: float | None = None
 
     async def wait(self, pid: int, interrupt: asyncio.Event, report: Callable[[str], None]) -> None:
-        """Return once the port is open or ``interrupt`` is set. ``report`` takes a status message."""
+        """Return once all ports are open or ``interrupt`` is set. ``report`` takes a status message."""
         now = asyncio.get_running_loop().time
         if self._report_at is None:
             self._report_at = now() + REPORT_AFTER_S
@@ -77,6 +77,11 @@ class RoutePort:
         self.is_open = True
 
     async def _find_obstacle(self, pid: int) -> str:
+        while not (obstacle := await self._probe(pid)) and self._remaining:
+            self.port, self._forwarded_to, self._reported = self._remaining.pop(0), "", ""
+        return obstacle
+
+    async def _probe(self, pid: int) -> str:
         address = self._task.node_address
         if not (error := await self._access.connect(address, self.port)):
             return ""

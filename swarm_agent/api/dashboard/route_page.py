@@ -25,7 +25,7 @@ async def routes(backend: Reader, request: Request, facts: SwarmFacts) -> Respon
         return route.service not in problems
 
     def list_texts(route: HttpRouteView) -> list[str]:
-        return [route.service, *route.hosts, *(one.state for one in route.certificates)]
+        return [route.service, *route.hosts, *route.redirect_from, *(one.state for one in route.certificates)]
 
     shown, notice = filter_rows(found, query, list_texts, is_healthy)
     unhealthy = sum(not is_healthy(route) for route in found)

@@ -13,6 +13,7 @@ from swarm_agent.objects import features
 from swarm_agent.objects.commands import ConfigureAcme, RenewCertificate
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.labels.http_routes import HOSTS_LABEL
+from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec.normalise import parse_json
 from swarm_agent.objects.stored.certificate_records import AcmeSettings
 from swarm_agent.reverse_proxy.certificates import settings
@@ -35,7 +36,8 @@ class AcmeRequest(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_f
 
 
 async def load_routes(backend: Reader) -> list[certificate_views.HttpRouteView]:
-    store, routes = backend.store, []
+    store = backend.store
+    routes: list[certificate_views.HttpRouteView] = []
     try:
         async with asyncio.timeout(USAGE_TIMEOUT_S):
             usage = (await backend.query_usage(UsageQuery())).nodes
@@ -45,7 +47,10 @@ async def load_routes(backend: Reader) -> list[certificate_views.HttpRouteView]:
     for number, listed in enumerate(certificate_views.list_routed(store), 1):
         service = store.services.get(listed.id)  # it may have changed during a pause
         if service is not None and HOSTS_LABEL in service.spec.labels:
-            routes.append(certificate_views.describe_route(store, service, samples, backend.now()))
+            routes += (
+                certificate_views.describe_route(store, service, route, samples, backend.now())
+                for route in options(service.spec.labels).routes
+            )
         if number % ROUTES_PER_SLICE == 0:
             await asyncio.sleep(0)
     return routes

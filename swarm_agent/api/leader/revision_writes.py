@@ -19,6 +19,7 @@ from swarm_agent.http.server import HttpError, Response, json_response
 from swarm_agent.objects import features
 from swarm_agent.objects.commands import PauseUpdate, Rebalance, RollBackToRevision, RunJob
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
+from swarm_agent.objects.labels.http_routes import list_listeners
 from swarm_agent.objects.labels.options import PREFIX, SOCKET_LABEL, options, wants_discovery
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import PAUSED_ON_REQUEST, Revision, Service
@@ -53,6 +54,11 @@ def _back(backend: Leader, now: Service, revision: Revision) -> list[Put | Delet
         (f"{PREFIX}pre-start", wanted.pre_start, revision.pre_start),
         (SOCKET_LABEL, wants_discovery(now.spec.labels), revision.discovery),
         (f"{PREFIX}http.port", wanted.http.port if wanted.http is not None else 0, revision.http_port),
+        (
+            f"{PREFIX}http.protocol or of a further route's port",
+            list_listeners(wanted.routes),
+            revision.listeners,
+        ),
     ):
         if asked != had:
             raise FailedPrecondition(

@@ -9,7 +9,7 @@ import msgspec
 from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.writes import must_be_free, write_spec, write_until
 from swarm_agent.api.resolve import content_of, resolve
-from swarm_agent.control import takeover_guard
+from swarm_agent.control import route_secrets, takeover_guard
 from swarm_agent.control.references import references, versions
 from swarm_agent.control.volumes.backups import list_secrets
 from swarm_agent.control.volumes.state_backups import find_secret_user
@@ -89,6 +89,7 @@ class SecretWrites:
             nonlocal number
             owner = resolve(backend.store, self._kind, id_)
             templates.check_driver(owner.spec.templating, command.data)
+            route_secrets.check_new_version(backend.store, id_, command.data)
             number = owner.number + 1
             changed = msgspec.structs.replace(owner, number=number)
             return [Put(changed, owner.version), Put(version_of(id_, number, command.data), 0)]
@@ -122,4 +123,5 @@ def _users(view: View, owner: Secret | Config) -> list[str]:
         for s in view.services.all()
         if any(r.owner == owner.id for r in references(defaults.container(s.spec.task_template)))
         or (isinstance(owner, Secret) and owner.spec.name in list_secrets(view, s))
+        or route_secrets.is_password_file(view, s, owner.id)
     )

@@ -182,7 +182,8 @@ def _before(now: Service, spec: ServiceSpec) -> ServiceSpec | None:
     if wants_discovery(labels) != wants_discovery(before.labels):  # the label must match the revision
         labels = {key: value for key, value in labels.items() if key != SOCKET_LABEL}
         labels |= {key: value for key, value in before.labels.items() if key == SOCKET_LABEL}
-    if labels.get(http_routes.PORT_LABEL) != before.labels.get(http_routes.PORT_LABEL):  # of the revision
+    listeners, earlier = (http_routes.list_listeners(options(one).routes) for one in (labels, before.labels))
+    if listeners != earlier:  # of the revision
         labels = {key: value for key, value in labels.items() if not key.startswith(http_routes.PREFIX)}
         labels |= {key: value for key, value in before.labels.items() if key.startswith(http_routes.PREFIX)}
     return msgspec.structs.replace(

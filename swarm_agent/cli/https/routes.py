@@ -10,6 +10,7 @@ from swarm_agent.cli.client import add_command, call
 from swarm_agent.cli.https.certificates import print_errors
 from swarm_agent.cli.terminal import print_table
 
+_NOTES = {"StripPath": "path stripped", "Auth": "password", "Allow": "allow list"}
 _HEADERS = ("ROUTE", "SERVICE", "TASKS", "CERTIFICATE", "EXPIRES", "REQ/S", "ERRORS/S", "LATENCY")
 
 
@@ -27,6 +28,16 @@ def list_(path: str, arguments: argparse.Namespace) -> None:
     print_errors([certificate for route in routes for certificate in route["Certificates"]])
 
 
+def _format_target(route: dict[str, Any], host: str) -> tuple[str, str]:
+    """Return the columns SERVICE and TASKS. An older manager sends no options."""
+    if host not in route["Hosts"]:
+        return f"redirect to {next(name for name in route['Hosts'] if '*' not in name)}", ""
+    notes = [route["Protocol"]] if route.get("Protocol", "http") != "http" else []
+    notes += (note for key, note in _NOTES.items() if route.get(key))
+    suffix = f" ({', '.join(notes)})" if notes else ""
+    return f"{route['Service']}:{route['Port']}{suffix}", str(route["ReadyTasks"])
+
+
 def _format_rows(route: dict[str, Any]) -> list[tuple[str, ...]]:
     """Each host name has a row. The traffic is the service's, so only the first row has it."""
     traffic, figures = route["Traffic"], ("-", "-", "-")
@@ -36,11 +47,10 @@ def _format_rows(route: dict[str, Any]) -> list[tuple[str, ...]]:
     return [
         (
             one["Host"] + route["Path"].removesuffix("/"),
-            f"{route['Service']}:{route['Port']}",
-            str(route["ReadyTasks"]),
+            *_format_target(route, one["Host"]),
             f"{one['State']} ({one['Source']})",
             (one["NotAfter"] or "-")[:10],
-            *(("", "", "") if position else figures),
+            *(("", "", "") if position or route.get("Name") else figures),
         )
         for position, one in enumerate(route["Certificates"])
     ]

@@ -106,8 +106,8 @@ def _uses_traefik(spec: ServiceSpec) -> bool:
 
 def list_interruptions(before: Service, after: Service) -> list[str]:
     """Note an update that stops the only task behind a route before it starts the next."""
-    spec, route = after.spec, options(after.spec.labels).http
-    if route is None or route.hold or http_routes.HOSTS_LABEL not in before.spec.labels:
+    spec, routes = after.spec, options(after.spec.labels).routes
+    if all(route.hold for route in routes) or http_routes.HOSTS_LABEL not in before.spec.labels:
         return []
     is_single = all(
         defaults.is_replicated(one) and defaults.replicas(one) == 1 for one in (before.spec, spec)

@@ -10,12 +10,14 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from swarm_agent.control.diagnostics.findings import Finding, finding
+from swarm_agent.control.http_admission import list_outdated_proxies
 from swarm_agent.control.orchestrator.update_budget import get_listen_deadline
+from swarm_agent.control.route_secrets import list_password_errors
 from swarm_agent.control.tasks import live, lost_node
 from swarm_agent.objects.examination import PROXY_ERRORS, TASK_ERRORS, Examination
 from swarm_agent.objects.findings import CRITICAL, WARNING
 from swarm_agent.objects.labels import http_routes
-from swarm_agent.objects.labels.options import PROGRESS_DEADLINE
+from swarm_agent.objects.labels.options import PROGRESS_DEADLINE, options
 from swarm_agent.objects.spec.defaults import DAY, MINUTE
 from swarm_agent.objects.stored.certificate_records import SiteCertificate
 from swarm_agent.objects.stored.records import Service, Task
@@ -25,7 +27,7 @@ CHECK_GRACE = MINUTE  # proxy hosts get a new route within seconds
 EXPIRY_SHARE = 6  # the last sixth of a lifetime, in which a renewal is overdue, ...
 EXPIRY_NOTICE = 21 * DAY  # ... and at most
 LISTEN_FIX = "make the program listen on 0.0.0.0 at the route's port, or correct swarm-agent.http.port"
-PROTOCOL_FIX = "make the program serve plain HTTP/1.1 on the route's port, not HTTPS or only HTTP/2"
+PROTOCOL_FIX = "make the program serve plain HTTP/1.1, or set swarm-agent.http.protocol to h2c or https"
 
 
 class NameProblem(NamedTuple):
@@ -49,6 +51,12 @@ def find_unavailable(view: View, service: Service, others: Iterable[Finding], no
     elif all(map(lost_node, proxies)):
         cause, fix = "all proxy hosts are down", "start a proxy host"
         hosts = [node.description.hostname for node in proxies]
+    elif hosts := list_outdated_proxies(view, service):
+        cause, fix = f"its labels need a newer release on {', '.join(hosts)}", "upgrade these proxy hosts"
+    elif errors := dict(list_password_errors(view, service)):
+        route = next(one for one in options(service.spec.labels).routes if one.format_label("auth") in errors)
+        subject, cause = route.url, errors[route.format_label("auth")]
+        fix, down = "put the output of htpasswd -nB USER into the secret", True
     elif any(task.ready for task in tasks):
         return
     elif overdue := [task for task in tasks if live(task) and _is_overdue(service, task, now)]:
@@ -73,7 +81,7 @@ def find_unavailable(view: View, service: Service, others: Iterable[Finding], no
 
 def find_in_reports(view: View, examined: Mapping[str, Examination]) -> Iterator[Finding]:
     """Find the routes whose tasks run but do not serve, from the reports of nodes and proxy hosts."""
-    closed: dict[str, str] = {}  # the sockets of each task that does not listen for its route
+    closed: dict[tuple[str, str], str] = {}  # by task and port: the sockets that it has instead
     failing: defaultdict[str, list[tuple[str, str]]] = defaultdict(list)
     for node_id, report in examined.items():
         if (node := view.nodes.get(node_id)) is None or lost_node(node):
@@ -82,20 +90,30 @@ def find_in_reports(view: View, examined: Mapping[str, Examination]) -> Iterator
             if trouble.code == "ROUTE_FAILING" and http_routes.is_proxy(node.spec.labels):
                 failing[trouble.entry].append((trouble.what, node.description.hostname))
             elif (task := view.tasks.get(trouble.task_id)) is not None and task.node_id == node_id:
-                revision = view.revisions.get(task.revision_id)
-                if revision is not None and trouble.entry == f"port {revision.http_port}/tcp":
-                    closed[task.id] = f"{trouble.entry}: {trouble.what}"
-    affected = {task.service_id for task in map(view.tasks.get, closed) if task is not None} | failing.keys()
+                closed[task.id, trouble.entry] = f"{trouble.entry}: {trouble.what}"
+    affected = {task.service_id for task_id, _ in closed if (task := view.tasks.get(task_id))}
+    affected.update(map(http_routes.get_service_id, failing))
     for service in filter(None, map(view.services.get, sorted(affected))):
-        ready = [task.id for task in view.tasks.by("service", service.id) if task.ready]
-        if not ready or not (url := _format_url(service)):
+        ready = sorted(
+            (task for task in view.tasks.by("service", service.id) if task.ready), key=lambda t: t.id
+        )
+        if not ready or not _format_url(service):
             continue
-        name = service.spec.name or ""
-        if all(task_id in closed for task_id in ready):
-            what = f"{url} is unavailable: no task accepts connections on {closed[min(ready)]}"
-            yield finding("ROUTE_UNAVAILABLE", "", "route", what, service=name, fix=LISTEN_FIX)
-        elif reports := failing.get(service.id):
-            yield _report_failing(url, name, reports)
+        name, found = service.spec.name or "", []
+        for route in options(service.spec.labels).routes:
+            sockets = [closed.get((task.id, f"port {_get_port(view, task, route)}/tcp")) for task in ready]
+            if all(sockets):
+                what = f"{route.url} is unavailable: no task accepts connections on {sockets[0]}"
+                found.append(finding("ROUTE_UNAVAILABLE", "", "route", what, service=name, fix=LISTEN_FIX))
+            elif reports := failing.get(route.format_id(service.id)):
+                found.append(_report_failing(route.url, name, reports))
+        found.sort(key=lambda one: one.severity != CRITICAL)
+        yield from {one.code: one for one in reversed(found)}.values()
+
+
+def _get_port(view: View, task: Task, route: http_routes.HttpRoute) -> int:
+    revision = view.revisions.get(task.revision_id)
+    return route.port if route.name or revision is None else revision.http_port
 
 
 def _report_failing(url: str, name: str, reports: list[tuple[str, str]]) -> Finding:

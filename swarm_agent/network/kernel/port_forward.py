@@ -16,9 +16,9 @@ ForwardPort = Callable[[int, str, int, str], Awaitable[None]]
 """Takes a process id, the address and TCP port of the connections, and their new address. Raises OSError."""
 
 _RULES = """\
-add table ip swarm_route
-delete table ip swarm_route
-table ip swarm_route {{
+add table ip swarm_route_{port}
+delete table ip swarm_route_{port}
+table ip swarm_route_{port} {{
     chain prerouting {{
         type nat hook prerouting priority -100;
         ip daddr {address} tcp dport {port} dnat to {target}

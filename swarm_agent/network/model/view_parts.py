@@ -37,6 +37,7 @@ from swarm_agent.network.model.contract import (
     VirtualIP,
 )
 from swarm_agent.network.model.proxy_view import HostCertificate, ProxyRoute, ProxyTarget, ProxyView
+from swarm_agent.objects.stored.certificate_records import TrustedFronts
 from swarm_agent.objects.underlay import Underlay, tunnel_mtu
 
 SWARM = "swarm"
@@ -83,8 +84,10 @@ ENTRIES: dict[str, Any] = {
     "pools": AddressPools,  # SWARM
     "published": Published,  # INGRESS, by service
     "backend": bool,  # INGRESS, by the service's number and the task's address: whether it is draining
-    "route": ProxyRoute,  # PROXY, by service
+    "route": ProxyRoute,  # PROXY, by id
     "target": ProxyTarget,  # PROXY, by task
+    "targets": tuple[ProxyTarget, ...],  # PROXY, by task: those that older proxy hosts must not use
+    "fronts": TrustedFronts,  # PROXY
     "certificate": HostCertificate,  # PROXY, by host name
     "thumbprint": str,  # PROXY
     "overlay": Overlay,  # of a network
@@ -357,7 +360,9 @@ class ReceivedView:
 
 def _build_proxy_view(part: _ReceivedPart) -> ProxyView:
     thumbprint = next(iter(part.values("thumbprint")), "")
-    return ProxyView(part.values("route"), part.values("target"), part.values("certificate"), thumbprint)
+    targets = part.values("target") + tuple(one for of_task in part.values("targets") for one in of_task)
+    fronts = next(iter(part.values("fronts")), None)
+    return ProxyView(part.values("route"), targets, part.values("certificate"), thumbprint, fronts)
 
 
 def _concatenate(parts: list[_ReceivedPart], word: str) -> tuple[Any, ...]:

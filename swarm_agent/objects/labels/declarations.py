@@ -73,6 +73,10 @@ def _strict(value: str) -> bool:
     return True
 
 
+def _parse_switch(value: str) -> bool:
+    return bool(one_of("true", "false").parse(value) == "true")
+
+
 _AFFINITY = re.compile(r"service\s*(==|!=)\s*(~?)\s*([A-Za-z0-9][\w-]*)")
 
 
@@ -147,6 +151,13 @@ _FIRST = LabelLevel(1)
 _LEVEL_5 = LabelLevel(5, prefixes=(volume_options.PREFIX, handover.LABEL))
 _TARGETS = LabelLevel(6, "a backup target")
 _ROUTES = LabelLevel(8, "a route", applies=lambda labels: http_routes.HOSTS_LABEL in labels)
+_ROUTE_OPTIONS = LabelLevel(
+    10,
+    "a route with a name, a wildcard, an international host name, or other labels than hosts, port, path, "
+    "hold and certificate",
+    prefixes=(http_routes.PREFIX,),
+    applies=http_routes.needs_level_10,
+)
 _AUTOSCALING = LabelLevel(8, "autoscaling", applies=lambda labels: autoscale_options.MAX_LABEL in labels)
 _HOST_PATHS = LabelLevel(10)
 _VERIFICATIONS = LabelLevel(10, "scheduling verifications")
@@ -255,10 +266,11 @@ OPTIONS = {
         LabelValue(handover.parse_nodes, "`none`, `all`, node ids"), _LEVEL_5, _MIGRATION_ONLY,
         "These nodes serve the ports in place of a Docker Swarm. A [migration](../migrating.md) sets it."),
     "http.hosts": ServiceLabel("http.hosts",
-        LabelValue(http_routes.parse_hosts, "`shop.example.com, www.example.com`"), _ROUTES, LabelRule.HOSTS,
-        f"[Serves the service over HTTPS](../https.md) under up to {http_routes.MAX_HOSTS} names."),
+        LabelValue(http_routes.parse_hosts, "`shop.example.com, *.example.org`"), _ROUTES, LabelRule.HOSTS,
+        f"[Serves the service over HTTPS](../https.md) under up to {http_routes.MAX_HOSTS} names. "
+        "Further routes have the same labels below `http.NAME.`."),
     "http.port": ServiceLabel("http.port", LabelValue(http_routes.parse_port, "`8000`"), _ROUTES, _FREE,
-        "The tasks serve plain HTTP there. It is required, and a change replaces them."),
+        "The tasks listen there. It is required, and a change replaces them."),
     "http.path": ServiceLabel("http.path", LabelValue(http_routes.parse_path, "`/api`"), _ROUTES, _FREE,
         "Routes only this path and those below it. The longest prefix wins."),
     "http.hold": ServiceLabel("http.hold", LabelValue(http_routes.parse_hold, "a duration up to `10m`"),
@@ -266,8 +278,24 @@ OPTIONS = {
         "Requests wait this long while no task is ready."),
     "http.certificate": ServiceLabel("http.certificate",
         LabelValue(http_routes.parse_certificate, "`acme`, `private`, `secret:NAME`"), _ROUTES,
-        LabelRule.CERTIFICATE,
+        LabelRule.SECRET,
         "Chooses the source of the certificates."),
+    "http.redirect-from": ServiceLabel("http.redirect_from",
+        LabelValue(http_routes.parse_hosts, "`www.example.com`"), _ROUTE_OPTIONS, LabelRule.HOSTS,
+        "Redirects these names to the first of `hosts`."),
+    "http.strip-path": ServiceLabel("http.strip_path", LabelValue(_parse_switch, "`true`, `false`"),
+        _ROUTE_OPTIONS, _FREE,
+        "Removes the prefix `path` from requests."),
+    "http.protocol": ServiceLabel("http.protocol", one_of("http", "h2c", "https"), _ROUTE_OPTIONS, _FREE,
+        "The tasks serve it on `port`; gRPC without TLS is `h2c`. A change replaces them."),
+    "http.auth": ServiceLabel("http.auth", LabelValue(http_routes.parse_auth, "`secret:NAME`"),
+        _ROUTE_OPTIONS, LabelRule.SECRET,
+        "Requires a password from this htpasswd file."),
+    "http.allow": ServiceLabel("http.allow", LabelValue(http_routes.parse_ranges, "`192.0.2.7, 10.0.0.0/8`"),
+        _ROUTE_OPTIONS, _FREE,
+        "Admits only clients with these addresses."),
+    "http.log": ServiceLabel("http.log", one_of("errors", "all"), _ROUTE_OPTIONS, _FREE,
+        "Chooses the requests that the access log keeps."),
     "autoscale.min": ServiceLabel("autoscale.minimum", LabelValue(autoscale_options.parse_count, "`2`"),
         _AUTOSCALING, _FREE,
         "Autoscaling keeps at least this many replicas."),

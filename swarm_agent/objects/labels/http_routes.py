@@ -1,18 +1,22 @@
 """The labels ``swarm-agent.http.*``, which route HTTPS requests to a service, and the label of proxy hosts.
 
+Those of the main route are ``swarm-agent.http.KEY``, and those of others ``swarm-agent.http.NAME.KEY``.
 Host names and paths enter HAProxy's commands and file names, so only a narrow set of characters is accepted.
 """
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import ipaddress
 import itertools
 import re
-from collections.abc import Mapping
-from typing import Final, NamedTuple
+import unicodedata
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, NamedTuple
 
 from swarm_agent.objects.durations import duration_text, parse_duration
+from swarm_agent.objects.errors import InvalidSpec
 
 PREFIX: Final = "swarm-agent.http."
 HOSTS_LABEL: Final = f"{PREFIX}hosts"
@@ -28,7 +32,8 @@ PROXY_LABEL: Final = "swarm-agent.proxy"
 
 PROXY_PORTS: Final = (80, 443)
 MAX_ROUTES: Final = 1000
-"""Services with a route. The store enforces it, so a higher limit needs a feature level."""
+"""Of all services together. The store enforces it, so a higher limit needs a feature level."""
+MAX_SERVICE_ROUTES: Final = 16
 MAX_HOSTS: Final = 32
 MAX_RANGES: Final = 256
 MAX_PATH: Final = 200
@@ -37,19 +42,134 @@ ANY_HOST: Final = "*"
 """The key under which the index "http-host" lists every service with a route."""
 
 _DNS_LABEL = r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?"
-_HOST = re.compile(rf"(?:{_DNS_LABEL}\.)*(?![0-9]+\Z){_DNS_LABEL}")
+_HOST = re.compile(rf"(?:\*\.)?(?:{_DNS_LABEL}\.)*(?![0-9]+\Z){_DNS_LABEL}")
 _PATH = re.compile(r"(?:/(?!\.\.?(?:/|\Z))[A-Za-z0-9._~-]+)*")
 _MAX_HOST_LENGTH = 253
+_ROUTE_NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,31}")
+_SECRET_VALUE = r"secret:[A-Za-z0-9][A-Za-z0-9_.-]*"  # noqa: S105
+_LEVEL_8_LABELS = {PREFIX + key for key in ("hosts", "port", "path", "hold", "certificate")}
+
+TaskListener = tuple[int, str]
+"""A port of a task, and the protocol that it serves there."""
 
 
 class HttpRoute(NamedTuple):
     """The requests that go to a service."""
 
     hosts: tuple[str, ...]  # in lower case
-    port: int  # on which the tasks serve plain HTTP
+    port: int  # of the tasks
     path: str = ""  # a prefix of whole segments, without a trailing slash; "": every path
     hold: int = 0  # how long a request waits for a ready task, nanoseconds
     certificate: str = ""  # "acme", "private" or "secret:NAME"; "": automatic
+    name: str = ""  # "": the main route
+    redirect_from: tuple[str, ...] = ()  # host names
+    strip_path: bool = False
+    protocol: str = "http"
+    auth: str = ""  # the name of a secret
+    allow: tuple[str, ...] = ()  # subnets; empty: every client
+    log: str = "errors"
+
+    @property
+    def listener(self) -> TaskListener:
+        return self.port, self.protocol
+
+    @property
+    def all_hosts(self) -> tuple[str, ...]:
+        return self.hosts + self.redirect_from
+
+    @property
+    def url(self) -> str:
+        return f"https://{self.hosts[0]}{self.path}"
+
+    def format_label(self, key: str) -> str:
+        return f"{PREFIX}{self.name}.{key}" if self.name else PREFIX + key
+
+    def format_id(self, service_id: str) -> str:
+        """A named route can move to another port of the same tasks, and then needs another backend."""
+        return f"{service_id}.{self.name}.{self.port}.{self.protocol}" if self.name else service_id
+
+
+def get_service_id(route_id: str) -> str:
+    return route_id.partition(".")[0]
+
+
+def split_label(label: str) -> tuple[str, str]:
+    """Return the name of a label's route, and the label without it. Other labels are returned unchanged."""
+    name, _, key = label.removeprefix(PREFIX).rpartition(".")
+    return (name, PREFIX + key) if name and label.startswith(PREFIX) else ("", label)
+
+
+def build_routes(fields: Mapping[str, Mapping[str, Any]]) -> tuple[HttpRoute, ...]:
+    """Return the routes, the main one first. ``fields``: parsed values by route name. Raises InvalidSpec."""
+    routes: list[HttpRoute] = []
+    for name in sorted({"", *fields}):
+        route = HttpRoute((), 0, name=name)._replace(**fields.get(name, {}))
+        for key in ("hosts", "port"):
+            if not getattr(route, key):
+                label, family = route.format_label(key), route.format_label("*")
+                raise InvalidSpec(
+                    f"label {label} is required by the other {family} labels", f"Labels['{label}']"
+                )
+        if problem := _find_problem(route) or _find_conflict(route, routes):
+            label = route.format_label(problem[0])
+            raise InvalidSpec(f"label {label}: {problem[1]}", f"Labels['{label}']")
+        routes.append(route)
+    return tuple(routes)
+
+
+def _find_problem(route: HttpRoute) -> tuple[str, str] | None:
+    """Return the key of a label that does not fit the route's others, and the reason."""
+    if route.name and not _ROUTE_NAME.fullmatch(route.name):
+        return "hosts", "the name of a route has up to 32 lower-case letters, digits, hyphens and underscores"
+    if route.strip_path and not route.path:
+        return "strip-path", f"there is no prefix to remove: set {route.format_label('path')}"
+    if both := set(route.hosts) & set(route.redirect_from):
+        return "redirect-from", f"{min(both)} cannot be both served and redirected: remove it from hosts"
+    if route.redirect_from and all(map(is_wildcard, route.hosts)):
+        return "redirect-from", "a redirect needs a name in hosts that is not a wildcard"
+    if route.certificate == ACME and any(map(is_wildcard, route.all_hosts)):
+        return "certificate", "a wildcard gets no certificate from ACME: use secret:NAME or private"
+    return None
+
+
+def _find_conflict(route: HttpRoute, others: Sequence[HttpRoute]) -> tuple[str, str] | None:
+    if len(others) >= MAX_SERVICE_ROUTES:
+        return "hosts", f"a service can have at most {MAX_SERVICE_ROUTES} routes"
+    for other in others:
+        if not (shared := set(route.all_hosts) & set(other.all_hosts)):
+            continue
+        if route.path == other.path:
+            return "hosts", f"another route of the service has {min(shared)}{route.path} too"
+        if len({route.certificate, other.certificate} - {""}) > 1:
+            label = other.format_label("certificate")
+            return "certificate", f"{label} has another value, and {min(shared)} has one certificate"
+    return None
+
+
+def list_listeners(routes: Sequence[HttpRoute]) -> tuple[TaskListener, ...]:
+    """Return what the tasks must serve, beginning with the main route's port."""
+    listeners = [route.listener for route in routes]
+    return tuple(dict.fromkeys(listeners[:1] + sorted(listeners)))
+
+
+def needs_level_10(labels: Mapping[str, str]) -> bool:
+    is_international = not "".join(labels.get(HOSTS_LABEL, "").split()).isascii()
+    return is_international or f"{PREFIX}log" in labels or needs_new_proxy(labels)
+
+
+def needs_new_proxy(labels: Mapping[str, str]) -> bool:
+    """Whether a proxy host below feature level 10 would serve the routes wrongly."""
+    own = {label for label in labels if label.startswith(PREFIX)}
+    return "*" in labels.get(HOSTS_LABEL, "") or bool(own - _LEVEL_8_LABELS - {f"{PREFIX}log"})
+
+
+def is_wildcard(host: str) -> bool:
+    return host.startswith("*.")
+
+
+def to_wildcard(host: str) -> str:
+    """Return the wildcard that covers a name."""
+    return f"*.{host.partition('.')[2]}"
 
 
 def is_proxy(node_labels: Mapping[str, str] | None) -> bool:
@@ -57,20 +177,39 @@ def is_proxy(node_labels: Mapping[str, str] | None) -> bool:
 
 
 def parse_hosts(value: str) -> tuple[str, ...]:
-    """Return the names in lower case, without trailing dots. Empty items of the list are skipped."""
+    """Return the names in lower-case ASCII, without trailing dots. Empty items are skipped."""
     items = itertools.islice(re.finditer(r"[^,\s][^,]*", value), MAX_HOSTS + 1)
     names = [re.sub(r"(?<=[^.])\.\Z", "", item[0].strip()) for item in items]
     if not names:
         raise ValueError("name at least one host, such as shop.example.com")
     if len(names) > MAX_HOSTS:
-        raise ValueError(f"a service can have at most {MAX_HOSTS} host names")
-    for name in names:
-        if len(name) > _MAX_HOST_LENGTH or not name.isascii() or not _HOST.fullmatch(name.lower()):
-            raise ValueError(
-                f"{name[:80]!r} is not a host name such as shop.example.com: use letters, digits, hyphens "
-                "and dots, without a scheme, port, wildcard or IP address, and xn-- for other alphabets"
-            )
-    return tuple(dict.fromkeys(name.lower() for name in names))
+        raise ValueError(f"a route can have at most {MAX_HOSTS} host names")
+    return tuple(dict.fromkeys(map(_parse_host, names)))
+
+
+def _parse_host(name: str) -> str:
+    host = name.lower() if name.isascii() or len(name) > _MAX_HOST_LENGTH else _convert_to_ascii(name)
+    if len(host) > _MAX_HOST_LENGTH or not _HOST.fullmatch(host):
+        raise ValueError(
+            f"{name[:80]!r} is not a host name such as shop.example.com or *.example.com: use letters, "
+            "digits, hyphens and dots, without a scheme, port or IP address"
+        )
+    if is_wildcard(host) and "." not in host[2:]:
+        raise ValueError(
+            f"clients accept no certificate for {host}: use a wildcard such as *.apps.{host[2:]}"
+        )
+    return host
+
+
+def _convert_to_ascii(name: str) -> str:
+    """Convert as browsers do. Newer characters are refused, because all managers must get the same result."""
+    import idna  # noqa: PLC0415 - its tables are large
+
+    rest = name.removeprefix("*.")
+    if all(unicodedata.ucd_3_2_0.category(character) != "Cn" for character in rest):
+        with contextlib.suppress(UnicodeError):
+            return name.removesuffix(rest) + idna.encode(rest, uts46=True).decode()
+    raise ValueError(f"{name[:80]!r} cannot be converted to a host name: write its form with xn--")
 
 
 def parse_port(value: str) -> int:
@@ -97,9 +236,16 @@ def parse_hold(value: str) -> int:
 
 
 def parse_certificate(value: str) -> str:
-    if not re.fullmatch(r"acme|private|secret:[A-Za-z0-9][A-Za-z0-9_.-]*", value):
+    if not re.fullmatch(f"acme|private|{_SECRET_VALUE}", value):
         raise ValueError(f"{value[:80]!r} is not one of acme, private, secret:NAME")
     return value
+
+
+def parse_auth(value: str) -> str:
+    """Return the secret's name. The error omits the value, which may be a password."""
+    if not re.fullmatch(_SECRET_VALUE, value):
+        raise ValueError("write secret:NAME, and put the lines of htpasswd into that secret")
+    return value.partition(":")[2]
 
 
 def parse_ranges(value: str) -> tuple[str, ...]:
@@ -124,12 +270,53 @@ def _parse_range(text: str) -> str:
 
 def list_claims(labels: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
     """Return the pairs of host name and path that a service claims. Never raises: the store calls it."""
-    return _parse_claims(labels[HOSTS_LABEL], labels.get(PATH_LABEL, "/")) if HOSTS_LABEL in labels else ()
+    return tuple(claim for prefix in _list_prefixes(labels) for claim in _list_route_claims(labels, prefix))
+
+
+def count_routes(labels: Mapping[str, str]) -> int:
+    return len(_list_prefixes(labels))
 
 
 def list_urls(labels: Mapping[str, str]) -> list[str]:
-    """Return the addresses at which a service's route serves it."""
-    return [f"https://{host}{path}" for host, path in list_claims(labels)]
+    """Return the addresses at which a service's routes serve it."""
+    claims = (
+        one for prefix in _list_prefixes(labels) for one in _list_route_claims(labels, prefix, ("hosts",))
+    )
+    return [f"https://{host}{path}" for host, path in claims]
+
+
+def list_certificate_labels(labels: Mapping[str, str]) -> dict[str, str]:
+    """Return the label that chooses the certificate, for each host name that has one."""
+    chosen = (prefix for prefix in _list_prefixes(labels) if labels.get(f"{prefix}certificate"))
+    return {
+        host: f"{prefix}certificate" for prefix in chosen for host, _ in _list_route_claims(labels, prefix)
+    }
+
+
+def list_secrets(labels: Mapping[str, str], *keys: str) -> dict[str, str]:
+    """Return the names of the secrets in these labels of all routes, by label."""
+    named = (prefix + key for prefix in _list_prefixes(labels) for key in keys)
+    return {
+        one: labels[one].partition(":")[2] for one in named if labels.get(one, "").startswith(f"{SECRET}:")
+    }
+
+
+def _list_prefixes(labels: Mapping[str, str]) -> list[str]:
+    """Return the prefix of each route's labels, the main route's first."""
+    if HOSTS_LABEL not in labels:
+        return []
+    return sorted(
+        one.removesuffix("hosts") for one in labels if one.endswith(".hosts") and one.startswith(PREFIX)
+    )
+
+
+def _list_route_claims(
+    labels: Mapping[str, str], prefix: str, keys: Sequence[str] = ("hosts", "redirect-from")
+) -> list[tuple[str, str]]:
+    path = labels.get(f"{prefix}path", "/")
+    return [
+        one for key in keys if prefix + key in labels for one in _parse_claims(labels[prefix + key], path)
+    ]
 
 
 @functools.lru_cache(maxsize=2 * MAX_ROUTES)  # each service is compared with all that share its host
@@ -143,4 +330,4 @@ def _parse_claims(hosts: str, path: str) -> tuple[tuple[str, str], ...]:
 def list_index_keys(labels: Mapping[str, str]) -> tuple[str, ...]:
     """Return a service's keys in the index "http-host"."""
     claims = list_claims(labels)
-    return (ANY_HOST, *(host for host, _ in claims)) if claims else ()
+    return (ANY_HOST, *dict.fromkeys(host for host, _ in claims)) if claims else ()

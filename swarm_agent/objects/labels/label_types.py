@@ -32,7 +32,7 @@ class LabelRule(enum.Enum):
     IMAGE = enum.auto()
     BACKUP_TARGET = enum.auto()
     HOSTS = enum.auto()
-    CERTIFICATE = enum.auto()
+    SECRET = enum.auto()
 
 
 class LabelRefusal(NamedTuple):

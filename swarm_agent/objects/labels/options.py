@@ -93,7 +93,7 @@ class Options(NamedTuple):
         str, ...
     ] = ()  # subnets; a host serves published ports at its addresses in them. Empty: at all
     publish_handover: tuple[str, ...] = ()  # see ``handover``
-    http: http_routes.HttpRoute | None = None
+    routes: tuple[http_routes.HttpRoute, ...] = ()
     autoscaling: autoscale_options.Autoscaling | None = None
     rebalance: str = "advise"
     min_healthy: MinHealthy | None = None
@@ -102,6 +102,11 @@ class Options(NamedTuple):
     secrets: str = "pin"  # default for references without a label of their own: pin or track
     configs: str = "pin"
     versions: tuple[tuple[str, str], ...] = ()  # ("secret/NAME" or "config/NAME", "track" | "pin" | a number)
+
+    @property
+    def http(self) -> http_routes.HttpRoute | None:
+        """The main route, which every service with routes has."""
+        return self.routes[0] if self.routes else None
 
     def version_of(self, kind: str, name: str) -> str:
         """Which version a reference to a secret or config (``kind``) uses: "track", "pin", or a version number."""
@@ -173,21 +178,25 @@ def _parsed(labels: tuple[tuple[str, str], ...]) -> Options:
         return _NONE
     given: dict[str, Any] = {}
     parts: dict[str, dict[str, Any]] = {
-        part: {} for part in ("schedule", "pre_start", "volume", "backup", "http", "autoscale")
+        part: {} for part in ("schedule", "pre_start", "volume", "backup", "autoscale")
     }
     versions = []
+    routes: dict[str, dict[str, Any]] = {}
     for label, value in labels:
-        key = label[len(PREFIX) :]
+        route, declared = http_routes.split_label(label)
+        key = declared[len(PREFIX) :]
         named = re.fullmatch(r"(secret|config)\.(.+)", key)
         try:
             if named is not None:
                 versions.append((f"{named[1]}/{named[2]}", VERSIONS[named[1]].value.parse(value)))
                 continue
             if key not in OPTIONS:
-                raise ValueError(_unknown(key))
+                raise ValueError(_unknown(key).replace(".http.", f".http.{route}." if route else ".http."))
             field, parse = OPTIONS[key].field, OPTIONS[key].value.parse
             part, dot, name = field.partition(".")
-            if dot:
+            if part == "http":
+                routes.setdefault(route, {})[name] = parse(value)
+            elif dot:
                 parts[part][name] = parse(value)
             else:
                 given[field] = parse(value)
@@ -199,8 +208,8 @@ def _parsed(labels: tuple[tuple[str, str], ...]) -> Options:
             raise InvalidSpec(
                 f"label {label} is required by the other labels that begin with it", f"Labels['{label}']"
             )
-    if parts["http"]:
-        given["http"] = _build_route(parts["http"])
+    if routes:
+        given["routes"] = http_routes.build_routes(routes)
     if parts["autoscale"]:
         given["autoscaling"] = autoscale_options.build_autoscaling(parts["autoscale"])
     if parts["schedule"]:
@@ -219,16 +228,6 @@ def _parsed(labels: tuple[tuple[str, str], ...]) -> Options:
     return Options(**given, versions=tuple(versions))
 
 
-def _build_route(fields: dict[str, Any]) -> http_routes.HttpRoute:
-    for required in ("hosts", "port"):
-        if required not in fields:
-            label = http_routes.PREFIX + required
-            raise InvalidSpec(
-                f"label {label} is required by the other {http_routes.PREFIX}* labels", f"Labels['{label}']"
-            )
-    return http_routes.HttpRoute(**fields)
-
-
 _NONE = Options()
 
 
@@ -236,7 +235,7 @@ def find_label(name: str) -> ServiceLabel | None:
     """Return the declaration of one of our service labels."""
     if not name.startswith(PREFIX):
         return SOCKET if name == SOCKET_LABEL else None
-    key = name.removeprefix(PREFIX)
+    key = http_routes.split_label(name)[1].removeprefix(PREFIX)
     kind, dot, _ = key.partition(".")
     return VERSIONS[kind] if dot and kind in VERSIONS else OPTIONS.get(key)
 

@@ -19,6 +19,7 @@ from swarm_agent.objects.base import Part, Record
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.ipv6 import Subnets6
 from swarm_agent.objects.labels.host_paths import DeviceMapping
+from swarm_agent.objects.labels.http_routes import TaskListener
 from swarm_agent.objects.labels.options import PreStart, wants_discovery
 from swarm_agent.objects.spec.specs import (
     ClusterSpec,
@@ -266,9 +267,15 @@ class Revision(Record, frozen=True, kw_only=True, tag="revision"):
     http_port: int = 0  # at which the reverse proxy reaches its tasks (feature level 8)
     one_off: bool = False  # a client attaches to its task (feature level 10)
     devices: tuple[DeviceMapping, ...] = ()  # feature level 10
+    http_listeners: tuple[TaskListener, ...] = ()  # empty if that port with HTTP is all (feature level 10)
     has_run: bool = (
         False  # set when a task that ran is deleted; the only field that changes (feature level 6)
     )
+
+    @property
+    def listeners(self) -> tuple[TaskListener, ...]:
+        """What its tasks serve for routes, beginning with the main route's port."""
+        return self.http_listeners or (((self.http_port, "http"),) if self.http_port else ())
 
 
 class VirtualAddress(Part, frozen=True, kw_only=True):

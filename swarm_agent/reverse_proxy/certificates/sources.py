@@ -1,7 +1,7 @@
 """Selects where the certificate of a host name comes from. Pure.
 
-1. The label ``swarm-agent.http.certificate`` of any service with that name decides.
-2. A name that no public CA can certify gets the private CA.
+1. The label ``swarm-agent.http.certificate`` of any route with that name decides.
+2. A wildcard or a name that no public CA can certify gets the private CA.
 3. Other names get the ACME directory.
 4. Without a directory they get the private CA, but not in place of a valid certificate from ACME.
 """
@@ -10,12 +10,16 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from swarm_agent.control.names import meant
-from swarm_agent.objects.labels.http_routes import ACME, CERTIFICATE_LABEL, PRIVATE, SECRET
+from swarm_agent.control.route_secrets import find_secret
+from swarm_agent.objects.labels.http_routes import (
+    ACME,
+    CERTIFICATE_LABEL,
+    PRIVATE,
+    SECRET,
+    is_wildcard,
+    list_certificate_labels,
+)
 from swarm_agent.objects.stored.records import Service
-from swarm_agent.policy.lookup import find_policy
-from swarm_agent.policy.references import is_usable
-from swarm_agent.policy.walk import Scope
 from swarm_agent.store import Store
 
 INTERNAL_DOMAINS: Final = (
@@ -50,9 +54,9 @@ def select_source(store: Store, host: str, now: int) -> CertificateSource | None
     if not services:
         return None
     asked = {
-        _read_label(store, service): service.spec.name
+        _read_label(store, service, label): service.spec.name
         for service in services
-        if service.spec.labels.get(CERTIFICATE_LABEL)
+        if (label := list_certificate_labels(service.spec.labels).get(host))
     }
     if len(asked) > 1:
         one, other, *_ = asked.values()
@@ -60,7 +64,7 @@ def select_source(store: Store, host: str, now: int) -> CertificateSource | None
         return CertificateSource(next(iter(asked)).kind, error=error)
     if asked:
         return next(iter(asked))
-    if is_internal(host):
+    if is_internal(host) or is_wildcard(host):
         return CertificateSource(PRIVATE)
     acme, record = _select_directory(store), store.certificates.get(host)
     current = record.current if record is not None else None
@@ -68,17 +72,14 @@ def select_source(store: Store, host: str, now: int) -> CertificateSource | None
     return acme if has_public or not acme.error else CertificateSource(PRIVATE)
 
 
-def _read_label(store: Store, service: Service) -> CertificateSource:
-    kind, _, name = service.spec.labels[CERTIFICATE_LABEL].partition(":")
+def _read_label(store: Store, service: Service, label: str) -> CertificateSource:
+    kind, _, name = service.spec.labels[label].partition(":")
     if kind == ACME:
         return _select_directory(store)
     if kind == PRIVATE:
         return CertificateSource(PRIVATE)
-    policy = find_policy(store, service.spec.labels)  # the name may have meant another secret at admission
-    for full_name in meant(service, name):
-        for secret in store.secrets.by("name", full_name.lower()):
-            if policy is None or is_usable(Scope(store, policy.id, policy.spec), secret, policy.spec.secrets):
-                return CertificateSource(SECRET, f"{secret.id}.{secret.number}", secret.spec.name or name)
+    if secret := find_secret(store, service, name):
+        return CertificateSource(SECRET, f"{secret.id}.{secret.number}", secret.spec.name or name)
     return CertificateSource(SECRET, name=name, error=f"there is no secret {name}")
 
 

@@ -42,10 +42,10 @@ def test_labels_are_normalised():
 @pytest.mark.parametrize(
     ("key", "value"),
     [
-        *(("hosts", v) for v in ("", " , ", "a b", "a;b", "a\nb", "*.a.test", "a.test:80", "a..b", "-a")),
+        *(("hosts", v) for v in ("", " , ", "a b", "a;b", "a\nb", "a.*.test", "a.test:80", "a..b", "-a")),
         *(
             ("hosts", v)
-            for v in ("10.0.0.1", "https://a", "a.test..", "\u212a.test", "a" * 64, "a." * 127 + "a")
+            for v in ("10.0.0.1", "https://a", "a.test..", "\u2603.test", "a" * 64, "a." * 127 + "a")
         ),
         *(("hosts", v) for v in (".", "10.0.0.1.")),
         ("hosts", ",".join(f"h{n}.test" for n in range(33))),
@@ -145,7 +145,7 @@ def test_store_rejects_a_concurrent_claim_and_routes_beyond_the_limit():
     store = Store()
     assert apply(row("a", "a.test"), row("b", "a.test")) == [True, False]
     assert apply(*(row(f"s{n}", f"h{n}.test") for n in range(MAX_ROUTES))) == [True] * 999 + [False]
-    with pytest.raises(InvalidSpec, match="at most 1000 services"):
+    with pytest.raises(InvalidSpec, match="at most 1000 routes"):
         http_admission.check_service(store, row("c", "c.test"), None)
     http_admission.check_service(store, row("a", "c.test"), store.services.get("a"))
 

@@ -161,11 +161,11 @@ def test_refusal_of_the_leader_names_the_service(shop, level, origin):  # noqa: 
 def test_spec_without_files_is_refused_by_service(shop):  # noqa: F811
     async def story(s):
         template = {"ContainerSpec": {"Image": "a"}}
-        service = {"Name": "shop_web", "Labels": {"swarm-agent.http.auth": "a"}, "TaskTemplate": template}
+        service = {"Name": "shop_web", "Labels": {"swarm-agent.http.gzip": "a"}, "TaskTemplate": template}
         body = {"Spec": {"Services": [service]}}
         status, error = await s.home.refusal("POST", "/swarm-agent/stacks/shop/deploy", body)
         assert status == 400
-        assert "service shop_web: label swarm-agent.http.auth: no such option; known options are" in error
+        assert "service shop_web: label swarm-agent.http.gzip: no such option; known options are" in error
 
     shop(story)
 

@@ -393,3 +393,32 @@ def test_deployer_without_a_policy_causes_a_warning(tmp_path):
         assert not any("support" in one for one in warnings)
 
     run(tmp_path, story)
+
+
+def test_policy_covers_every_route_and_its_redirects(tmp_path):
+    def route(stack, **given):
+        spec = build_service(stack=stack)
+        given = {
+            "hosts": f"{stack}.example.com",
+            "port": "80",
+            "b.hosts": "b.example.com",
+            "b.port": "80",
+            **given,
+        }
+        spec["Labels"] |= {f"swarm-agent.http.{key}": value for key, value in given.items()}
+        return spec
+
+    async def story(swarm):
+        await swarm.deploy("admin", route("blog", **{"b.hosts": "*.blog.example.com"}), stack="blog")
+        await swarm.restrict(hosts=["*.example.com", "*.blog.example.com", "one.example.org"])
+        for given, error in (
+            ({"redirect-from": "other.test"}, "not in the policy's hosts"),
+            ({"b.hosts": "*.example.org"}, "not in the policy's hosts"),
+            ({"b.redirect-from": "blog.example.com", "b.path": "/x"}, "another stack serves"),
+            ({"b.hosts": "ann.blog.example.com"}, "another stack serves"),
+            ({"b.hosts": "*.blog.example.com", "b.path": "/x"}, "cannot be shared"),
+        ):
+            assert error in await swarm.refuse("deployer", DEPLOY, build_stack(route("shop", **given)))
+        await swarm.deploy("deployer", route("shop", **{"b.hosts": "*.shop.example.com", "b.allow": "::1"}))
+
+    run(tmp_path, story)

@@ -1,0 +1,61 @@
+"""Finds and checks the secrets that the labels of routes name. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from swarm_agent.control.names import meant
+from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.objects.labels import htpasswd
+from swarm_agent.objects.labels.http_routes import ANY_HOST, list_secrets
+from swarm_agent.objects.stored.records import Secret, Service
+from swarm_agent.policy.lookup import find_policy
+from swarm_agent.policy.references import is_usable
+from swarm_agent.policy.walk import Scope
+from swarm_agent.store import View
+
+
+def find_secret(view: View, service: Service, name: str) -> Secret | None:
+    policy = find_policy(view, service.spec.labels)  # the name may have meant another secret at admission
+    for full_name in meant(service, name):
+        for secret in view.secrets.by("name", full_name.lower()):
+            if policy is None or is_usable(Scope(view, policy.id, policy.spec), secret, policy.spec.secrets):
+                return secret
+    return None
+
+
+def read_users(view: View, service: Service, name: str) -> dict[bytes, bytes]:
+    """Return the users in a route's password file. Raises ValueError."""
+    secret = find_secret(view, service, name)
+    content = view.contents.get(f"{secret.id}.{secret.number}") if secret is not None else None
+    if secret is None or content is None:
+        raise ValueError(f"there is no secret {name} that the service may use")
+    if not content.data:  # hidden from a client of another stack
+        return {}
+    try:
+        return htpasswd.parse_users(content.data)
+    except ValueError as err:
+        raise ValueError(f"secret {secret.spec.name} is not a valid htpasswd file: {err}") from None
+
+
+def list_password_errors(view: View, service: Service) -> Iterator[tuple[str, str]]:
+    """Yield each label that names an unusable password file, with the reason."""
+    for label, name in list_secrets(service.spec.labels, "auth").items():
+        try:
+            read_users(view, service, name)
+        except ValueError as err:
+            yield label, str(err)
+
+
+def is_password_file(view: View, service: Service, secret_id: str) -> bool:
+    found = (find_secret(view, service, name) for name in list_secrets(service.spec.labels, "auth").values())
+    return any(secret is not None and secret.id == secret_id for secret in found)
+
+
+def check_new_version(view: View, secret_id: str, data: bytes) -> None:
+    """Raise InvalidSpec if the data would replace a route's password file with an invalid one."""
+    if any(is_password_file(view, one, secret_id) for one in view.services.by("http-host", ANY_HOST)):
+        try:
+            htpasswd.parse_users(data)
+        except ValueError as err:
+            raise InvalidSpec(f"a route uses the secret as its htpasswd file, but {err}") from None

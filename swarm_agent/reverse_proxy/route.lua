@@ -1,0 +1,132 @@
+-- Part of swarm-agent. Handles the requests that are not for a plain route with a ready task.
+-- route_map.py describes the map. Only a request that gets txn.admitted reaches a task, so an error fails closed.
+local routes = Map.new("@ROUTES@", Map._beg)
+local PASSWORD_SOCKET = "unix@@PASSWORD_SOCKET@"
+local PASSWORD_TIMEOUT_S = 10
+local MAX_CREDENTIALS = 1024
+local MAX_GUARDED_PATH = 8192
+local MAX_CACHED = 10000
+local STEP_MS = 100
+local OK, STALE = 200, 409
+
+local parsed, verified = {size = 0, values = {}}, {size = 0, values = {}}
+
+local function remember(cache, key, value)
+  if cache.size >= MAX_CACHED then cache.size, cache.values = 0, {} end
+  cache.size, cache.values[key] = cache.size + 1, value
+  return value
+end
+
+local function parse_entry(entry)
+  local backend, hold, settings = entry:match("^(%w+):(%d+):[^:]*(.*)")
+  local route = {backend = backend, hold = tonumber(hold)}
+  for name, value in settings:gmatch("(%a+)=([^,]*)") do route[name] = value end
+  return remember(parsed, entry, route)
+end
+
+-- Returns the map's entry, and the host name or wildcard that has it.
+local function find_entry(host, path)
+  local entry = routes:lookup(host .. path .. "/")
+  if entry then return entry, host end
+  local wildcard = host:gsub("^[%w_-]+%.", "*.")
+  return routes:lookup(wildcard .. path .. "/"), wildcard
+end
+
+local function decode_byte(hex) return string.char(tonumber(hex, 16)) end
+
+-- Returns the path as the most lenient server would read it, or nil if it has a dot segment.
+local function fold_path(path)
+  local segments = {""}
+  for segment in path:lower():gmatch("[^/\\]+") do
+    segment = segment:match("^[^;?#%c]*")
+    local name = segment:match("^.*[^. ]")
+    if not name and segment:find(".", 1, true) then return nil end
+    segments[#segments + 1] = name
+  end
+  return table.concat(segments, "/") .. "/"
+end
+
+-- Whether a task could take the request for one of another route.
+local function is_ambiguous(txn, name, path, route)
+  local target = txn.sf:url():gsub("^https?://[%w._:-]+", "")
+  if #path > MAX_GUARDED_PATH or not target:find("^/") or target:find("^/[/\\]") then return true end
+  if not txn.sf:req_fhdr("host"):find("^[%w._-]+:?%d*$") then return true end
+  for _ = 1, 4 do
+    -- Some servers remove parameters before they decode.
+    local bare = path:gsub(";[^/]*", "")
+    for _, reading in ipairs(bare == path and {path} or {path, (bare:gsub("%%(%x%x)", decode_byte))}) do
+      local folded = fold_path(reading)
+      if not folded or routes:lookup(":folded:" .. name .. folded:sub(1, 256)) ~= route.guard then return true end
+    end
+    local decoded = path:gsub("%%(%x%x)", decode_byte)
+    if decoded == path then return false end
+    path = decoded
+  end
+  return true
+end
+
+local BITS = {}
+for n = 0, 15 do BITS[("%X"):format(n)] = (n >> 3) .. (n >> 2 & 1) .. (n >> 1 & 1) .. (n & 1) end
+
+local function is_allowed(txn, list)
+  local bits = txn:get_var("txn.address"):gsub("^00000000000000000000FFFF", ""):gsub(".", BITS)
+  return routes:lookup(":allow:" .. list .. ":" .. #bits .. "/" .. bits) ~= nil
+end
+
+-- The agent verifies credentials once, because a password hash would block all of this thread's requests.
+local function check_password(txn, users)
+  local scheme, credentials = txn.sf:req_fhdr("authorization"):match("^(%a+) +([%w+/=]+)$")
+  if not scheme or scheme:lower() ~= "basic" or #credentials > MAX_CREDENTIALS then return 401 end
+  local key = users .. txn.c:sha2(users .. credentials)
+  if verified.values[key] then return OK end
+  local socket, status = core.tcp(), nil
+  socket:settimeout(PASSWORD_TIMEOUT_S)
+  if socket:connect(PASSWORD_SOCKET) and socket:send(users .. " " .. credentials .. "\n") then
+    status = tonumber(socket:receive("*l") or "")
+  end
+  socket:close()
+  if status == OK then remember(verified, key, true) end
+  return status or 503
+end
+
+local function check_request(txn, name, path, route)
+  if route.redirect then return 308 end
+  if route.guard and is_ambiguous(txn, name, path, route) then return 400 end
+  if route.allow and not is_allowed(txn, route.allow) then return 403 end
+  if route.status then return tonumber(route.status) end
+  return route.users and check_password(txn, route.users) or OK
+end
+
+local function admit(txn, path, route)
+  if route.strip then
+    txn.http:req_set_path(#path > #route.strip and path:sub(#route.strip + 1) or "/")
+    txn.http:req_set_header("X-Forwarded-Prefix", route.strip)
+  end
+  txn:set_var("txn.backend", route.backend)
+  txn:set_var("txn.admitted", 1)
+end
+
+core.register_action("route", {"http-req"}, function(txn)
+  local host, path, waited = txn:get_var("txn.host") or "", txn.sf:path(), 0
+  local checked, status
+  while true do
+    local entry, name = find_entry(host, path)
+    if not entry then return txn:set_var("txn.status", waited > 0 and 503 or 404) end
+    local route = parsed.values[entry] or parse_entry(entry)
+    if entry ~= checked then
+      -- The result counts only if the next round finds the same entry: the map can change at any time,
+      -- and the backend of a removed route may be given to another service.
+      txn:set_var("txn.route", entry)
+      checked, status = entry, check_request(txn, name, path, route)
+    elseif (status == STALE and waited < PASSWORD_TIMEOUT_S * 1000)
+      or (status == OK and waited < route.hold and txn.f:nbsrv(route.backend) == 0) then
+      core.msleep(STEP_MS)
+      waited = waited + STEP_MS
+    elseif status == OK then
+      return admit(txn, path, route)
+    else
+      txn:set_var("txn.redirect", route.redirect or "")
+      return txn:set_var("txn.status", status)
+    end
+  end
+end)

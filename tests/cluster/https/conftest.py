@@ -1,0 +1,16 @@
+import pytest
+
+from tests.cluster.programs import require
+
+
+@pytest.fixture(params=["2.6", "3.0"])
+def haproxy_release(request, monkeypatch, tmp_path):
+    """Repeats a test with the HAProxy of Debian 13, which needs its own C library."""
+    if request.param == "3.0":
+        root = require("haproxy-3.0")
+        loader = next(root.glob("usr/lib/*-linux-gnu/ld-linux*"))
+        script = tmp_path / "haproxy"  # the master process executes it again
+        command = f'{loader} --argv0 "$0" --library-path {loader.parent} {root}/usr/sbin/haproxy'
+        script.write_text(f'#!/bin/sh\nexec {command} "$@"\n')
+        script.chmod(0o755)
+        monkeypatch.setenv("SWARM_TEST_HAPROXY", str(script))

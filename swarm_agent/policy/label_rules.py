@@ -96,6 +96,10 @@ def _apply_rule(scope: Scope, label: ServiceLabel, value: str, labels: Mapping[s
                 service = _resolve(scope, scope.view.services, named.service)
                 if service is not None and service.spec.labels.get(STACK_LABEL) != scope.stack:
                     yield f"service {named.service} is not in the stack"
+        case LabelRule.HOST_PATHS:  # from before the policy; the scheduler creates nothing under one
+            for path in label.value.parse(value):
+                if path not in scope.allowed.bind_mounts:
+                    yield f"host path {path} is not in the policy's bind_mounts"
         case LabelRule.IMAGE:
             yield from references.check_image(scope, value.strip())
         case LabelRule.BACKUP_TARGET:

@@ -27,6 +27,7 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Node, Revision, Service
+from swarm_agent.policy.lookup import find_policy
 from swarm_agent.store import PendingView, View
 
 HOST_PATH = "host-path"  # the code of the filter, and the index of services
@@ -124,8 +125,10 @@ def _list_users(view: View, path: str) -> list[Service]:
 
 def _judge(view: View, service: Service, record: HostPath) -> PathFilter:
     path, is_global = record.id, defaults.is_global(service.spec)
-    may_create = path in options(service.spec.labels).created_paths and not (
-        is_global and any(not defaults.is_global(user.spec) for user in _list_users(view, path))
+    may_create = (
+        path in options(service.spec.labels).created_paths
+        and find_policy(view, service.spec.labels) is None
+        and not (is_global and any(not defaults.is_global(user.spec) for user in _list_users(view, path)))
     )
     nodes = frozenset((*record.present, *record.unchecked))  # on an old agent, only a start can find out
     if may_create and is_global and record.per_node:

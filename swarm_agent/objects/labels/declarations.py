@@ -164,7 +164,6 @@ _VERIFICATIONS = LabelLevel(10, "scheduling verifications")
 
 _FREE, _LISTED = LabelRule.FREE, LabelRule.LISTED
 _MIGRATION_ONLY = LabelRefusal("only a migration sets it")
-_HOST_ACCESS = LabelRefusal("a restricted stack gets no host paths or devices")
 _RUNS_AS_ROOT = LabelRefusal(
     "restic runs as root with these settings: use a target from the policy's backup_targets"
 )
@@ -191,13 +190,13 @@ OPTIONS = {
         LabelValue(_affinities, "`service==db, service!=~batch`"), _FIRST, LabelRule.SERVICES,
         "Places tasks with or apart from a service; `~` makes it a preference. Running tasks are not moved."),
     "host-paths.require": ServiceLabel("required_paths", LabelValue(host_paths.parse_paths, "`/a, /b`"),
-        _HOST_PATHS, _HOST_ACCESS,
+        _HOST_PATHS, LabelRule.HOST_PATHS,
         "Places tasks on nodes that have these sources of their bind mounts. A path's comma is `%2C`."),
     "host-paths.create": ServiceLabel("created_paths", LabelValue(host_paths.parse_paths, "`/srv/db`"),
-        _HOST_PATHS, _HOST_ACCESS,
+        _HOST_PATHS, LabelRule.HOST_PATHS,
         "Does the same, and [creates a directory once](../services.md#host-directories-and-devices)."),
     "devices": ServiceLabel("devices", LabelValue(host_paths.parse_devices, "`/dev/dri, /dev/sdb:/dev/x:r`"),
-        _HOST_PATHS, _HOST_ACCESS,
+        _HOST_PATHS, LabelRefusal("a restricted stack gets no devices"),
         "Maps these devices, and places tasks on nodes that have them. A change replaces the tasks."),
     "volume-affinity": ServiceLabel("volume_affinity", one_of("prefer", "require", "ignore"), _FIRST, _FREE,
         "Decides whether a task [waits for its data](../volumes.md#when-the-node-is-unavailable). "

@@ -30,6 +30,7 @@ class LabelRule(enum.Enum):
     # The stack must own what the value names, or its policy must allow that.
     SERVICES = enum.auto()
     IMAGE = enum.auto()
+    HOST_PATHS = enum.auto()
     BACKUP_TARGET = enum.auto()
     HOSTS = enum.auto()
     SECRET = enum.auto()

@@ -5,8 +5,9 @@ import json
 
 import pytest
 
+from swarm_agent.control.scheduler.host_paths import find_current
 from swarm_agent.objects.labels.host_paths import CREATE, DEVICES, REQUIRE, list_paths
-from swarm_agent.objects.stored.path_records import PathSurvey
+from swarm_agent.objects.stored.path_records import HostPath, PathState, PathSurvey
 from tests.unit.api.backend_double import play, replace
 from tests.unit.policy.test_writes import DEPLOY, Swarm, build_service, build_stack
 
@@ -80,5 +81,24 @@ def test_restricted_stack_cannot_set_the_labels(tmp_path, label):
         await swarm.restrict()
         service["Labels"][label] = "/dev/a"
         assert label in await swarm.refuse("admin", DEPLOY, build_stack(service))
+
+    play(tmp_path, story)
+
+
+def test_later_policy_accepts_a_listed_path_but_prevents_its_creation(tmp_path):
+    async def story(home):
+        swarm = Swarm(home)
+        service = build_service(
+            replicas=0, Mounts=[{"Type": "bind", "Source": "/srv/a", "Target": "/a", "ReadOnly": True}]
+        )
+        service["Labels"][CREATE] = "/srv/a"
+        await swarm.post("admin", DEPLOY, build_stack(service))
+        home.backend.put(
+            HostPath(id="/srv/a", absent=dict.fromkeys(swarm.store.nodes.rows, PathState(missing=1)))
+        )
+        (stored,) = swarm.store.services.all()
+        assert find_current(swarm.store, stored).nodes
+        await swarm.restrict(bind_mounts=["/srv/a"])
+        assert not find_current(swarm.store, stored).nodes
 
     play(tmp_path, story)

@@ -29,6 +29,7 @@ certificates = ManagerModule("api.extensions.certificates")
 explain = ManagerModule("api.extensions.explain")
 identities = ManagerModule("api.extensions.identities")
 images = ManagerModule("api.extensions.images")
+route_logs = ManagerModule("api.extensions.route_logs")
 logins = ManagerModule("api.extensions.logins")
 mutes = ManagerModule("api.extensions.mutes")
 node_engine = ManagerModule("api.extensions.node_engine")
@@ -74,6 +75,7 @@ VERSION = ("version",)
 IMPORT = ("id",)
 LOGIN = ("X-Registry-Auth",)
 LOGS = ("follow", "stdout", "stderr", "since", "until", "timestamps", "tail", "details")
+ACCESS_LOG = ("follow", "errors", "since", "tail")
 STREAM = "application/vnd.docker.raw-stream"
 
 ROUTES = add_dry_runs(
@@ -358,6 +360,10 @@ ROUTES = add_dry_runs(
           dry_run=True),
     route(MANAGER, VIEWER, "GET /swarm-agent/routes", certificates.list_routes,
           "List HTTPS routes with their certificates and traffic", [certificate_views.HttpRouteView]),
+    route(MANAGER, VIEWER, "GET /swarm-agent/routes/{id}/logs", route_logs.read_routed,
+          "Get the access log of a service's routes", "application/x-ndjson", query=ACCESS_LOG),
+    route(MANAGER, VIEWER_OF_ALL, "GET /swarm-agent/unrouted/logs", route_logs.read_unrouted,
+          "Get the proxy's errors that belong to no route", "application/x-ndjson", query=ACCESS_LOG),
     route(MANAGER, VIEWER, "GET /swarm-agent/certificates", certificates.inspect,
           "List the certificates of routes, and their issuers", certificate_views.CertificatesView),
     route(LEADER, ADMIN, "POST /swarm-agent/certificates/{id}/renew", certificates.parse_renew,

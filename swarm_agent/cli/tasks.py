@@ -177,7 +177,9 @@ def logs(path: str, arguments: argparse.Namespace) -> None:
     options = {"stdout": 1, "stderr": 1, "details": 1, "tail": arguments.tail}
     options |= {name: 1 for name in ("follow", "timestamps") if getattr(arguments, name)}
     options |= {
-        name: _time(getattr(arguments, name)) for name in ("since", "until") if getattr(arguments, name)
+        name: parse_log_time(getattr(arguments, name))
+        for name in ("since", "until")
+        if getattr(arguments, name)
     }
     connection = ApiConnection(path)
     try:
@@ -193,7 +195,7 @@ def logs(path: str, arguments: argparse.Namespace) -> None:
         connection.sock.settimeout(None)
         framed = answer.getheader("Content-Type") == MULTIPLEXED
         origins = _Origins(path)
-        for stream, line in _pieces(answer, framed=framed) if framed else _split_lines(answer):
+        for stream, line in _pieces(answer, framed=framed) if framed else split_lines(answer):
             _put(stream, origins.instead_of_details(line, stamped=arguments.timestamps))
     except BrokenPipeError:
         raise  # nobody reads what we write
@@ -203,7 +205,7 @@ def logs(path: str, arguments: argparse.Namespace) -> None:
         connection.close()
 
 
-def _time(text: str) -> str:
+def parse_log_time(text: str) -> str:
     """Seconds since 1970, as the API wants them."""
     if re.fullmatch(r"[0-9.]+", text):
         return text
@@ -265,7 +267,7 @@ def _pieces(source: Any, *, framed: bool) -> Iterator[tuple[int, bytes]]:
             rest = rest[end:]
 
 
-def _split_lines(source: http.client.HTTPResponse) -> Iterator[tuple[int, bytes]]:
+def split_lines(source: http.client.HTTPResponse) -> Iterator[tuple[int, bytes]]:
     """Unlike iterating over the response, this raises if it is truncated."""
     rest = b""
     while data := source.read1(CHUNK):

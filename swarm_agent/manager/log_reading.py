@@ -10,11 +10,11 @@ from typing import NamedTuple
 
 from swarm_agent.agent.tasks.container import container_name
 from swarm_agent.control.tasks import lost_node
-from swarm_agent.manager.log_broker import Fetched, LogBroker
+from swarm_agent.manager.log_broker import Fetched, LogBroker, Take
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import SECOND
-from swarm_agent.objects.stored.records import Service, Task
+from swarm_agent.objects.stored.records import Node, Service, Task
 from swarm_agent.rpc.messages import LogPiece, TaskLog
 from swarm_agent.store import Change, Store
 from swarm_agent.system.supervision import guard_request
@@ -39,6 +39,7 @@ class LogQuery(NamedTuple):
     follow: bool = False
     until: int = 0  # end then, nanoseconds; 0: no end
     engine: dict[str, str] = {}
+    access_log: bool = False  # read the proxy hosts instead of the tasks
 
 
 class LogLine(NamedTuple):
@@ -125,6 +126,8 @@ class _Request:
 class LogReading:
     """Iterate ``lines`` once."""
 
+    _WATCHED: tuple[type[Task | Service | Node], ...] = (Task, Service)
+
     def __init__(self, store: Store, broker: LogBroker, now: Callable[[], int], query: LogQuery) -> None:
         self._store = store
         self._broker = broker
@@ -159,7 +162,7 @@ class LogReading:
         """The lines, in the order of each task's log. One of them says so if a node does not answer. Following ends when nothing can come any more:
         the task has ended, or the service was removed."""
         query = self._query
-        unwatch = self._store.watch(guard_request(self._changed), Task, Service)
+        unwatch = self._store.watch(guard_request(self._changed), *self._WATCHED)
         self._broker.readers.add(self.end)
         timer = None
         if query.follow and query.until:
@@ -213,6 +216,9 @@ class LogReading:
             return query.task_id not in self._seen and self._store.tasks.get(query.task_id) is not None
         return self._store.services.get(query.service_id) is not None
 
+    def _exists(self, id_: str) -> bool:
+        return self._store.tasks.get(id_) is not None
+
     def _changed(self, index: int, changes: Sequence[Change]) -> None:  # noqa: ARG002 - the watcher's signature
         query = self._query
         for change in changes if query.follow else ():
@@ -253,7 +259,10 @@ class LogReading:
         await asyncio.sleep(pause_s)
         request.asked_at = self._now()
         logs = tuple(TaskLog(id_, container_name(s.task), s.query) for id_, s in request.sources.items())
-        return request, await self._broker.fetch(request.node_id, logs, take)
+        return request, await self._fetch(request.node_id, logs, take)
+
+    async def _fetch(self, node_id: str, logs: tuple[TaskLog, ...], take: Take) -> Fetched:
+        return await self._broker.fetch(node_id, logs, take)
 
     def _take(self, request: _Request, piece: LogPiece) -> list[LogLine]:
         lines = request.sources[piece.task_id].take(piece.data, self._now(), last=piece.done)
@@ -281,7 +290,8 @@ class LogReading:
         if request.failing_since is None:
             request.failing_since = now
         request.attempts += 1
-        for id_ in [id_ for id_ in request.sources if self._store.tasks.get(id_) is None]:
+        for id_ in [id_ for id_ in request.sources if not self._exists(id_)]:
+            self._seen.discard(id_)
             del request.sources[id_]  # forgotten, and its container removed
         if not request.sources:
             return []

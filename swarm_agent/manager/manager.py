@@ -17,6 +17,7 @@ from swarm_agent.environment import Environment
 from swarm_agent.images.copies import ImageContext
 from swarm_agent.images.service import ImageService
 from swarm_agent.images.upstream.copier import UpstreamCopier
+from swarm_agent.manager.access_log_reading import AccessLogReading
 from swarm_agent.manager.audit import AuditLog
 from swarm_agent.manager.backup import VERSION, BackupHeader, Recovery, seal
 from swarm_agent.manager.certificate_issuer import CertificateIssuer
@@ -341,7 +342,8 @@ class Manager:
 
     # --- for the API ---------------------------------------------------------------------------------------------------
     def read_logs(self, query: LogQuery) -> AsyncGenerator[list[LogLine], None]:
-        return LogReading(self.store, self.logs, self._environment.now, query).lines()
+        reading = AccessLogReading if query.access_log else LogReading
+        return reading(self.store, self.logs, self._environment.now, query).lines()
 
     async def create_backup(self, key: bytes) -> Iterator[bytes]:
         assert self.replica.raft is not None

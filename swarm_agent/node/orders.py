@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Coroutine
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -25,6 +26,7 @@ from swarm_agent.node.workload import Workload
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.objects.volume_steps import VolumeStep
+from swarm_agent.reverse_proxy.access_log.stream import send_access_log
 from swarm_agent.rpc.grpc import Client
 from swarm_agent.rpc.messages import (
     COMPARE_ONLY,
@@ -57,7 +59,6 @@ class MemberOrders:
         self._node_files = node_files
         self._supervisor = supervisor
         self._readers = ManagerClients(connect)
-        self._logs = LogSender(context.engine, self._readers)
         self.removed = removed
 
     def attach(
@@ -71,6 +72,8 @@ class MemberOrders:
     ) -> None:
         """Set the recipients. They report to the session, so they are built after it and after its orders."""
         worker = self._worker = workload.worker
+        access_log = partial(send_access_log, workload.proxy.access_log)
+        self._logs = LogSender(self._context.engine, self._readers, access_log)
         self._volume_steps = workload.volume_steps
         self.assign_paths = workload.paths.assign
         self._views, self._handover = views, handover

@@ -211,6 +211,7 @@ class TaskLog(msgspec.Struct, frozen=True):
     task_id: str
     container: str
     query: dict[str, str]
+    access_log: str = ""  # level 10: a service id; its access log is sent instead
 
 
 class LogsWanted(msgspec.Struct, frozen=True, tag="logs"):

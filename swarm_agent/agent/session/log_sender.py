@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Awaitable, Callable, Mapping
 
 from swarm_agent.agent.engine.engine_client import Engine, EngineError
 from swarm_agent.agent.session.manager_clients import ManagerClients
@@ -20,11 +21,15 @@ AHEAD = 16  # pieces read ahead of the manager, up to 64 KiB each
 LOOK_S = 0.5  # how often to look whether a container has been started
 ENDED = ("exited", "dead", "removing")
 
+SendAccessLog = Callable[[str, Mapping[str, str], Callable[[bytes], Awaitable[None]]], Awaitable[str]]
+"""Takes a service id, a query and a receiver of the data. Returns why the log is incomplete, or ""."""
+
 
 class LogSender:
-    def __init__(self, engine: Engine, managers: ManagerClients) -> None:
+    def __init__(self, engine: Engine, managers: ManagerClients, send_access_log: SendAccessLog) -> None:
         self._engine = engine
         self._managers = managers
+        self._send_access_log = send_access_log
 
     async def send(self, wanted: LogsWanted) -> None:
         """Send the logs until all have ended or the manager stops reading."""
@@ -63,6 +68,12 @@ class LogSender:
 
         The engine does not follow the log of a container that is yet to be started: as long as there is nothing to read, it is asked again.
         """
+        if wanted.access_log:
+            return await self._send_access_log(
+                wanted.access_log,
+                wanted.query,
+                lambda data: queue.put(LogPiece(request_id, wanted.task_id, data)),
+            )
         follows = wanted.query.get("follow") == "1"
         while True:
             last = not follows or await self._has_ended(wanted.container)

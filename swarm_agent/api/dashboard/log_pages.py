@@ -13,7 +13,9 @@ import msgspec
 
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.dashboard.serving import answered_with_a_page, headed, kept_alive, stream
+from swarm_agent.api.extensions import route_logs
 from swarm_agent.api.log_tail import build_engine_query, describe_gap, read_tail, shorten_line
+from swarm_agent.api.query import flag
 from swarm_agent.api.readiness import must_be_manager
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control.tasks import lost_node
@@ -29,6 +31,7 @@ from swarm_agent.store import Store
 
 LINES = 200  # on the page at first, and matches that are shown
 SEARCHED_LINES = 100_000  # shared among the tasks
+SEARCHED_RECORDS = 5000  # of each proxy host
 TIMEOUT_S = 5.0
 RECENT_LINES = 15  # on the page of a service or task
 RECENT_TASKS = 4
@@ -49,19 +52,21 @@ class _Result:
 
 @answered_with_a_page
 async def logs(backend: Reader, request: Request, facts: SwarmFacts, wanted: str) -> Response:
-    """Of a service or a task. ``q``: a text to search for."""
+    """Of a service or a task. ``q``: a text to search for. ``access``: the access log instead."""
     text = request.query.get("q", "").strip()
     if len(text) > MAX_QUERY_LENGTH:
         raise HttpError(400, f"the search text is longer than {MAX_QUERY_LENGTH} characters")
-    name, query = _resolve_log(backend, wanted)
+    name, query = _resolve_log(backend, request, wanted)
     depth, search = LINES, parse_search(text)
     if text:
         tasks = 1 if query.task_id else backend.store.tasks.count("service", query.service_id)
-        depth = max(LINES, SEARCHED_LINES // max(1, tasks))
+        depth = max(LINES, SEARCHED_RECORDS if query.access_log else SEARCHED_LINES // max(1, tasks))
     result = await _search(backend, query._replace(engine=build_engine_query(depth)), search)
     subject = {"name": name, "page": "tasks" if query.task_id else "services", "id": query.task_id or name}
     values = {"result": result, "text": text, "search": search, "depth": depth, "limit": MAX_QUERY_LENGTH}
-    return headed(await asyncio.to_thread(render, "logs", facts, **values, **subject))
+    return headed(
+        await asyncio.to_thread(render, "logs", facts, access_log=query.access_log, **values, **subject)
+    )
 
 
 async def _search(backend: Reader, query: LogQuery, search: LogSearch) -> _Result:
@@ -70,7 +75,7 @@ async def _search(backend: Reader, query: LogQuery, search: LogSearch) -> _Resul
         async with asyncio.timeout(TIMEOUT_S), aclosing(batches):
             async for batch in batches:
                 result.warnings += (describe_gap(line) for line in batch if line.gap)
-                rows = [_build_row(backend, line) for line in batch if not line.gap]
+                rows = [_build_row(backend, line, access=query.access_log) for line in batch if not line.gap]
                 matches = [row for row in rows if search.matches(" ".join(row))]
                 result.searched += len(rows)
                 result.matched += len(matches)
@@ -110,20 +115,24 @@ def _keep_last(lines: list[LogRow], count: int) -> list[LogRow]:
     return sorted(lines, key=lambda line: line[0])[-count:]
 
 
-async def log_lines(backend: Reader, request: Request, wanted: str) -> Streamed:  # noqa: ARG001
+async def log_lines(backend: Reader, request: Request, wanted: str) -> Streamed:
     """Server-sent events, each a list of lines: time, task, node and text."""
     await must_be_manager(backend)
-    _, query = _resolve_log(backend, wanted)
+    _, query = _resolve_log(backend, request, wanted)
     engine = build_engine_query(LINES) | {"follow": "1"}
 
     async def lines() -> AsyncGenerator[str, None]:
         async for batch in backend.logs(query._replace(follow=True, engine=engine)):
-            yield msgspec.json.encode([_build_row(backend, line) for line in batch]).decode()
+            rows = [_build_row(backend, line, access=query.access_log) for line in batch]
+            yield msgspec.json.encode(rows).decode()
 
     return stream(kept_alive(lines()))
 
 
-def _resolve_log(backend: Reader, wanted: str) -> tuple[str, LogQuery]:
+def _resolve_log(backend: Reader, request: Request, wanted: str) -> tuple[str, LogQuery]:
+    if flag(request, "access"):
+        service = resolve(backend.store, Service, wanted)
+        return service.spec.name or "", route_logs.build_query(backend, service)
     try:
         service = resolve(backend.store, Service, wanted)
     except HttpError:
@@ -132,7 +141,10 @@ def _resolve_log(backend: Reader, wanted: str) -> tuple[str, LogQuery]:
     return service.spec.name or "", LogQuery(service.id)
 
 
-def _build_row(backend: Reader, line: LogLine) -> LogRow:
+def _build_row(backend: Reader, line: LogLine, *, access: bool = False) -> LogRow:
+    if access:
+        view = route_logs.describe_line(backend, line)
+        return view.time[:23].replace("T", " "), view.task or "-", view.node, view.message
     return (
         line.stamp.decode()[:23].replace("T", " "),
         slot(line.task.service_name, line.task.slot),

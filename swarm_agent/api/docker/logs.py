@@ -37,13 +37,18 @@ async def of_task(backend: Reader, request: Request, wanted: str) -> Streamed:
     return await _stream(backend, request, options, query, terminal=is_terminal(backend.store, task))
 
 
+def parse_tail(request: Request) -> str:
+    tail = request.query.get("tail") or "all"
+    if tail != "all" and not _LINES.fullmatch(tail):
+        raise HttpError(400, f'invalid tail: {tail[:40]!r} is neither a number of lines nor "all"')
+    return tail
+
+
 def _options(request: Request) -> dict[str, str]:
     """The query for the engines."""
     if not (flag(request, "stdout") or flag(request, "stderr")):
         raise HttpError(500, "Bad parameters: you must choose at least one stream")
-    tail = request.query.get("tail") or "all"
-    if tail != "all" and not _LINES.fullmatch(tail):
-        raise HttpError(400, f'invalid tail: {tail[:40]!r} is neither a number of lines nor "all"')
+    tail = parse_tail(request)
     options = {name: "1" for name in _FLAGS if flag(request, name)}
     times = {name: request.query.get(name, "") for name in ("since", "until")}
     return options | {name: text for name, text in times.items() if parse_time(text, name)} | {"tail": tail}

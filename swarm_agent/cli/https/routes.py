@@ -7,6 +7,7 @@ import json
 from typing import Any
 
 from swarm_agent.cli.client import add_command, call
+from swarm_agent.cli.https import access_log
 from swarm_agent.cli.https.certificates import print_errors
 from swarm_agent.cli.terminal import print_table
 
@@ -61,3 +62,4 @@ def register(commands: Any) -> None:
     verbs = command.add_subparsers(dest="verb", required=True, metavar="COMMAND", title="commands")
     verb = add_command(verbs, "ls", "list routes with their certificates and traffic", list_)
     verb.add_argument("--json", action="store_true", help="print JSON")
+    access_log.register(verbs)

@@ -40,7 +40,7 @@ function add(lines) {
 function listen() {
   if (stream || document.hidden) return;
   let isFirst = true;
-  stream = new EventSource(`${location.pathname}/lines`);
+  stream = new EventSource(`${location.pathname}/lines${location.search}`);
   stream.onopen = () => { document.getElementById("lost").hidden = true; };
   stream.onmessage = (message) => {
     const lines = JSON.parse(message.data);

@@ -162,7 +162,7 @@ async def plant_markers(home, folder):
         node.description, volumes=volumes, held_ports=(HeldPort(protocol="tcp", number=81, holder=FOREIGN),)
     )
     backend.put(
-        replace(node, description=host),
+        replace(node, description=host, spec=replace(node.spec, labels={"swarm-agent.proxy": "true"})),
         replace(cluster, spec=replace(cluster.spec, labels={"note": ADMIN})),
     )
     findings = [Finding("NODE_DOWN", "host1", "node", f"{FOREIGN}_web is affected", "", "", key="host")]

@@ -75,6 +75,7 @@ def list_references(store, stack):
         "services": [service.id, service.spec.name],
         "tasks": tasks[:1],
         "runs": [service.id],
+        "routes": [service.id, service.spec.name],
         "logs": [service.id, tasks[0]],
         "stacks": [stack],
         "volumes": [f"{stack}_data"],

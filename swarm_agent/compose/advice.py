@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
@@ -51,31 +51,43 @@ def condense_warnings(warnings: Iterable[Remark]) -> tuple[Remark, ...]:
 
 
 def add_advice(services: Mapping[str, ComposeFields], specs: Mapping[str, ServiceSpec]) -> None:
-    """Both mappings have the services' keys."""
-    users: dict[str, list[str]] = defaultdict(list)
-    unprotected = []
+    """Note anonymous volumes and empty entrypoints. Both mappings have the services' keys."""
     for key, spec in specs.items():
         given = services[key]
         _note_anonymous_volumes(given, key, spec)
         if given.words("entrypoint") == ():
             given.note("entrypoint", "the image's entrypoint stays: write the command as entrypoint: instead")
-        if _has_placement(spec):
-            continue
+
+
+def list_volume_notes(
+    stack: str, specs: Iterable[ServiceSpec], fields: Mapping[str, ComposeFields]
+) -> Iterator[Remark]:
+    """Yield the advice on named volumes. Call it once relative folders have become volumes."""
+
+    def note(key: str, text: str) -> Remark:
+        place, path = fields[f"service {stack}_{key}"].locate([["volumes"]])
+        return Remark(*place, path, text)
+
+    free = {(one.name or "").removeprefix(f"{stack}_"): one for one in specs if not _has_placement(one)}
+    users: dict[str, list[str]] = defaultdict(list)
+    unprotected = []
+    for key, spec in free.items():
+        given = fields[f"service {spec.name}"]
         local = [mount for mount in list_mounts(spec.task_template) if not classify_mount(mount).shared]
         for name in {mount.source or "" for mount in local}:
             users[name].append(key)
         if spec.name not in given.reading.sources.deployed and not all(mount.read_only for mount in local):
             unprotected.append(key)
     for name, keys in sorted(users.items()):
-        if "{{" not in name and all(defaults.replicas(specs[key]) > 1 for key in keys):
-            services[keys[0]].note(
-                "volumes",
+        if "{{" not in name and all(defaults.replicas(free[key]) > 1 for key in keys):
+            yield note(
+                keys[0],
                 f"each node has its own volume {name}, so replicas may see different files: to share them, "
                 f"write deploy.placement.constraints: [node.hostname == HOST] in {_join(keys)}",
             )
     if unprotected:
-        services[unprotected[0]].note(
-            "volumes",
+        yield note(
+            unprotected[0],
             "if a node fails, its tasks start elsewhere with empty volumes: to wait for the data instead, "
             f"write deploy.labels: {{{PREFIX}volume-affinity: require}} in {_join(unprotected)}",
         )

@@ -24,6 +24,7 @@ from swarm_agent.api.identities.scoped_backend import ScopedBackend, open_for_im
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.stack_draft import list_of_stack, with_ids
 from swarm_agent.compose import validation
+from swarm_agent.compose.advice import list_volume_notes
 from swarm_agent.compose.budget import MAX_ADMIN_VALUES, MAX_VALUES
 from swarm_agent.compose.export import compose_file
 from swarm_agent.compose.relative.paths import LocalPath, NeededMounts
@@ -140,6 +141,7 @@ async def read(backend: Reader, request: Request) -> Response:
         unmet = stack_warnings.list_unmet(backend.store, spec)
         if backend.store.feature_level >= features.LEVEL_10:
             spec = msgspec.structs.replace(spec, origins=validation.list_origins(project))
+    advice = list_volume_notes(project.name, spec.services, project.fields)
     auth = {service.name: _login(_image(service), given.registries) for service in spec.services}
     return json_response(
         {
@@ -147,7 +149,7 @@ async def read(backend: Reader, request: Request) -> Response:
             "Spec": msgspec.to_builtins(spec),
             "RegistryAuth": {name: login for name, login in auth.items() if login},
             "Warnings": [*map(str, project.warnings), *unknown, *unmet],
-            "Notes": [*map(str, project.notes)],
+            "Notes": [*map(str, project.notes), *map(str, advice)],
             **({"Builds": msgspec.to_builtins(project.builds)} if build else {}),
         }
     )

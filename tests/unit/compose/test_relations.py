@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from swarm_agent.compose.advice import list_volume_notes
 from swarm_agent.compose.sources import Sources
 from swarm_agent.compose.stack import read_stack
 
@@ -18,6 +19,10 @@ def read(before=None, build="missing", **services):
     return read_stack(
         Sources(files=tuple(contents), contents=contents, build=build, deployed=deployed), "shop"
     )
+
+
+def list_notes(project):
+    return [*project.notes, *list_volume_notes(project.name, project.spec.services, project.fields)]
 
 
 def get_template(project):
@@ -89,14 +94,14 @@ def test_built_image_stays_built():
 )
 def test_advice_does_not_fail_strict(fields, advice):
     project = read(db=fields)
-    (note,) = project.notes
+    (note,) = list_notes(project)
     assert advice in note.text
     assert not project.warnings
 
 
 def test_volume_affinity_is_advised_only_once():
     db = {"volumes": ["data:/data"]}
-    assert not read(read(db=db), db=db).notes
+    assert not list_notes(read(read(db=db), db=db))
 
 
 def test_minor_fields_share_one_warning():

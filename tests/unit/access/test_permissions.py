@@ -1,0 +1,155 @@
+"""What a policy's ``allow`` opens to a deployer, and what stays closed."""
+
+import json
+
+import pytest
+
+from swarm_agent.objects.spec.specs import STACK_LABEL
+from swarm_agent.objects.stored.records import ContainerStatus
+from tests.unit.access.identity_bed import Clients
+from tests.unit.api.backend_double import NODE_ID, play, replace
+from tests.unit.api.test_task_exec import CONTAINER, EXEC_ID, allow
+
+BACKUP = "swarm-agent.volume.backup."
+COMMAND = {"Cmd": ["migrate", "hush"]}
+
+
+async def post(home, path, body):
+    status, response = await home.ask("POST", path, body)
+    assert status < 300, response
+    return response
+
+
+async def permit(home, *permissions):
+    policy = {"images": ["web"], "backup_targets": ["far"], "allow": permissions}
+    await post(home, "/swarm-agent/policies", {"Policies": {"shop": policy, "blog": policy}})
+
+
+async def deploy(home):
+    backend, store = home.backend, home.backend.store
+    await post(home, "/secrets/create", {"Name": "password", "Data": "eA=="})
+    target = {
+        "swarm-agent.backup-target.far.repository": "/r",
+        "swarm-agent.backup-target.far.secret": "password",
+    }
+    node = store.nodes.get(NODE_ID)
+    about = replace(node.description, volumes=("blog_data", "shop_data"), volume_tools=("restic",))
+    backend.put(
+        replace(store.cluster, spec=replace(store.cluster.spec, labels=target)),
+        replace(node, description=about, feature_level=10),
+    )
+    for stack in ("shop", "blog"):
+        labels = {STACK_LABEL: stack, f"{BACKUP}target": "far", f"{BACKUP}consistency": "stop"}
+        container = {
+            "Image": "web:1",
+            "Mounts": [{"Type": "volume", "Source": f"{stack}_data", "Target": "/d"}],
+        }
+        template = {"ContainerSpec": container, "Networks": [{"Target": "none"}]}
+        await post(
+            home, "/services/create", {"Name": f"{stack}_db", "Labels": labels, "TaskTemplate": template}
+        )
+    backend.settle()
+    await permit(home)
+    return Clients(backend)
+
+
+def test_run_needs_the_permission_and_is_audited(tmp_path):
+    async def story(home):
+        clients, path = await deploy(home), "/swarm-agent/services/shop_db/runs"
+        await permit(home, "exec", "backup")
+        status, text = await clients.call("deployer", "POST", path, COMMAND)
+        assert (status, "lists run under allow" in text) == (403, True)
+        await permit(home, "run")
+        assert (await clients.call("viewer", "POST", path, COMMAND))[0] == 403
+        assert (await clients.call("deployer", "POST", path.replace("shop", "blog"), COMMAND))[0] == 404
+        status, text = await clients.call("deployer", "POST", path, COMMAND)
+        assert status == 201, text
+        assert home.backend.store.did == "ran migrate in a one-off task of service shop_db"
+        assert "identity deployer" in home.backend.store.by
+        assert "hush" not in (await clients.call("viewer", "GET", "/services"))[1]
+        own, admins = json.loads(text)["ID"], (await post(home, path, COMMAND))["ID"]
+        for verb in ("attach", "start", "renew", "resize"):
+            assert (await clients.call("deployer", "POST", f"/swarm-agent/runs/{admins}/{verb}"))[0] == 404
+        assert (await clients.call("deployer", "POST", f"/swarm-agent/runs/{own}/start"))[0] == 200
+        await permit(home)
+        assert (await clients.call("deployer", "POST", f"/swarm-agent/runs/{own}/renew"))[0] == 403
+        assert (await clients.call("deployer", "DELETE", f"/services/{own}"))[0] == 200
+
+    play(tmp_path, story)
+
+
+def test_exec_reaches_only_own_containers_without_privileges(tmp_path):
+    async def story(home):
+        clients = await deploy(home)
+        tasks = {task.service_name: task for task in home.backend.store.tasks.all()}
+        own = tasks["shop_db"]
+        home.backend.put(
+            replace(own, status=replace(own.status, container=ContainerStatus(container_id=CONTAINER)))
+        )
+        home.engine.answers[f"/containers/{CONTAINER}/exec"] = lambda call: call.whole(b"{}", "201 Created")
+        home.engine.answers[f"/exec/{EXEC_ID}/start"] = lambda call: call.whole(b"")
+
+        async def send(body=COMMAND, task=own, suffix=""):
+            return (
+                await clients.call("deployer", "POST", f"/swarm-agent/tasks/{task.id}/exec{suffix}", body)
+            )[0]
+
+        await permit(home, "exec")
+        assert await send() == 403
+        allow(home)
+        assert await send() == 201
+        assert home.backend.store.did.startswith("ran migrate in task shop_db.1")
+        assert await send(task=tasks["blog_db"]) == 404
+        assert [await send({**COMMAND, key: True}) for key in ("Privileged", "privileged")] == [403, 403]
+        for container, status in ((CONTAINER, 200), ("another", 404)):
+            body = json.dumps({"ContainerID": container}).encode()
+            home.engine.answers[f"/exec/{EXEC_ID}/json"] = lambda call, body=body: call.whole(body)
+            assert await send({}, suffix=f"/{EXEC_ID}/start") == status
+        await permit(home, "run", "backup")
+        assert await send() == 403
+
+    play(tmp_path, story)
+
+
+def test_backup_covers_only_own_volumes_and_settings(tmp_path):
+    async def story(home):
+        clients = await deploy(home)
+
+        async def send(path, method="POST", **body):
+            return await clients.call("deployer", method, f"/swarm-agent/volumes/{path}", body or None)
+
+        assert [(await send("shop_data/backup"))[0], (await send("shop_data/backups", "GET"))[0]] == [
+            403,
+            403,
+        ]
+        await permit(home, "backup")
+        assert (await send("blog_data/backup"))[0] == 404
+        assert (await send("shop_data/restore"))[0] == 403
+        assert (await send("shop_data/backup", NewRepository=True))[0] == 403
+        assert (await send("shop_data/backups?repository=/other", "GET"))[0] == 403
+        assert (await send("shop_data/backups", "GET"))[0] == 200
+        status, text = await send("shop_data/backup")
+        assert status == 200, text
+        assert "identity deployer" in home.backend.store.by
+        (volume,) = await clients.get("deployer", "/swarm-agent/volumes")
+        assert volume["Operation"]["ID"] == json.loads(text)["ID"]
+
+    play(tmp_path, story)
+
+
+@pytest.mark.parametrize(
+    ("level", "path", "body", "error"),
+    [
+        (10, "policies", {"Policies": {"shop": {"allow": "shell"}}}, "not one of backup, exec, run"),
+        (9, "policies", {"Policies": {"shop": {"allow": "run"}}}, "needs feature level 10"),
+        (9, "services/web/runs", COMMAND, "need feature level 10"),
+        (10, "services/web/runs", {"Cmd": []}, "the command is empty"),
+        (10, "services/web/runs", {**COMMAND, "Image": "other"}, "unknown field"),
+    ],
+)
+def test_invalid_request_is_rejected(tmp_path, level, path, body, error):
+    async def story(home):
+        home.backend.put(replace(home.backend.store.cluster, feature_level=level))
+        assert error in (await home.refusal("POST", f"/swarm-agent/{path}", body))[1]
+
+    play(tmp_path, story)

@@ -22,7 +22,7 @@ from swarm_agent.objects.commands import CreateOneOff
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
 from swarm_agent.objects.gotemplate import TemplateBudget, TemplateError, expand
-from swarm_agent.objects.labels.host_paths import CREATE, DEVICES, REQUIRE
+from swarm_agent.objects.labels import host_paths
 from swarm_agent.objects.labels.options import PREFIX, SOCKET_LABEL
 from swarm_agent.objects.spec import defaults, specs, templates
 from swarm_agent.objects.stored.records import Node, Service, Task
@@ -30,7 +30,14 @@ from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import classify_mount
 from swarm_agent.store import View
 
-KEPT_LABELS = (specs.STACK_LABEL, specs.IMAGE_LABEL, SOCKET_LABEL, CREATE, REQUIRE, DEVICES)
+KEPT_LABELS = (
+    specs.STACK_LABEL,
+    specs.IMAGE_LABEL,
+    SOCKET_LABEL,
+    host_paths.CREATE,
+    host_paths.REQUIRE,
+    host_paths.DEVICES,
+)
 """Other labels describe the service's own tasks, and proxies would route to a task that has them."""
 
 
@@ -53,6 +60,9 @@ def derive_job(view: View, source: Service, command: CreateOneOff, id_: str) -> 
     protected = (replace(m, read_only=True) if m.source in busy else m for m in container.mounts or ())
     container = _set_command(replace(container, mounts=tuple(protected) or None), command)
     labels = {key: value for key, value in source.spec.labels.items() if key in KEPT_LABELS}
+    if (node_id or defaults.is_global(source.spec)) and labels.pop(host_paths.CREATE, ""):
+        # The job would decide on a new directory from other nodes than the service does.
+        labels = host_paths.add_paths(labels, host_paths.REQUIRE, options_of(source).created_paths)
     if not node_id:
         labels[f"{PREFIX}volume-affinity"] = "require"
         labels[f"{PREFIX}placement.affinity"] = f"service==~{source.spec.name}"

@@ -6,7 +6,10 @@ import pytest
 
 from swarm_agent.objects.enums import TaskState
 from tests.lib.sim_host import ApiError
+from tests.sim import test_sim_host_paths as paths
 from tests.sim import test_sim_policies as policies
+from tests.sim import test_sim_relative_mounts as projects
+from tests.sim.test_sim_large_stack import without_threads  # noqa: F401
 from tests.sim.test_sim_volumes import AUTOMATIC, BACKED_UP, MOVES, simulate
 
 ON_WORKERS = {"Placement": {"Constraints": ["node.role==worker"]}}
@@ -122,7 +125,7 @@ def test_task_expires_only_without_renewals():
     policies.play(story)
 
 
-@pytest.mark.parametrize("cause", ["drain", "node down"])
+@pytest.mark.parametrize("cause", ["drain", pytest.param("node down", marks=pytest.mark.slow)])
 def test_lost_task_is_not_replaced(cause):
     async def story(world):
         cluster = world.cluster
@@ -231,3 +234,62 @@ def test_failover_fences_a_writing_command():
         await world.until("the failover", lambda: world.list_writers()["data"] == [other])
 
     simulate(story)
+
+
+@pytest.mark.slow
+def test_task_inherits_directories_and_devices():
+    async def story(cluster):
+        cluster["m2"].paths.add(paths.STICK)
+        await paths.deploy(cluster, db=paths.DB | {"devices": [paths.STICK]})
+        await paths.locate(cluster)
+        for replicas in (1, 0):
+            await cluster.scale("shop_db", replicas)
+            await asyncio.sleep(8)
+            client = await Client(cluster).start("shop_db")
+            config = client.container["HostConfig"]
+            assert (client.host.name, config["Mounts"][0]["Source"]) == ("m2", paths.DATA)
+            assert config["Devices"][0]["PathOnHost"] == paths.STICK
+            await cluster.remove(client.id)
+        cluster["m2"].paths.remove(paths.DATA)
+        await asyncio.sleep(70)
+        client = await Client(cluster).create("shop_db")
+        await asyncio.sleep(10)
+        assert "vanished" in (await client.send())["Error"]
+        assert not paths.list_holders(cluster)
+
+    paths.play(story)
+
+
+@pytest.mark.slow
+def test_task_inherits_project_files_and_outlives_their_change(tmp_path):
+    async def story(cluster):
+        await projects.deploy(cluster, tmp_path)
+        host = await projects.find_host(cluster)
+        client = await Client(cluster).start("shop_a")
+        assert (client.host, list(client.volumes.values())) == (host, ["rw"])
+        (tmp_path / "conf/b").write_text("new")
+        await projects.deploy(cluster, tmp_path)
+        await asyncio.sleep(20)
+        assert client.task.ready
+        assert [one.data for one in host.files.held[client.task.id]["config-0"].entries[1:]] == [b"text"]
+
+    projects.play(story)
+
+
+def test_task_attracts_no_traffic():
+    async def story(cluster):
+        await cluster.api("POST", "/networks/create", {"Name": "back", "Driver": "overlay"})
+        route = {"swarm-agent.http.hosts": "marker.example.com", "swarm-agent.http.port": "80"}
+        await cluster.create(
+            "web",
+            0,
+            Labels={"traefik.rule": "marker", "swarm-agent.pre-start": "marker", **route},
+            Container={"Hostname": "marker", "Labels": {"traefik.rule": "marker"}},
+            TaskTemplate={"Networks": [{"Target": "back", "Aliases": ["marker"]}]},
+            EndpointSpec={"Ports": [{"Name": "marker", "TargetPort": 80, "PublishedPort": 8080}]},
+        )
+        client = await Client(cluster).start("web")
+        assert "marker" not in f"{cluster.store.services.get(client.id)} {client.container}"
+        assert (len(client.task.networks), *client.container["Healthcheck"]["Test"]) == (1, "NONE")
+
+    policies.play(story)

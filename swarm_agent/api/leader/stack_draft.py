@@ -53,6 +53,7 @@ from swarm_agent.objects.stored.records import (
     Stack,
     UpdateStatus,
 )
+from swarm_agent.policy.quota import list_members
 from swarm_agent.store import PendingView, Put, View
 
 MAX_FORECASTS = 100  # of updates in one change; each may visit all tasks of a full node or network
@@ -412,7 +413,7 @@ class StackDraft:
 
 
 def list_of_stack(view: View, kind: type[Any], name: str) -> list[Any]:
-    return [row for row in view.tables[kind].all() if (row.spec.labels or {}).get(STACK_LABEL) == name]
+    return history.list_services(view, name) if kind is Service else list_members(view, kind, name)
 
 
 def _list_version_changes(old: Revision, new: Revision) -> Iterator[Json]:

@@ -28,6 +28,7 @@ from swarm_agent.objects.spec.specs import (
 )
 from swarm_agent.objects.spec.stack_errors import locate_errors
 from swarm_agent.objects.stored.records import Config, Network, Secret, Service
+from swarm_agent.policy.quota import list_members
 from swarm_agent.store import Delete, Group, PendingView, Put
 
 MAX_CONTENTS = 512 << 10  # bytes of secrets and configs in one log entry, below feature level 10
@@ -165,7 +166,7 @@ async def remove(backend: Leader, command: RemoveStack) -> Response:
     name = command.name
     while True:
         store = backend.store
-        services = list_of_stack(store, Service, name)
+        services = list_members(store, Service, name)  # with its one-off tasks
         others = [row for kind in (Secret, Config, Network) for row in list_of_stack(store, kind, name)]
         stack = store.stacks.get(name)
         if not services and not others and stack is None:

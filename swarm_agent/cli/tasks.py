@@ -17,7 +17,7 @@ import termios
 import threading
 import time
 import tty
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 from urllib.parse import parse_qsl, quote, urlencode
 
@@ -33,6 +33,7 @@ PAUSE_S = 0.02
 MULTIPLEXED = "application/vnd.docker.multiplexed-stream"
 SYSTEM_ERROR = 3  # the stream of a frame that holds an error of the daemon
 HEAD = struct.Struct(">BxxxL")  # of a piece: its stream, and its length
+Output = Iterator[tuple[int, bytes]]
 
 
 # --- which task ------------------------------------------------------------------------------------------------------------
@@ -89,14 +90,20 @@ def execute(path: str, arguments: argparse.Namespace) -> None:
 
 
 def relay(
-    path: str, command: str, sock: socket.socket, answer: http.client.HTTPResponse, *, has_terminal: bool
+    path: str,
+    command: str,
+    sock: socket.socket,
+    answer: http.client.HTTPResponse,
+    *,
+    has_terminal: bool,
+    buffer: Callable[[Output], Output] = iter,
 ) -> None:
     """Connect the standard streams to a command until its output ends."""
     with _terminal(path, command) if has_terminal else contextlib.nullcontext():
         threading.Thread(target=_type, args=(sock,), daemon=True).start()
         # A reset only means unread input. ``read_exit_code`` fails if output is missing.
         with contextlib.suppress(ConnectionResetError):
-            for stream, data in _pieces(answer.fp, framed=not has_terminal):
+            for stream, data in buffer(_pieces(answer.fp, framed=not has_terminal)):
                 _put(stream, data)
 
 

@@ -26,7 +26,7 @@ def lab(request, tmp_path_factory):
         token = host.swarm("swarm", "join-token", "-q", "worker").strip()
         for number in request.param[1:]:
             made[number].swarm("swarm", "join", "--token", token, f"{host.address}:2377")
-        (folder / "key").write_text("hush")
+        (folder / "key").write_text("hush\n")
         host.swarm("secret", "create", "key", str(folder / "key"))
         host.swarm("network", "create", "-d", "overlay", "back")
         host.swarm(
@@ -124,7 +124,7 @@ def test_interrupted_output_is_no_success(lab):
 def test_service_may_be_scaled_to_zero(lab):
     lab[1].swarm("service", "scale", "-d", "db=0")
     try:
-        lab.running(1, "db", 0)
+        until(lambda: not lab.tasks(1, "db"), "the end of the task")
         assert run(lab, "db", "--", "cat", "/data/file")[:2] == (0, b"stored\n")
     finally:
         lab[1].swarm("service", "scale", "-d", "db=1")

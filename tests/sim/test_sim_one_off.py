@@ -111,6 +111,7 @@ def test_stack_and_quota_ignore_one_off_tasks():
     policies.play(story)
 
 
+@pytest.mark.slow
 def test_task_expires_only_without_renewals():
     async def story(cluster):
         await cluster.create("web", 0)
@@ -161,9 +162,7 @@ def test_task_outlives_the_leader_and_still_expires():
 
 
 def test_task_finds_the_data_of_a_stopped_replica():
-    async def story(world):
-        cluster = world.cluster
-        await cluster.start(1, 2)
+    async def story(cluster):
         mounts = [{"Type": "volume", "Source": "{{.Service.Name}}-{{.Task.Slot}}", "Target": "/data"}]
         await cluster.create("db", 2, Container={"Mounts": mounts})
         await cluster.until_running("db", 2)
@@ -178,7 +177,7 @@ def test_task_finds_the_data_of_a_stopped_replica():
         with pytest.raises(ApiError, match="no replica 3"):
             await Client(cluster).create("db", Slot=3)
 
-    simulate(story)
+    paths.play(story)
 
 
 @pytest.mark.parametrize("labels", [MOVES, pytest.param(AUTOMATIC, marks=pytest.mark.slow)])

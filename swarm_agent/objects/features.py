@@ -22,6 +22,7 @@ from swarm_agent.objects.labels.declarations import OPTIONS, VERSIONS
 from swarm_agent.objects.labels.options import SOCKET, find_label
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.driver_options import get_sysctls
+from swarm_agent.objects.spec.project_files import has_archive, list_data_volumes
 from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.objects.stored.records import Revision
 
@@ -50,6 +51,10 @@ def _uses_uploaded_image(revision: Revision) -> bool:
     return any(
         map(is_uploaded, (defaults.container(revision.template).image or "", step.image if step else ""))
     )
+
+
+def _uses_project(revision: Revision) -> bool:
+    return has_archive(revision.template) or bool(list_data_volumes(revision.template))
 
 
 LEVELS: dict[int, Level] = {
@@ -134,8 +139,11 @@ LEVELS: dict[int, Level] = {
             "one-off tasks, and policies that allow deployers to run commands and back up volumes",
             "manual runs of a job that respect its overlap label",
             "changes of a stack that exceed one log entry, and files and lines in its errors",
+            "the files and data folders of Compose projects",
         ),
-        in_task=lambda revision: revision.one_off or bool(revision.devices or revision.http_listeners),
+        in_task=lambda revision: (
+            revision.one_off or bool(revision.devices or revision.http_listeners) or _uses_project(revision)
+        ),
     ),
 }
 _LABEL_LEVELS = dict.fromkeys(label.level for label in (SOCKET, *OPTIONS.values(), *VERSIONS.values()))

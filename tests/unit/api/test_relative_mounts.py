@@ -13,6 +13,7 @@ import pytest
 from swarm_agent.agent.tasks.content_store import ContentStore
 from swarm_agent.agent.tasks.tmpfs_files import TmpfsFiles
 from swarm_agent.dispatcher.assignments import pieces
+from swarm_agent.objects import features
 from swarm_agent.objects.labels.host_paths import REQUIRE, add_paths
 from swarm_agent.objects.spec.contents import content_ids
 from swarm_agent.objects.stored.path_records import PathSurvey
@@ -173,6 +174,17 @@ def test_filled_folder_stays_a_volume_until_it_is_read_only(run):
         assert shop.sources == ["shop_dir.data"]
         assert "replaces volume shop_dir.data" in await shop.mount("./data:/data:ro")
         assert list(await shop.provide()) == ["/data"]
+
+    run(story)
+
+
+def test_only_plain_files_run_on_older_nodes(run):
+    async def story(shop):
+        for source, level in (("./key.txt", 1), (".", 10), ("./data", 10)):
+            await shop.mount(f"{source}:/a")
+            assert (
+                features.needed_by(shop.home.backend.store.revisions.get(shop.service.revision_id)) == level
+            )
 
     run(story)
 

@@ -7,6 +7,7 @@ import pytest
 
 from devtools.hosts.releases import fetch_cli, fetch_engine
 from swarm_agent.objects.spec.diff import service_diff
+from swarm_agent.objects.stored.path_records import PathSurvey
 from tests.unit.api.backend_double import play
 from tests.unit.api.test_stacks import Shop
 
@@ -54,6 +55,7 @@ def test_changing_the_client_keeps_revisions(client, first, tmp_path, capsys):
         home.engine.answers["/_ping"] = lambda call: call.whole(b"OK", "200 OK", "Api-Version: 1.41")
         home.engine.answers["/info"] = lambda call: call.whole(b"{}")
         home.engine.answers["/networks"] = lambda call: call.whole(b"[]")
+        home.backend.paths[str(tmp_path / "b")] = PathSurvey(present=(home.backend.node_id,))
         shop.write("compose.yaml", FILE)
         shop.write("a.env", "P=#secret\nQ=pa55$\nNOT_SET_HERE\n")
 

@@ -6,11 +6,12 @@ does not help. The others are advice, or depend on the present state of nodes.
 
 from __future__ import annotations
 
+import itertools
 from collections import Counter
 from collections.abc import Iterable, Iterator
 
 from swarm_agent.control import names
-from swarm_agent.control.deployments import networks
+from swarm_agent.control.deployments import networks, traefik_labels
 from swarm_agent.control.diagnostics import labels, volumes
 from swarm_agent.objects.labels import http_routes
 from swarm_agent.objects.labels.options import PREFIX, options
@@ -21,6 +22,7 @@ from swarm_agent.objects.stored.records import Service
 from swarm_agent.store import View
 
 _MAX_NAMES = 3
+_MAX_SUGGESTIONS = 10
 
 
 def list_unmet(view: View, stack: StackSpec) -> list[str]:
@@ -96,11 +98,26 @@ def list_traefik_hints(view: View, stack: StackSpec) -> list[str]:
         f"the built-in proxy ignores the traefik.* labels of {', '.join(found[:_MAX_NAMES])}{more}: "
         f"it reads {http_routes.HOSTS_LABEL} and {http_routes.PORT_LABEL} in deploy.labels"
     )
-    return [hint]
+    unrouted = [s for s in stack.services if has_proxy and http_routes.HOSTS_LABEL not in s.labels]
+    suggestions = map(_suggest_route, filter(_uses_traefik, unrouted))
+    return [hint, *itertools.islice(filter(None, suggestions), _MAX_SUGGESTIONS)]
+
+
+def _suggest_route(spec: ServiceSpec) -> str:
+    suggested, missing = traefik_labels.suggest_labels(_merge_labels(spec))
+    if not suggested:
+        return ""
+    text = " ".join(f"{label}={value}" for label, value in suggested.items())
+    rest = f" (these do not cover {', '.join(missing)})" if missing else ""
+    return f"to route {spec.name} through the built-in proxy, add to its deploy.labels: {text}{rest}"
+
+
+def _merge_labels(spec: ServiceSpec) -> dict[str, str]:
+    return {**(defaults.container(spec.task_template).labels or {}), **spec.labels}
 
 
 def _uses_traefik(spec: ServiceSpec) -> bool:
-    given = {**(defaults.container(spec.task_template).labels or {}), **spec.labels}
+    given = _merge_labels(spec)
     return given.get("traefik.enable") != "false" and any(key.startswith("traefik.") for key in given)
 
 

@@ -85,10 +85,13 @@ def test_traefik_labels_get_a_hint(shop, labels, has_proxy, is_hinted):  # noqa:
         s.home.backend.put(
             replace(node, spec=replace(node.spec, labels={PROXY_LABEL: str(has_proxy).lower()}))
         )
-        s.write("compose.yaml", with_deploy(labels={"traefik.enable": "true", **labels}))
+        s.write(
+            "compose.yaml", with_deploy(labels={"traefik.http.routers.a.rule": "Host(`a.test`)", **labels})
+        )
         output = await s.ctl("deploy", "shop", "-d", "--strict")
         assert "service shop_web created" in output
         assert ("traefik.* labels of shop_web: it reads swarm-agent.http.hosts" in output) is is_hinted
+        assert ("http.hosts=a.test swarm-agent.http.port=PORT" in output) is (is_hinted and has_proxy)
 
     shop(story)
 

@@ -59,6 +59,10 @@ class AcmeChangedView(_Json, frozen=True):
     changes: list[str]
 
 
+class FrontsChangedView(_Json, frozen=True):
+    changes: list[str]
+
+
 class RouteTrafficView(_Json, frozen=True):
     """Over all proxy hosts. The latency is a mean."""
 

@@ -27,6 +27,7 @@ backup = ManagerModule("api.extensions.backup")
 backup_files = ManagerModule("api.extensions.backup_files")
 certificates = ManagerModule("api.extensions.certificates")
 explain = ManagerModule("api.extensions.explain")
+fronts = ManagerModule("api.extensions.fronts")
 identities = ManagerModule("api.extensions.identities")
 images = ManagerModule("api.extensions.images")
 route_logs = ManagerModule("api.extensions.route_logs")
@@ -364,6 +365,11 @@ ROUTES = add_dry_runs(
           "Get the access log of a service's routes", "application/x-ndjson", query=ACCESS_LOG),
     route(MANAGER, VIEWER_OF_ALL, "GET /swarm-agent/unrouted/logs", route_logs.read_unrouted,
           "Get the proxy's errors that belong to no route", "application/x-ndjson", query=ACCESS_LOG),
+    route(MANAGER, ADMIN, "GET /swarm-agent/trusted-fronts", fronts.inspect,
+          "List the trusted CDNs and load balancers", fronts.FrontsView),
+    route(LEADER, ADMIN, "POST /swarm-agent/trusted-fronts", fronts.parse_configure,
+          "Set the trusted CDNs and load balancers", certificate_views.FrontsChangedView,
+          takes=fronts.FrontsView, dry_run=True),
     route(MANAGER, VIEWER, "GET /swarm-agent/certificates", certificates.inspect,
           "List the certificates of routes, and their issuers", certificate_views.CertificatesView),
     route(LEADER, ADMIN, "POST /swarm-agent/certificates/{id}/renew", certificates.parse_renew,

@@ -254,6 +254,13 @@ class ConfigureAcme(Command, frozen=True):
     settings: AcmeSettings | None  # None removes the account
 
 
+class ConfigureFronts(Command, frozen=True):
+    """None keeps a list (feature level 10)."""
+
+    headers: tuple[str, ...] | None
+    proxy_protocol: tuple[str, ...] | None
+
+
 class RenewCertificate(Command, frozen=True):
     host: str
 
@@ -518,6 +525,7 @@ AnyCommand = (
     | MuteFinding
     | UnmuteFinding
     | ConfigureAcme
+    | ConfigureFronts
     | RenewCertificate
     | ConfigureNotifications
     | SendTestNotification

@@ -1,16 +1,21 @@
-"""Changes the ACME settings, and makes a certificate due. The leader's ``CertificateKeeper`` acts on both."""
+"""Changes the ACME settings and the trusted fronts, and makes a certificate due for ``CertificateKeeper``."""
 
 from __future__ import annotations
 
 from msgspec.structs import replace
 
 from swarm_agent.api.backend import Leader
-from swarm_agent.api.certificate_views import AcmeChangedView
+from swarm_agent.api.certificate_views import AcmeChangedView, FrontsChangedView
 from swarm_agent.http.server import Response, json_response
-from swarm_agent.objects.commands import ConfigureAcme, RenewCertificate
+from swarm_agent.objects.commands import ConfigureAcme, ConfigureFronts, RenewCertificate
 from swarm_agent.objects.errors import FailedPrecondition, NotFound
 from swarm_agent.objects.labels.http_routes import ANY_HOST, SECRET
-from swarm_agent.objects.stored.certificate_records import ISSUERS_ID, CertificateIssuers, SiteCertificate
+from swarm_agent.objects.stored.certificate_records import (
+    ISSUERS_ID,
+    CertificateIssuers,
+    SiteCertificate,
+    TrustedFronts,
+)
 from swarm_agent.reverse_proxy.certificates import outcomes, settings
 from swarm_agent.reverse_proxy.certificates.sources import select_source
 from swarm_agent.store import Group, Put
@@ -27,6 +32,28 @@ async def configure(backend: Leader, command: ConfigureAcme) -> Response:
         group = Group(stored.id, (Put(replace(stored, acme=account), stored.version),))
         if not changes or (await backend.propose((group,))).accepted[0]:
             return json_response(AcmeChangedView(changes))
+
+
+async def configure_fronts(backend: Leader, command: ConfigureFronts) -> Response:
+    while True:
+        stored = backend.store.issuers or CertificateIssuers(id=ISSUERS_ID)
+        old = stored.fronts or TrustedFronts()
+        new = TrustedFronts(
+            headers=old.headers if command.headers is None else command.headers,
+            proxy_protocol=old.proxy_protocol if command.proxy_protocol is None else command.proxy_protocol,
+        )
+        before, after = _describe_fronts(old), _describe_fronts(new)
+        changes = [
+            f"trusted front {one} {'added' if one in after else 'removed'}" for one in sorted(before ^ after)
+        ]
+        group = Group(stored.id, (Put(replace(stored, fronts=new if after else None), stored.version),))
+        if not changes or (await backend.propose((group,))).accepted[0]:
+            return json_response(FrontsChangedView(changes))
+
+
+def _describe_fronts(fronts: TrustedFronts) -> set[str]:
+    lists = {"headers": fronts.headers, "PROXY protocol": fronts.proxy_protocol}
+    return {f"{subnet} ({kind})" for kind, subnets in lists.items() for subnet in subnets}
 
 
 async def renew(backend: Leader, command: RenewCertificate) -> Response:

@@ -99,6 +99,7 @@ EXECUTE: dict[type[Any], Callable[[Leader, Any], Awaitable[Response]]] = {
     commands.MuteFinding: mute_writes.mute,
     commands.UnmuteFinding: mute_writes.unmute,
     commands.ConfigureAcme: certificate_writes.configure,
+    commands.ConfigureFronts: certificate_writes.configure_fronts,
     commands.RenewCertificate: certificate_writes.renew,
     commands.ConfigureNotifications: notification_writes.configure,
     commands.SendTestNotification: notification_writes.send_test,

@@ -57,9 +57,27 @@ def _format_rows(route: dict[str, Any]) -> list[tuple[str, ...]]:
     ]
 
 
+def configure_fronts(path: str, arguments: argparse.Namespace) -> None:
+    target = "/swarm-agent/trusted-fronts"
+    given = {"Headers": arguments.headers, "ProxyProtocol": arguments.proxy_protocol}
+    if body := {key: text.replace(",", " ").split() for key, text in given.items() if text is not None}:
+        call(path, "POST", target, body)
+    fronts = call(path, "GET", target)
+    if arguments.json:
+        print(json.dumps(fronts, indent=2))
+        return
+    print(f"headers: {', '.join(fronts['Headers']) or 'none'}")
+    print(f"PROXY protocol: {', '.join(fronts['ProxyProtocol']) or 'none'}")
+
+
 def register(commands: Any) -> None:
     command = add_command(commands, "route", "show HTTPS routes")
     verbs = command.add_subparsers(dest="verb", required=True, metavar="COMMAND", title="commands")
     verb = add_command(verbs, "ls", "list routes with their certificates and traffic", list_)
     verb.add_argument("--json", action="store_true", help="print JSON")
     access_log.register(verbs)
+    verb = add_command(verbs, "fronts", "show or set the trusted CDNs and load balancers", configure_fronts)
+    for option, what in (("--headers", "X-Forwarded-For"), ("--proxy-protocol", "the PROXY protocol")):
+        text = f'replace the fronts that send {what}: subnets with commas, or "" for none'
+        verb.add_argument(option, metavar="RANGES", help=text)
+    verb.add_argument("--json", action="store_true", help="print JSON")

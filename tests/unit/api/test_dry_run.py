@@ -43,6 +43,7 @@ def rows(store: Store) -> list[Any]:
         ("POST", "/secrets/create", {**KEY, "Name": "other"}),
         ("POST", "/secrets/create", KEY),
         ("POST", "/swarm-agent/secrets/key/versions", {"Data": KEY["Data"]}),
+        ("POST", "/swarm-agent/trusted-fronts", {"Headers": ["192.0.2.7"]}),
         ("DELETE", "/secrets/key", None),
         ("POST", "/networks/create", {**NET, "Name": "other"}),
         ("POST", "/networks/create", NET),

@@ -106,6 +106,7 @@ def test_answers_fit(tmp_path: Path) -> None:
         await post("/swarm-agent/identities/{id}/certificates", {"CSR": make_request()[1].decode()}, "ops")
         await post("/swarm-agent/mutes", {"Code": "NODE_DOWN", "For": 3600 * 10**9})
         await post("/swarm-agent/notifications", {"Receivers": {"ops": "json://hook"}})
+        await post("/swarm-agent/trusted-fronts", {"Headers": ["192.0.2.7"]})
         await post("/swarm-agent/acme", {"Directory": "https://ca.example.com/dir", "AgreeToTerms": True})
         route = {"swarm-agent.http.hosts": "shop.example.com", "swarm-agent.http.port": "80"}
         await post("/services/create", {**STUCK, "Name": "routed", "Labels": route})

@@ -121,6 +121,20 @@ options:
     description:
       - Number of terminated tasks to keep for each slot.
     type: int
+  trusted_fronts:
+    description:
+      - Addresses and subnets of the CDNs and load balancers whose C(X-Forwarded-For) and C(X-Forwarded-Proto) the proxy accepts.
+      - They replace the existing ones. Needs feature level 10.
+    type: list
+    elements: str
+    version_added: 0.8.0
+  trusted_fronts_proxy_protocol:
+    description:
+      - Addresses and subnets of the load balancers that must use the PROXY protocol.
+      - They replace the existing ones. Needs feature level 10.
+    type: list
+    elements: str
+    version_added: 0.8.0
   rotate_worker_token:
     description:
       - Rotate the worker join token.
@@ -259,6 +273,7 @@ POLICIES_LEVEL = 8
 QUOTAS_LEVEL = 10
 LATER_QUOTAS = ("max_pids", "max_networks", "max_addresses", "max_routes", "max_certificates")
 ACME_LEVEL = 8
+FRONTS_LEVEL = 10
 LEVEL_TIMEOUT_S = 15
 
 
@@ -418,6 +433,15 @@ def configure_notifications(client, params):
     return client.change("POST", "/swarm-agent/notifications", body=body)["Changes"]
 
 
+def configure_fronts(client, params):
+    """Return the changes."""
+    body = {"Headers": params["trusted_fronts"], "ProxyProtocol": params["trusted_fronts_proxy_protocol"]}
+    body = {key: ranges for key, ranges in body.items() if ranges is not None}
+    if not body or not reach_level(client, FRONTS_LEVEL, "trusted fronts", any(body.values())):
+        return []
+    return client.change("POST", "/swarm-agent/trusted-fronts", body=body)["Changes"]
+
+
 def apply(module):
     wanted(module.params)
     client = _client.Client.of(module)
@@ -426,7 +450,7 @@ def apply(module):
         return _client.undisturbed(lambda: settle(module, client, {"changed": False, "changes": [], "settings": client.get("/swarm")["Spec"]}))
     rotated = [option for option in ROTATE if module.params[option]]
     declared = configure_notifications(client, module.params) + declare_policies(module, client)
-    declared += configure_acme(client, module.params["acme"])
+    declared += configure_acme(client, module.params["acme"]) + configure_fronts(client, module.params)
 
     def step():
         swarm = client.get("/swarm")
@@ -479,6 +503,8 @@ def main():
         notification_heartbeat_url={"type": "str", "no_log": True},
         stack_policies={"type": "dict"},
         task_history_retention_limit={"type": "int"},
+        trusted_fronts={"type": "list", "elements": "str"},
+        trusted_fronts_proxy_protocol={"type": "list", "elements": "str"},
         rotate_worker_token={"type": "bool", "default": False, "no_log": False},
         rotate_manager_token={"type": "bool", "default": False, "no_log": False},
         rotate_unlock_key={"type": "bool", "default": False, "no_log": False},

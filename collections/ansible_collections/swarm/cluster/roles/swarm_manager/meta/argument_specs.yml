@@ -96,6 +96,16 @@ argument_specs:
         description: HMAC key of that binding. Store it in Ansible Vault.
         type: str
         no_log: true
+      swarm_trusted_fronts:
+        description: >-
+          Addresses and subnets of the CDNs and load balancers whose C(X-Forwarded-For) the proxy accepts.
+          An empty list removes them; if unset, they stay.
+        type: list
+        elements: str
+      swarm_trusted_fronts_proxy_protocol:
+        description: The same for load balancers that use the PROXY protocol.
+        type: list
+        elements: str
       swarm_signing_ca_cert:
         description: >-
           Root CA certificate (PEM) for a new swarm. Generated if unset. Change it later with

@@ -31,6 +31,17 @@
         - swarm_manager_seed != ''
         - inventory_hostname == ansible_play_hosts | first
 
+# Before the ACME account, because the CA's requests may come through a front.
+- name: Declare the trusted fronts
+  swarm.cluster.swarm_settings:
+    trusted_fronts: "{{ swarm_trusted_fronts | default(omit) }}"
+    trusted_fronts_proxy_protocol: "{{ swarm_trusted_fronts_proxy_protocol | default(omit) }}"
+  delegate_to: "{{ swarm_manager_seed or inventory_hostname }}"
+  when:
+    - swarm_trusted_fronts is defined or swarm_trusted_fronts_proxy_protocol is defined
+    - swarm_manager_seed != ''
+    - inventory_hostname == ansible_play_hosts | first
+
 - name: Declare the ACME account
   swarm.cluster.swarm_settings:
     acme:

@@ -1,0 +1,47 @@
+"""``/swarm-agent/trusted-fronts``: the CDNs and load balancers that may report a client's address."""
+
+from __future__ import annotations
+
+import msgspec
+
+from swarm_agent.api.backend import Reader
+from swarm_agent.http.server import HttpError, Request, Response, json_response
+from swarm_agent.objects import features
+from swarm_agent.objects.commands import ConfigureFronts
+from swarm_agent.objects.labels.http_routes import parse_ranges
+from swarm_agent.objects.spec.normalise import parse_json
+from swarm_agent.objects.stored.certificate_records import TrustedFronts
+
+
+class FrontsView(msgspec.Struct, frozen=True, rename="pascal", forbid_unknown_fields=True):
+    """Addresses and subnets. In a request, each list replaces the stored one, and a missing list keeps it."""
+
+    headers: tuple[str, ...] | None = None
+    proxy_protocol: tuple[str, ...] | None = None
+
+
+async def inspect(backend: Reader, request: Request) -> Response:  # noqa: ARG001
+    issuers = backend.store.issuers
+    fronts = (issuers.fronts if issuers is not None else None) or TrustedFronts()
+    return json_response(FrontsView(fronts.headers, fronts.proxy_protocol))
+
+
+async def parse_configure(backend: Reader, request: Request) -> ConfigureFronts:
+    body = parse_json(await request.body())
+    if backend.store.feature_level < features.LEVEL_10:
+        raise HttpError(501, "trusted fronts need feature level 10: upgrade all managers")
+    try:
+        given = msgspec.convert(body, FrontsView)
+        return ConfigureFronts(_normalize(given.headers), _normalize(given.proxy_protocol))
+    except (msgspec.ValidationError, ValueError) as error:
+        raise HttpError(400, f"invalid trusted fronts: {error}") from None
+
+
+def _normalize(given: tuple[str, ...] | None) -> tuple[str, ...] | None:
+    if not given:
+        return given
+    ranges = tuple(sorted(parse_ranges(",".join(given))))
+    for subnet in ranges:
+        if subnet.endswith("/0"):
+            raise ValueError(f"{subnet} would let every client forge its address: list only your fronts")
+    return ranges

@@ -17,7 +17,6 @@ from swarm_agent.environment import Environment
 from swarm_agent.images.copies import ImageContext
 from swarm_agent.images.service import ImageService
 from swarm_agent.images.upstream.copier import UpstreamCopier
-from swarm_agent.manager.access_log_reading import AccessLogReading
 from swarm_agent.manager.audit import AuditLog
 from swarm_agent.manager.backup import VERSION, BackupHeader, Recovery, seal
 from swarm_agent.manager.certificate_issuer import CertificateIssuer
@@ -28,7 +27,7 @@ from swarm_agent.manager.leader_client import LeaderClient
 from swarm_agent.manager.leader_contact import LeaderContact
 from swarm_agent.manager.leadership import Leadership
 from swarm_agent.manager.log_broker import LogBroker
-from swarm_agent.manager.log_reading import LogLine, LogQuery, LogReading
+from swarm_agent.manager.log_reading import AccessLogReading, LogLine, LogQuery, LogReading
 from swarm_agent.manager.node_tunnels import NodeTunnels
 from swarm_agent.manager.past import Past
 from swarm_agent.manager.recovery import choose_log_start, mark_restored_claims

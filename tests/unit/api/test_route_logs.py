@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from swarm_agent.cli.dashboard import PAGES
-from swarm_agent.manager.access_log_reading import _stand_in
+from swarm_agent.manager.log_reading import _stand_in
 from swarm_agent.reverse_proxy.access_log import buffer
 from swarm_agent.reverse_proxy.access_log.records import AccessRecord
 from tests.unit.api.backend_double import NODE_ID, play

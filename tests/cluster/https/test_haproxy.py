@@ -177,7 +177,7 @@ def run_proxy_host(listeners=None):
 
 
 @pytest.fixture
-def host():
+def host(haproxy_release):
     with run_proxy_host() as proxy_host:
         yield proxy_host
 

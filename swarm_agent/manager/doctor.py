@@ -26,10 +26,12 @@ from swarm_agent.manager.examiner import Examiner
 from swarm_agent.objects import features
 from swarm_agent.objects.examination import Examination
 from swarm_agent.objects.findings import SEVERITIES, FindingSet
+from swarm_agent.objects.labels.http_routes import ANY_HOST
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.samples import NodeSample
 from swarm_agent.objects.spec.defaults import SECOND
-from swarm_agent.objects.stored.records import Cluster, Node, Service, Task, VolumeClaim
+from swarm_agent.objects.stored.policy_records import StackPolicy
+from swarm_agent.objects.stored.records import Cluster, Node, Secret, Service, Task, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import list_mounts
 from swarm_agent.rpc.messages import COMPARE_ONLY, UsageQuery
@@ -189,6 +191,8 @@ class Doctor:
                 self._dirty.add(row.id)
             elif type(row) is Node:
                 self._on_node(change.old, change.new, row.id)
+            elif type(row) in (Secret, StackPolicy):  # a route's password file may have changed
+                self._dirty.update(self._store.services.ids("http-host", ANY_HOST))
             elif type(row) in (ManagedVolume, VolumeClaim, Cluster):
                 self._volumes_changed = True
 

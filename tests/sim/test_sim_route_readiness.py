@@ -260,6 +260,8 @@ def test_proxy_follows_the_password_file_and_fails_closed():
             c, labels={"swarm-agent.http.auth": "secret:users", "com.docker.stack.namespace": "shop"}
         )
         assert await write("/swarm-agent/secrets/users/versions", f"bob:{hashed}") == [[b"bob"]]
+        await asyncio.sleep(120)
+        assert not await find(c, "ROUTE_UNAVAILABLE")
         assert await write("/secrets/create", "damaged", Name="shop_users") == [[]]
         assert (
             "shop_users is not a valid htpasswd file: line 1" in (await find(c, "ROUTE_UNAVAILABLE"))[0].what

@@ -124,7 +124,7 @@ CODES: Final[dict[str, Code]] = {
     # HTTPS routes
     "ROUTE_UNAVAILABLE": Code(
         CRITICAL,
-        "A route has no ready task that listens, or no proxy host is up",
+        "A route has no ready task that listens, no usable password file, or no suitable proxy host",
         "requests to the service's host names fail",
         "{fix}",
     ),

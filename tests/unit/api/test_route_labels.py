@@ -5,6 +5,7 @@ import base64
 import pytest
 
 from swarm_agent.cli.https.routes import _format_rows
+from swarm_agent.control.diagnostics.routes import find_unavailable
 from swarm_agent.dispatcher.proxy_part import select_listener
 from swarm_agent.objects import features
 from swarm_agent.objects.errors import InvalidSpec
@@ -14,8 +15,8 @@ from swarm_agent.objects.spec.specs import ServiceSpec, TaskTemplate
 from swarm_agent.objects.stored.records import Revision, Service
 from swarm_agent.reverse_proxy.password_hashes import verify_password
 from swarm_agent.store import uniqueness
-from tests.unit.api.backend_double import play
-from tests.unit.api.test_http_routes import labels, routed, update
+from tests.unit.api.backend_double import NODE_ID, play, replace
+from tests.unit.api.test_http_routes import label_node, labels, routed, update
 from tests.unit.api.test_stacks import shop  # noqa: F401 - a fixture
 
 HASH = b"$apr1$97wdr2x1$L7MUdNz9iN.IPtzN/6JrM1"  # openssl passwd -apr1 right
@@ -132,6 +133,22 @@ def test_every_route_is_claimed_counted_and_listed(tmp_path, monkeypatch):
         ]
 
     monkeypatch.setattr(uniqueness, "MAX_ROUTES", 2)
+    play(tmp_path, story)
+
+
+def test_older_proxy_host_and_untrusted_wildcard_are_reported(tmp_path):
+    async def story(home):
+        await label_node(home, "true")
+        store = home.backend.store
+        home.backend.put(replace(store.nodes.get(NODE_ID), feature_level=9))
+        warnings = " ".join(
+            (await home.ask("POST", "/services/create", routed("web", "*.a.org")))[1]["Warnings"]
+        )
+        assert "the routes of web fail on host1" in warnings
+        assert "*.a.org gets a certificate from the private CA" in warnings
+        (found,) = find_unavailable(store, next(store.services.all()), (), 0)
+        assert "need a newer release on host1" in found.what
+
     play(tmp_path, story)
 
 

@@ -171,6 +171,7 @@ def test_ordinary_service_is_admitted(parts):
         ({"labels": {SOCKET_LABEL: "engine"}}, "not in the policy's labels"),
         ({"labels": {f"{HTTP}.hosts": "shop.example.com,myshop.example.com"}}, "myshop.example.com is not"),
         ({"labels": {f"{HTTP}.certificate": "secret:BLOG_key"}}, "neither belongs"),
+        ({"labels": {f"{HTTP}.admin.auth": "secret:blog_key"}}, "neither belongs"),
         (mount(Source="/"), "not in the policy's bind_mounts"),
         (mount(Type="", Source="/etc/localtime/..", ReadOnly=True), "not in the policy's bind_mounts"),
         (mount(Source="/etc/localtime"), "read-only"),

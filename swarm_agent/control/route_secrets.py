@@ -30,8 +30,6 @@ def read_users(view: View, service: Service, name: str) -> dict[bytes, bytes]:
     content = view.contents.get(f"{secret.id}.{secret.number}") if secret is not None else None
     if secret is None or content is None:
         raise ValueError(f"there is no secret {name} that the service may use")
-    if not content.data:  # hidden from a client of another stack
-        return {}
     try:
         return htpasswd.parse_users(content.data)
     except ValueError as err:

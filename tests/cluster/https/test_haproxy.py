@@ -16,6 +16,7 @@ import threading
 from pathlib import Path
 
 import pytest
+import uvloop
 
 from swarm_agent.network.host.avoidance import UnreachablePeers
 from swarm_agent.network.model.contract import NetworkView
@@ -100,7 +101,7 @@ class ProxyHost:
         self.agent = controller.ReverseProxy(
             self.directory, lambda: asyncio.sleep(0), set_condition, self.listeners
         )
-        self._loop = asyncio.new_event_loop()
+        self._loop = uvloop.new_event_loop()  # as in the daemon
         self._task = self._loop.create_task(self.agent.run())
         self._thread = threading.Thread(target=self._run_loop)
         self._thread.start()

@@ -132,8 +132,9 @@ _ROUTE_RULES = """\
     http-request {not_found} if {{ var(txn.host) -m sub / }}
     # Some frameworks do not distinguish underscores from hyphens.
     http-request del-header ^(forwarded$|x[-_]forwarded[-_]|x[-_]real[-_]ip$) -m reg
-    http-request add-header X-Forwarded-For %[src]
-    http-request add-header X-Real-IP %[src]
+    # Formatting an address is slow, so concat() makes it a string once.
+    http-request add-header X-Forwarded-For %[src,concat(),set-var(txn.peer)]
+    http-request add-header X-Real-IP %[var(txn.peer)]
     http-request add-header X-Forwarded-Proto https
     http-request add-header X-Forwarded-Host %[var(txn.host)]
     http-request add-header X-Forwarded-Port %[dst_port]

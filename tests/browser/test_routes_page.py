@@ -5,9 +5,11 @@ from playwright.sync_api import expect
 
 from swarm_agent.objects.samples import NodeSample, TrafficSample, UsageSample
 from swarm_agent.rpc.messages import UsageResponse
-from tests.browser.test_pages import Visitor, see
+from tests.browser.test_pages import Visitor, see, until
 from tests.browser.test_pictures import BEGIN, PICTURES
 from tests.unit.api.test_certificates import deploy, store_certificate
+from tests.unit.api.test_http_routes import label_node
+from tests.unit.api.test_route_logs import build_record
 
 
 async def add_routes(home):
@@ -45,3 +47,27 @@ def test_routes_show_certificates_traffic_and_problems(tmp_path):
         assert not visitor.wrong
 
     see(tmp_path, look, add_routes)
+
+
+def test_access_log_is_followed_and_searched(tmp_path):
+    async def prepare(home):
+        await add_routes(home)
+        await label_node(home, "true")
+        home.backend.lines = [build_record(1, "/<b>cart</b>"), build_record(2, "/other")]
+        home.backend.logs_go_on = True
+
+    def look(browser, link, change):
+        visitor = Visitor(browser.new_context(), link)
+        page = visitor.page
+        visitor.go("routes")
+        with page.expect_request("**/lines*"):
+            page.get_by_role("link", name="Access log").first.click()
+        until(lambda: page.evaluate("rows.firstChild.nodeName == 'TR'"), "the streamed lines")
+        expect(page.locator("tbody tr").first).to_contain_text("GET shop.test/<b>cart</b> 503")
+        page.get_by_label("Search text").fill("other")
+        page.get_by_label("Search text").press("Enter")
+        expect(page.locator("mark")).to_have_text(["other"])
+        expect(page.locator("tbody tr")).to_contain_text(["GET shop.test/other 503"])
+        assert not visitor.wrong
+
+    see(tmp_path, look, prepare)

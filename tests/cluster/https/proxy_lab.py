@@ -41,6 +41,11 @@ def run_proxies(lab, folder, numbers):
         yield
 
 
+def build_password_file(password):
+    """Return an htpasswd line for the user ann."""
+    return "ann:" + run("openssl", "passwd", "-apr1", password).strip()
+
+
 def build_create_command(name, host, *options, delay_ms=20, **labels):
     labels = (f"--label=swarm-agent.http.{k}={v}" for k, v in {"hosts": host, "port": 8000, **labels}.items())
     words = f"service create -d --no-resolve-image --name {name}".split()

@@ -10,7 +10,14 @@ from devtools.hosts import engine
 from devtools.hosts.hosts import ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
 from devtools.hosts.shell import run
 from devtools.hosts.swarm import Swarm, play
-from tests.cluster.https.proxy_lab import DIRECTORY, WEB, HttpsLoad, build_create_command, build_web_image
+from tests.cluster.https.proxy_lab import (
+    DIRECTORY,
+    WEB,
+    HttpsLoad,
+    build_create_command,
+    build_password_file,
+    build_web_image,
+)
 from tests.cluster.network.lab import until
 
 pytestmark = [pytest.mark.part("https"), pytest.mark.timeout(1800)]
@@ -48,8 +55,8 @@ def test_proxy_is_installed_serves_across_restarts_and_is_removed(hosts, tmp_pat
     def show(number, unit, *properties):
         return [hosts.ssh(number, f"systemctl show --value -p {one} {unit}").strip() for one in properties]
 
-    def is_served(number):
-        target = f"--resolve {HOST}:443:{hosts.address(number)} https://{HOST}"
+    def is_served(number, path="/", options=""):
+        target = f"--resolve {HOST}:443:{hosts.address(number)} https://{HOST}{path} {options}"
         return not run(f"curl -fsk -m 3 --noproxy * {target}".split(), check=False).returncode
 
     for number in NUMBERS:
@@ -59,7 +66,8 @@ def test_proxy_is_installed_serves_across_restarts_and_is_removed(hosts, tmp_pat
     for number in NUMBERS:
         hosts.ssh(number, "systemctl stop other")
 
-    run_playbook(NUMBERS)
+    run_playbook(NUMBERS, '--extra-vars={"swarm_trusted_fronts": ["192.0.2.0/24"]}')
+    assert "headers: 192.0.2.0/24" in hosts.ssh(1, "swarmctl route fronts")
     archive = build_web_image(tmp_path)
     for number in NUMBERS:
         state = show(number, "haproxy", "UnitFileState", "ActiveEnterTimestampMonotonic")
@@ -67,8 +75,14 @@ def test_proxy_is_installed_serves_across_restarts_and_is_removed(hosts, tmp_pat
         assert set(hosts.ssh(number, "ps -C haproxy -o user:30=").split()) == {"swarm-agent-proxy"}
         ssh = f"{hosts.directory}/bin/ssh {hosts.name(number)}"
         run(["sh", "-c", f"{ssh} docker import - {WEB} <{archive}"])
+    hosts.ssh(1, f"echo '{build_password_file('hush')}' >/run/users")
+    swarm.docker(1, "secret", "create", "users", "/run/users")
+    swarm.docker(1, *build_create_command("admin", HOST, path="/admin", auth="secret:users"))
     swarm.docker(1, *build_create_command("shop", HOST, "--mode=global"))
     until(lambda: all(map(is_served, NUMBERS)), "responses of both hosts", 120)
+    until(lambda: all(is_served(n, "/admin", "-uann:hush") for n in NUMBERS), "logins on both hosts", 120)
+    assert not any(is_served(number, "/admin", "-uann:wrong") for number in NUMBERS)
+    until(lambda: hosts.ssh(1, "swarmctl route logs admin").count("missing or wrong") == 2, "both records")
     (tmp_path / "root.pem").write_text(hosts.ssh(1, "swarmctl certificate root"))
 
     addresses = [hosts.address(number) for number in NUMBERS]

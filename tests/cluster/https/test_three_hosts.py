@@ -9,7 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster.https.proxy_lab import DIRECTORY, WEB, HttpsLoad, build_create_command, run_proxies
+from tests.cluster.https.proxy_lab import (
+    DIRECTORY,
+    WEB,
+    HttpsLoad,
+    build_create_command,
+    build_password_file,
+    run_proxies,
+)
 from tests.cluster.network.lab import until as poll
 from tests.cluster.swarm_lab import CLIENT, swarm_lab
 from tests.cluster.swarms import join_managers, wait_until_ready
@@ -69,6 +76,14 @@ class Site:
             return first.startswith("0 ") and first != other_than and set(others) <= {first} and first
 
         return until(find, f"one certificate for {host} on all hosts")
+
+    def wait_for_status(self, host, status, *options):
+        options = "-o", "/dev/null", "-w", "%{http_code}", *options
+
+        def has_status():
+            return {self.fetch(host, one, *options).strip() for one in self.addresses} == {str(status)}
+
+        until(has_status, f"status {status} for {host} on all hosts")
 
     def load(self, host):
         clients = HttpsLoad(self.lab.client.enter, self.folder, host, self.ca_file, self.addresses)
@@ -212,6 +227,63 @@ def test_bad_and_slow_releases_cost_no_request(site):
             assert {site.fetch(host, address).split()[0] for address in site.addresses} == {name}
             load.check()
     lab[1].ctl("stack", "rm", "releases")
+
+
+def test_two_ports_of_a_service_lose_no_request_in_an_update(site):
+    lab, api, www = site.lab, "api.example.com", "www.example.com"
+    for name in (api, www):
+        site.add_to_dns(name)
+    labels = {"api.hosts": api, "api.port": 9000, "redirect-from": www}
+    host = site.create("both", "--replicas=2", "--env=SECOND_PORT=9000", **labels)
+    for name in (host, api, www):
+        site.wait_for_certificate(name)
+    lab.running(1, "both", 2)
+    assert site.fetch(api, lab[2].address).split() == ["second", CLIENT]
+    assert site.fetch(www, lab[3].address, "-w", "%{redirect_url}").strip() == f"https://{host}/"
+    with site.load(host) as first, site.load(api) as second:
+        first.check()
+        second.check()
+        site.wait_for_replacement("both", lambda: lab[1].swarm("service", "update", "-d", "--force", "both"))
+        first.check()
+        second.check()
+    lab[1].swarm("service", "rm", "both")
+
+
+def test_restrictions_and_fronts_apply_on_all_hosts_and_are_logged(site):
+    lab, users = site.lab, site.folder / "users"
+    users.write_text(build_password_file("hush"))
+    lab[1].swarm("secret", "create", "users", str(users))
+    public = site.create("public")
+    site.wait_for_certificate(public)
+    forwarded, login = "-HX-Forwarded-For: 192.0.2.7", "-uann:hush"
+    with site.load(public) as load:
+        load.check()
+        host = site.create("office", auth="secret:users", allow="192.0.2.0/24", log="all")
+        site.wait_for_status(host, 403, forwarded, login)
+        lab[1].ctl("route", "fronts", "--headers", CLIENT)
+        try:
+            site.wait_for_status(host, 401, forwarded)
+            site.wait_for_status(host, 200, forwarded, login)
+        finally:
+            lab[1].ctl("route", "fronts", "--headers=")
+        site.wait_for_status(host, 403, forwarded, login)
+        load.check()
+        assert not load.list_events("closed")
+
+    lines = [json.loads(line) for line in lab[2].ctl("route", "logs", host, "--json").splitlines()]
+    for expected in ((CLIENT, 403), ("192.0.2.7", 401), ("192.0.2.7", 200)):
+        found = [one for one in lines if (one["Request"]["Client"], one["Request"]["Status"]) == expected]
+        assert len({one["Node"] for one in found}) == 3, expected
+    leader = lab.leader()
+    stopped = lab[leader % 3 + 1]
+    stopped.kill_agent()
+    done = lab[leader].run_ctl("route", "logs", "office")
+    stopped.start_agent(timeout_s=90)
+    wait_until_ready(lab)
+    assert done.returncode, done
+    assert "lines are missing from node" in done.stderr
+    assert "not on the allow list" in done.stdout
+    lab[1].swarm("service", "rm", "office", "public")
 
 
 def test_two_hosts_serve_the_same_certificate_after_a_power_cut_even_without_a_leader(site):

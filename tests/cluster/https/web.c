@@ -1,6 +1,7 @@
 /* A task behind a route: web PORT DELAY_MS [START_S [hostname]]. It listens after START_S, with the last
  * word only on its host name's address. It responds with its host name and the client's address after the
- * delay, echoes websocket messages after greeting with its name, and exits at once on SIGTERM. */
+ * delay, echoes websocket messages after greeting with its name, and exits at once on SIGTERM.
+ * With SECOND_PORT in the environment, it also listens there, and responds with the name "second". */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
 #include <netinet/in.h>
@@ -105,7 +106,6 @@ static int find_own_address(struct in_addr *address) {
 
 int main(int count, char **arguments) {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(atoi(arguments[1]))};
-    int listener = socket(AF_INET, SOCK_STREAM, 0);
     delay_ms = atoi(arguments[2]);
     gethostname(name, sizeof name - 1);
     signal(SIGTERM, stop);
@@ -114,6 +114,11 @@ int main(int count, char **arguments) {
     if (!address.sin_port) return 3;
     if (count > 3) sleep(atoi(arguments[3]));
     if (count > 4 && !find_own_address(&address.sin_addr)) return 2;
+    if (getenv("SECOND_PORT") && !fork()) {
+        address.sin_port = htons(atoi(getenv("SECOND_PORT")));
+        strcpy(name, "second");
+    }
+    int listener = socket(AF_INET, SOCK_STREAM, 0);
     if (bind(listener, (struct sockaddr *)&address, sizeof address) || listen(listener, 1024)) return 1;
     for (pthread_t thread;;) {
         intptr_t fd = accept(listener, NULL, NULL);

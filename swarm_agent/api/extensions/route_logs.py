@@ -28,6 +28,7 @@ class AccessLogLineView(msgspec.Struct, frozen=True, rename="pascal"):
 
     time: str
     node: str
+    node_id: str = msgspec.field(name="NodeID")
     message: str
     task: str = ""
     request: AccessRecord | None = None
@@ -53,16 +54,17 @@ def build_query(backend: Reader, service: Service | None) -> LogQuery:
 
 
 def describe_line(backend: Reader, line: LogLine) -> AccessLogLineView:
-    time, node = line.stamp.decode(errors="replace"), views.host_name(backend.store, line.task.node_id)
+    node_id = line.task.node_id
+    origin = line.stamp.decode(errors="replace"), views.host_name(backend.store, node_id), node_id
     if line.stream != STDOUT:
-        return AccessLogLineView(time, node, f"warning: {describe_gap(line)}")
+        return AccessLogLineView(*origin, f"warning: {describe_gap(line)}")
     try:
         record = msgspec.json.decode(line.text, type=AccessRecord)
     except ValueError:
-        return AccessLogLineView(time, node, "warning: a record is unreadable")
+        return AccessLogLineView(*origin, "warning: a record is unreadable")
     task = backend.store.tasks.get(record.task_id)
     name = f"{task.service_name}.{task.slot}" if task is not None and task.slot else record.task_id
-    return AccessLogLineView(time, node, format_record(record), name, record)
+    return AccessLogLineView(*origin, format_record(record), name, record)
 
 
 def _stream(backend: Reader, request: Request, query: LogQuery) -> Streamed:

@@ -273,7 +273,7 @@ def test_restrictions_and_fronts_apply_on_all_hosts_and_are_logged(site):
     lines = [json.loads(line) for line in lab[2].ctl("route", "logs", host, "--json").splitlines()]
     for expected in ((CLIENT, 403), ("192.0.2.7", 401), ("192.0.2.7", 200)):
         found = [one for one in lines if (one["Request"]["Client"], one["Request"]["Status"]) == expected]
-        assert len({one["Node"] for one in found}) == 3, expected
+        assert len({one["NodeID"] for one in found}) == 3, expected
     leader = lab.leader()
     stopped = lab[leader % 3 + 1]
     stopped.kill_agent()

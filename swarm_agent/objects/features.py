@@ -124,6 +124,7 @@ LEVELS: dict[int, Level] = {
             "DNS names that resolve within a task's own stack first",
             "rejection of packets that would leave a host for an address of the swarm's pools",
             "several routes for a service, wildcards, redirects, passwords, allow lists, h2c and HTTPS tasks",
+            "the access log of routes",
             "interim certificates for names behind a redirect to HTTPS",
             "uploaded images in the backups of the swarm's state",
             "verification of backups, and repair of their repositories",

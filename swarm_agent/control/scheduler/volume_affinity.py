@@ -9,6 +9,7 @@ The first rule that applies decides:
 3. The slot has a claim: the task runs where the slot last ran. If it cannot, it waits with the affinity
    ``require``, after an operator's choice or a move, and while the obstacle is temporary.
 4. The only slot of a service follows other services' claims, if they agree and its constraints allow it.
+   So do the replicas in a ``swarmctl`` stack that read a volume's only copy.
 5. Services of a stack that share a new volume start on one node (``shared_volumes``).
 6. The task is scheduled as usual, which prefers or requires a node that has a volume of that name.
 """
@@ -218,7 +219,7 @@ def _choose_claimed(
 
 def _list_inherited(view: View, service: Service, task: Task) -> list[VolumeClaim]:
     """The claims that a slot without its own follows: it may be a renamed service, or a backup job."""
-    if not claims.has_one_slot(service):
+    if not (claims.has_one_slot(service) or _reads_only_copy(view, task)):
         return []
     found = [c for name in claims.get_mounts(view, task) for c in view.volume_claims.by("volume", name)]
     found = [c for c in found if claims.is_active(view, c)] or found
@@ -227,6 +228,16 @@ def _list_inherited(view: View, service: Service, task: Task) -> list[VolumeClai
     node = view.nodes.get(found[0].current.node_id)
     constraints = defaults.constraints(service.spec.task_template)
     return found if node is not None and node_matches(constraints, node) else []
+
+
+def _reads_only_copy(view: View, task: Task) -> bool:
+    """Return whether a task of a ``swarmctl`` stack only reads volumes, and no second node has them."""
+    if view.stacks.get(task.service_labels.get(STACK_LABEL, "")) is None:
+        return False
+    return all(
+        mount.read_only and sum(has_copy(node, name) for node in view.nodes.all()) <= 1
+        for name, mount in claims.get_mounts(view, task).items()
+    )
 
 
 def _is_temporary(view: View, task: Task, preferences: Preferences, node: Node, code: str) -> bool:

@@ -160,7 +160,7 @@ def test_images_return_from_the_target(run, capsys):
         assert (site.has(OLD), site.has(NEW)) == (True, True)
         assert f"restored image {NAME}@{NEW.digest} of service web" in capsys.readouterr().out
         await site.restore()
-        assert capsys.readouterr().out == ""
+        assert capsys.readouterr().out == "the managers lack no image, so none was restored\n"
 
     run(story)
 

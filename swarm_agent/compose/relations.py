@@ -3,6 +3,8 @@
 1. A service that another awaits to complete is not restarted, unless it has a restart condition.
 2. ``container_name`` and the aliases in ``links`` resolve to their service, unless another has that name.
 3. A health check can reach its own task by the service's name.
+
+Rules 2 and 3 add no name to a deployed service, because new tasks would lose its anonymous volumes.
 """
 
 from __future__ import annotations
@@ -32,8 +34,12 @@ def apply_relations(
 
     def add_name(user: str, field: str, target: str, name: str) -> None:
         owner = owners.setdefault(name.lower(), target)
+        deployed = services[user].reading.sources.deployed.get(specs[target].name or "")
         if owner != target:
             services[user].warn(field, f"{name} already names service {owner}: connect to {target} instead")
+        elif deployed and name not in (*_list_names(deployed), *_list_names(specs[target])):
+            advice = f"write aliases: [{name}] under its networks:, which replaces its tasks"
+            services[user].warn(field, f"service {target} already runs without the name {name}: {advice}")
         else:
             networks = {one.target for one in specs[user].task_template.networks or ()}
             related[target] = _add_alias(related[target], name, networks)
@@ -90,7 +96,9 @@ def _resolve_own_name(given: ComposeFields, spec: ServiceSpec) -> ServiceSpec:
         return spec
     name = min(names)
     is_single = defaults.is_replicated(spec) and defaults.replicas(spec) <= 1
-    if container.hostname or len(names) > 1 or not is_single or not _HOSTNAME.fullmatch(name):
+    deployed = given.reading.sources.deployed.get(spec.name or "")
+    is_new_name = deployed is not None and defaults.container(deployed.task_template).hostname != name
+    if container.hostname or is_new_name or len(names) > 1 or not is_single or not _HOSTNAME.fullmatch(name):
         given.note("healthcheck", f"{name} leads only to tasks that are already healthy: write localhost")
         return spec
     template = replace(spec.task_template, container_spec=replace(container, hostname=name))

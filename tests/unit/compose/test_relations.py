@@ -109,3 +109,14 @@ def test_minor_fields_share_one_warning():
     first, second = read(db=minor, web={**minor, "network_mode": "service:db"}).warnings
     assert first.text.endswith("rarely matters: cpu_shares, pull_policy")
     assert "connect to db instead of localhost" in second.text
+
+
+def test_deployed_service_gains_no_name_that_would_replace_its_tasks():
+    services = {"db": {"container_name": "pg", "healthcheck": {"test": "ping -h db"}}}
+    before = read(db={})
+    project = read(before, **services)
+    assert get_template(project).networks == get_template(before).networks
+    assert get_template(project).container_spec.hostname is None
+    assert "aliases: [pg]" in str(project.warnings[0])
+    first = read(**services)
+    assert read(first, **services).spec == first.spec

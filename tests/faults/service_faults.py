@@ -56,7 +56,7 @@ SERVICE_FAULTS = (
         SHORT,
         "/app/start.sh.*no such file",
         f"create --entrypoint /app/start.sh {ECHO}",
-        "update --entrypoint /server",
+        "update --entrypoint /server --args 'echo 8080'",
     ),
     # Specs
     declare(

@@ -47,7 +47,7 @@ def run(path: str, arguments: argparse.Namespace) -> None:
     service, body = _build_request(arguments)
     try:
         with _exit_on_signals():
-            code = _run_command(path, service, {**body, "Tty": has_terminal})
+            code = _run_task(path, service, {**body, "Tty": has_terminal})
     except Failed as error:
         raise Failed(str(error), EXIT_NO_RESULT) from error
     sys.exit(code)
@@ -71,7 +71,7 @@ def _build_request(arguments: argparse.Namespace) -> tuple[str, Json]:
     }
 
 
-def _run_command(path: str, service: str, body: Json) -> int:
+def _run_task(path: str, service: str, body: Json) -> int:
     created = call(path, "POST", f"/swarm-agent/services/{quote(service, safe='')}/runs", body)
     target = f"/swarm-agent/runs/{created['ID']}"
 

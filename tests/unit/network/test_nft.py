@@ -7,10 +7,11 @@ import swarm_agent
 from swarm_agent.network.kernel import nft
 
 
-def test_ctypes_loads_only_libc():
-    sources = (path.read_text() for path in Path(swarm_agent.__file__).parent.rglob("*.py"))
-    loaded = {name for text in sources for name in re.findall(r"(?:DLL|LoadLibrary)\(([^,)]*)", text)}
-    assert loaded == {"None"}
+def test_ctypes_loads_only_libc_and_libcrypt():
+    sources = {path: path.read_text() for path in Path(swarm_agent.__file__).parent.rglob("*.py")}
+    others = [path for path, text in sources.items() if re.search(r"(?:DLL|LoadLibrary)\((?!None\b)", text)]
+    assert [path.name for path in others] == ["password_hashes.py"]
+    assert set(re.findall(r"(\w+)\.so\b", sources[others[0]])) == {"libcrypt"}
 
 
 def test_each_transaction_ends_with_a_listing_of_its_table():

@@ -66,6 +66,7 @@ class MigrationLab:
             self.ssh(f"docker swarm join --token {token} {hosts.address(1)}", number)
         files = (str(ROOT / "examples/tutorial"), str(Path(__file__).with_name("stacks")))
         run(["scp", "-rF", f"{hosts.directory}/ssh/config", *files, f"{hosts.name(1)}:"])
+        self.ssh("echo example >tutorial/db_password.txt")
         self.ssh(f"docker node update --label-add db=true {hosts.name(self.numbers[-1])}")
         self.ssh("head -c 18 /dev/urandom | base64 | docker secret create password -")
         self.ssh("head -c 500000 /dev/urandom | tee unused | docker secret create unused -")

@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import shutil
 import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -14,6 +15,7 @@ from devtools.hosts.readme import HOSTS, REGISTRY
 from devtools.hosts.shell import wait_for
 
 EXAMPLE = ROOT / "examples" / "tutorial"
+PASSWORD = "example"
 
 
 def fetch(address, port=80, path="/", name="app.test"):
@@ -32,8 +34,10 @@ def list_app_tasks(swarm):
 
 
 @pytest.fixture(scope="module", autouse=True)
-def stack(docker):
-    docker("stack", "deploy", "--detach=false", "-c", str(EXAMPLE / "stack.yml"), "shop")
+def stack(docker, tmp_path_factory):
+    folder = shutil.copytree(EXAMPLE, tmp_path_factory.mktemp("tutorial"), dirs_exist_ok=True)
+    (folder / "db_password.txt").write_text(f"{PASSWORD}\n")
+    docker("stack", "deploy", "--detach=false", "-c", str(folder / "stack.yml"), "shop")
     yield
     print(docker("stack", "ps", "--no-trunc", "shop"))
     docker("stack", "rm", "shop")
@@ -80,8 +84,7 @@ def test_prometheus_discovers_tasks_nodes_and_services(hosts, swarm):
 
 
 def test_postgres_accepts_the_secret_from_another_host(docker):
-    password = (EXAMPLE / "db_password.txt").read_text().strip()
-    client = ("run", "--rm", "--network=shop_back", f"--env=PGPASSWORD={password}", f"{REGISTRY}/postgres:15")
+    client = ("run", "--rm", "--network=shop_back", f"--env=PGPASSWORD={PASSWORD}", f"{REGISTRY}/postgres:15")
     assert docker(*client, "psql", "--host=db", "--username=postgres", "-Atc", "select 6 * 7", via=2) == "42"
 
 

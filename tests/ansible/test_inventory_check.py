@@ -45,3 +45,28 @@ def test_labels_that_lose_their_spelling_are_reported_first(tmp_path):
         ("ssd", "true"),
     }
     assert re.findall(r"invalid inventory: .*?swarm_node_labels\.(\w+)", output)[0] == "ssd"
+
+
+def test_variable_files_without_their_group_or_host_are_reported(tmp_path):
+    (tmp_path / "hosts.ini").write_text("[managers]\none.test ansible_ssh_executable=/bin/false\n")
+    files = {
+        "group_vars/all.yml": "swarm_subnet_size: large\n",
+        "group_vars/swarm.yml": "swarm_acme_email: secret@example.com\n# swarm_keep_images: true\n",
+        "group_vars/proxies/main.json": '{"swarm_agent_volumes": true}',
+        "group_vars/staging.yml": "swarm_subnet_size: 25\n",
+        "group_vars/mail.yml": "relay: true\n",
+        "host_vars/one.yml": "swarm_node_labels: {a: b}\n",
+        "host_vars/one.test": "swarm_node_availability: active\n",
+    }
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    output = " ".join(play(tmp_path / "hosts.ini").said.split())
+    assert set(
+        re.findall(r"the inventory has no (\w+ \w+)\. These variables have no effect: (.*?);", output)
+    ) == {
+        ("group swarm", "swarm_acme_email"),
+        ("group proxies", "swarm_agent_volumes"),
+        ("host one", "swarm_node_labels"),
+    }
+    assert "secret@" not in output

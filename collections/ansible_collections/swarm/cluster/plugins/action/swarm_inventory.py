@@ -8,6 +8,7 @@ import difflib
 import ipaddress
 import json
 import os
+import re
 from pathlib import Path
 
 import yaml
@@ -98,6 +99,33 @@ def variable_problems(host_variables, known):
         hint = ": did you mean %s?" % near[0] if near else ": see docs/reference/variables.md"
         shown = ", ".join(hosts[:3]) + (" and %d more" % (len(hosts) - 3) if len(hosts) > 3 else "")
         found.append("unknown variable %s (of %s)%s" % (name, shown, hint))
+    return found
+
+
+def list_ignored_files(sources, groups, used):
+    """Warn of variable files whose group or host is not in the inventory, because Ansible skips them silently.
+    ``used``: the variables that the swarm's hosts have. A file without others may belong to a second inventory."""
+    found = []
+    for folder in sorted({path if path.is_dir() else path.parent for path in map(Path, sources) if path.exists()}):
+        for kind, known in (("group", groups), ("host", groups.get("all", ()))):
+            for path in sorted((folder / (kind + "_vars")).glob("[!.]*")):
+                name = re.sub(r"\.(ya?ml|json)$", "", path.name)
+                if name in known or path.name in known or name.endswith(("~", ".bak", ".orig", ".example")):
+                    continue
+                lost = sorted(read_variable_names(path) - used)
+                if lost:
+                    advice = "move them to group_vars/all.yml, or add the group" if kind == "group" else "correct the file's name"
+                    text = "%s is ignored, because the inventory has no %s %s. These variables have no effect: %s; %s"
+                    found.append(text % (path, kind, name, ", ".join(lost), advice))
+    return found
+
+
+def read_variable_names(path):
+    """The roles' variables that a file or folder sets. Encrypted and unreadable files count as empty."""
+    found = set()
+    for file in path.rglob("*") if path.is_dir() else (path,):
+        with contextlib.suppress(OSError):
+            found.update(re.findall(r'(?m)(?:^|")(swarm_\w+)"?\s*:', file.read_text(encoding="utf-8-sig", errors="replace")))
     return found
 
 
@@ -266,6 +294,8 @@ class ActionModule(ActionBase):
         labelled = task_vars["ansible_play_hosts"] if task_vars.get("cluster_sets_labels") else ()
         problems, warnings = check_variables(self._templar, hostvars, hosts, labelled)
         found += problems
+        used = set().union(*(hostvars[host] for host in hosts))
+        warnings += list_ignored_files(task_vars.get("ansible_inventory_sources") or (), groups, used)
         keys = {host: self._own(hostvars[host], "ansible_ssh_private_key_file") for host in hosts}
         found += key_problems(keys, next((hint for hint in (self._own(hostvars[host], "inventory_hint") for host in hosts) if hint), ""))
         warning = even_managers(len(groups.get(managers, ())))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from swarm_agent.control.route_secrets import list_password_errors
 from swarm_agent.objects import features, ports
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
@@ -11,6 +13,7 @@ from swarm_agent.objects.labels.http_routes import (
     MAX_ROUTES,
     PROXY_LABEL,
     PROXY_PORTS,
+    is_internal,
     is_proxy,
     is_wildcard,
     list_certificate_labels,
@@ -19,6 +22,7 @@ from swarm_agent.objects.labels.http_routes import (
 )
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import NodeSpec
+from swarm_agent.objects.stored.certificate_records import ISSUERS_ID, CertificateIssuers
 from swarm_agent.objects.stored.records import Node, Service
 from swarm_agent.policy.lookup import describe_outsider
 from swarm_agent.store import View
@@ -97,13 +101,7 @@ def list_warnings(view: View, service: Service) -> list[str]:
         warnings.append(
             f"the routes of {service.spec.name} fail on {', '.join(outdated)}: upgrade these proxy hosts"
         )
-    for host in dict(list_claims(service.spec.labels)):
-        users = (service, *view.services.by("http-host", host)) if is_wildcard(host) else ()
-        if users and not any(host in list_certificate_labels(one.spec.labels) for one in users):
-            warnings.append(
-                f"{host} gets a certificate from the private CA, which browsers do not trust by default: "
-                "set its route's label certificate to secret:NAME or private"
-            )
+    warnings += _list_untrusted(view, service)
     networks = (view.networks.get(one.target or "") for one in service.spec.task_template.networks or ())
     encrypted = [one.spec.name for one in networks if one and encryption.of_network(one, view.cluster)]
     if encrypted and not encryption.of_node_network(view.networks.all(), view.cluster):
@@ -112,6 +110,28 @@ def list_warnings(view: View, service: Service) -> list[str]:
             f"{encrypted[0]} is encrypted: set swarm_encrypt_networks, or encrypt the ingress network"
         )
     return warnings
+
+
+def _list_untrusted(view: View, service: Service) -> Iterator[str]:
+    """Warn of names that get a private certificate, although no label asks for that."""
+    issuers = view.tables[CertificateIssuers].get(ISSUERS_ID)
+    has_acme = issuers is not None and issuers.acme is not None
+    for host in dict(list_claims(service.spec.labels)):
+        if is_wildcard(host):
+            advice = "set its route's label certificate to secret:NAME or private"
+        elif not has_acme and not is_internal(host):
+            advice = (
+                "set swarm_acme_directory and swarm_acme_agree_to_terms in the inventory and run site.yml, "
+                "or set its route's label certificate to secret:NAME or private"
+            )
+        else:
+            continue
+        users = (service, *view.services.by("http-host", host))
+        if not any(host in list_certificate_labels(one.spec.labels) for one in users):
+            yield (
+                f"{host} gets a certificate from the private CA, which browsers do not trust by default: "
+                f"{advice}"
+            )
 
 
 def list_outdated_proxies(view: View, service: Service) -> list[str]:

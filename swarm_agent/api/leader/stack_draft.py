@@ -13,7 +13,7 @@ from swarm_agent.api.leader.secret_writes import version_of
 from swarm_agent.api.leader.writes import check_policies, get_author
 from swarm_agent.api.resolve import content_of
 from swarm_agent.control import route_secrets
-from swarm_agent.control.deployments import failures, history, restoration, stack_warnings, texts
+from swarm_agent.control.deployments import databases, failures, history, restoration, stack_warnings, texts
 from swarm_agent.control.deployments.restoration import RestoredService, StackRestoration
 from swarm_agent.control.diagnostics import volumes
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
@@ -111,6 +111,7 @@ class StackDraft:
                 given.append(self._deploy_service(one, command, awaited, after_rollback=after_rollback))
         self.warnings += stack_warnings.list_unmet(self.view, spec)
         self.warnings += stack_warnings.list_traefik_hints(self.view, spec)
+        self.warnings += databases.list_warnings(self.view, spec)
         for service, _ in self.services:
             if (before := store.services.get(service.id)) is not None:
                 self.warnings += stack_warnings.list_interruptions(before, service)

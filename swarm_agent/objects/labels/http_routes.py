@@ -47,6 +47,10 @@ _PATH = re.compile(r"(?:/(?!\.\.?(?:/|\Z))[A-Za-z0-9._~-]+)*")
 _MAX_HOST_LENGTH = 253
 _ROUTE_NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,31}")
 _SECRET_VALUE = r"secret:[A-Za-z0-9][A-Za-z0-9_.-]*"  # noqa: S105
+_INTERNAL_DOMAINS: Final = (
+    *(".internal", ".home.arpa", ".localhost", ".local", ".test", ".example", ".invalid"),  # reserved
+    *(".lan", ".home", ".corp"),  # not delegated, and in common use
+)
 _LEVEL_8_LABELS = {PREFIX + key for key in ("hosts", "port", "path", "hold", "certificate")}
 
 TaskListener = tuple[int, str]
@@ -161,6 +165,10 @@ def needs_new_proxy(labels: Mapping[str, str]) -> bool:
     """Whether a proxy host below feature level 10 would serve the routes wrongly."""
     own = {label for label in labels if label.startswith(PREFIX)}
     return "*" in labels.get(HOSTS_LABEL, "") or bool(own - _LEVEL_8_LABELS - {f"{PREFIX}log"})
+
+
+def is_internal(host: str) -> bool:
+    return "." not in host or host.endswith(_INTERNAL_DOMAINS)
 
 
 def is_wildcard(host: str) -> bool:

@@ -8,7 +8,7 @@
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from swarm_agent.control.route_secrets import find_secret
 from swarm_agent.objects.labels.http_routes import (
@@ -16,16 +16,12 @@ from swarm_agent.objects.labels.http_routes import (
     CERTIFICATE_LABEL,
     PRIVATE,
     SECRET,
+    is_internal,
     is_wildcard,
     list_certificate_labels,
 )
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.store import Store
-
-INTERNAL_DOMAINS: Final = (
-    *(".internal", ".home.arpa", ".localhost", ".local", ".test", ".example", ".invalid"),  # reserved
-    *(".lan", ".home", ".corp"),  # not delegated, and in common use
-)
 
 
 class CertificateSource(NamedTuple):
@@ -42,10 +38,6 @@ class CertificateSource(NamedTuple):
 
 def get_kind(source_id: str) -> str:
     return source_id.partition(":")[0]
-
-
-def is_internal(host: str) -> bool:
-    return "." not in host or host.endswith(INTERNAL_DOMAINS)
 
 
 def select_source(store: Store, host: str, now: int) -> CertificateSource | None:

@@ -19,6 +19,7 @@ from swarm_agent.rpc.messages import UsageResponse
 from swarm_agent.store import Change
 from tests.ansible.in_process import Modules
 from tests.unit.api.backend_double import play
+from tests.unit.api.test_http_routes import routed
 from tests.unit.api.test_swarmctl_calls import swarmctl
 from tests.unit.certificates.test_bundles import DAY, ROOT, make_pem
 
@@ -203,5 +204,20 @@ def test_module_is_idempotent_and_supports_check_mode(tmp_path, capsys):
         ]
         assert home.backend.store.issuers.acme.settings.eab_hmac_key == "hushhush"
         assert [await declare(directory=""), await declare(directory="")] == [True, False]
+
+    play(tmp_path, story)
+
+
+def test_public_name_without_acme_is_reported(tmp_path):
+    async def story(home):
+        async def warns(name, host, **more):
+            _, created = await home.ask("POST", "/services/create", routed(name, host, **more))
+            return any("set swarm_acme_directory" in text for text in created.get("Warnings") or ())
+
+        assert await warns("a", "a.example.com")
+        assert not await warns("b", "b.internal")
+        assert not await warns("c", "c.example.com", certificate="private")
+        await home.ask("POST", "/swarm-agent/acme", ACME)
+        assert not await warns("d", "d.example.com")
 
     play(tmp_path, story)

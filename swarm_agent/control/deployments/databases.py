@@ -1,0 +1,66 @@
+"""Warns of databases that would restart on an empty volume when their host is lost. Pure.
+
+A database is recognized by the path of its volume, so derived and renamed images count too.
+Images that keep their data in ``/data`` are recognized by their name.
+"""
+
+from __future__ import annotations
+
+import re
+from pathlib import PurePosixPath
+from typing import Final
+
+from swarm_agent.objects.labels.options import PREFIX, options
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.constraints import node_matches
+from swarm_agent.objects.spec.specs import Mount, ServiceSpec, StackSpec
+from swarm_agent.objects.volumes import classify_mount, list_mounts
+from swarm_agent.store import View
+
+_LABEL: Final = f"{PREFIX}volume-affinity"
+_MAX_NAMES: Final = 5
+_IN_VAR_LIB: Final = "postgresql pgsql mysql mongodb cassandra clickhouse cockroach influxdb influxdb2 scylla"
+_DIRECTORIES: Final = (
+    *(f"/var/lib/{name}" for name in _IN_VAR_LIB.split()),
+    *(f"/bitnami/{name}" for name in ("postgresql", "mysql", "mariadb", "mongodb")),
+    *(f"/usr/share/{name}/data" for name in ("elasticsearch", "opensearch")),
+    *("/data/db", "/var/opt/mssql", "/opt/couchdb/data", "/cockroach/cockroach-data"),
+)
+_IMAGE: Final = re.compile(
+    r"(.*/)?(postgres|postgis|timescaledb|mysql|mariadb|mongo|neo4j|redis|valkey)([:@][^/]*)?"
+)
+_PIN: Final = re.compile(r"\s*node\.(id|hostname|labels\.\S+?)\s*==")  # new nodes do not match these
+
+
+def list_warnings(view: View, stack: StackSpec) -> list[str]:
+    found = [spec.name or "" for spec in stack.services if _has_database(spec) and _may_move(view, spec)]
+    if not found:
+        return []
+    more = f" and {len(found) - _MAX_NAMES} more" if len(found) > _MAX_NAMES else ""
+    warning = (
+        f"{', '.join(found[:_MAX_NAMES])}{more} would restart on another node with an empty volume when its "
+        f"node is lost. To wait for the data, add {_LABEL}: require to the service's deploy.labels; "
+        "the value prefer accepts the risk"
+    )
+    return [warning]
+
+
+def _has_database(spec: ServiceSpec) -> bool:
+    local = [m for m in list_mounts(spec.task_template) if not m.read_only and not classify_mount(m).shared]
+    image = defaults.container(spec.task_template).image or ""
+    return any(map(_is_database_path, local)) or bool(local and _IMAGE.fullmatch(image))
+
+
+def _is_database_path(mount: Mount) -> bool:
+    return any(map(PurePosixPath(mount.target or "/").is_relative_to, _DIRECTORIES))
+
+
+def _may_move(view: View, spec: ServiceSpec) -> bool:
+    """A swarm of one node counts too, because adding nodes involves no deployment that could warn."""
+    if not defaults.is_replicated(spec) or _LABEL in spec.labels:
+        return False
+    if options(spec.labels).volume_affinity != "prefer":
+        return False
+    constraints = defaults.constraints(spec.task_template)
+    is_pinned = any(map(_PIN.match, constraints))
+    return not is_pinned or sum(node_matches(constraints, node) for node in view.nodes.all()) > 1

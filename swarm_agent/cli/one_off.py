@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import contextlib
 import os
-import queue
 import shlex
 import signal
 import socket
@@ -27,10 +26,6 @@ RENEW_S = 5.0
 NOTICE_S = 3.0  # a longer wait is explained
 TIMEOUT_S = 60.0  # for a node, a leader, or the task's result
 PREPARE_S = 1800.0  # includes the image's download
-MIN_RATE = 1 << 20  # bytes per second at which output is read ahead
-IN_TRANSIT = 16 << 20  # more than all buffers between the command and swarmctl
-MAX_AHEAD = 256 << 20
-STALL_S = 0.1
 _USAGE = "swarmctl run [OPTIONS] SERVICE -- COMMAND"
 
 
@@ -74,15 +69,6 @@ def _build_request(arguments: argparse.Namespace) -> tuple[str, Json]:
 def _run_task(path: str, service: str, body: Json) -> int:
     created = call(path, "POST", f"/swarm-agent/services/{quote(service, safe='')}/runs", body)
     target = f"/swarm-agent/runs/{created['ID']}"
-
-    def read(output: tasks.Output) -> tasks.Output:
-        with contextlib.suppress(ConnectionResetError):  # the command has not read all input
-            yield from output
-        tasks.read_exit_code(path, target)  # fails if the stream ended before the command
-
-    def buffer(output: tasks.Output) -> tasks.Output:
-        return read(output) if body["Tty"] else read_ahead(read(output))
-
     with contextlib.ExitStack() as streams:
         try:
             for warning in created["Warnings"]:
@@ -91,56 +77,12 @@ def _run_task(path: str, service: str, body: Json) -> int:
             sock, response = tasks.open_stream(path, f"{target}/attach", None)
             streams.enter_context(sock)
             streams.enter_context(response)
-            streams.callback(_disconnect, sock)  # first, because a thread may be reading
             _ask_leader(path, f"{target}/start")
             with _keep_alive(path, target, sock):
-                tasks.relay(path, target, sock, response, has_terminal=body["Tty"], buffer=buffer)
+                tasks.relay(path, target, sock, response, has_terminal=body["Tty"])
             return _wait_for_result(path, target)
         finally:
             _remove(path, created["ID"])
-
-
-def read_ahead(output: tasks.Output) -> tasks.Output:
-    """Keep reading while the consumer stalls: seconds after an exit, the engine drops unread output.
-
-    Raises Failed if the buffer was full so close to the end that this may have happened.
-    """
-    pending = queue.SimpleQueue[tuple[int, bytes] | Exception | None]()
-    progress, consumed = threading.Condition(), 0
-
-    def read() -> None:
-        received = safe_from = 0
-        try:
-            for piece in output:
-                pending.put(piece)
-                received += len(piece[1])
-                wait_until_consumed(received - MIN_RATE, len(piece[1]) / MIN_RATE)
-                if not wait_until_consumed(received - MAX_AHEAD, STALL_S):
-                    safe_from = received + IN_TRANSIT
-                    wait_until_consumed(received - MAX_AHEAD, None)
-        except Exception as error:  # noqa: BLE001 - the consumer raises it
-            pending.put(error)
-        else:
-            text = "the output was read too slowly, and its end may be missing: write it to a file"
-            pending.put(Failed(text) if received < safe_from else None)
-
-    def wait_until_consumed(count: int, timeout_s: float | None) -> bool:
-        with progress:
-            return progress.wait_for(lambda: consumed >= count, timeout_s)
-
-    threading.Thread(target=read, daemon=True).start()
-    while (item := pending.get()) is not None:
-        if isinstance(item, Exception):
-            raise item
-        yield item
-        with progress:
-            consumed += len(item[1])
-            progress.notify()
-
-
-def _disconnect(sock: socket.socket) -> None:
-    with contextlib.suppress(OSError):
-        sock.shutdown(socket.SHUT_RDWR)
 
 
 def _ask_leader(path: str, target: str) -> Json:
@@ -185,7 +127,7 @@ def _keep_alive(path: str, target: str, sock: socket.socket) -> Iterator[None]:
                 continue  # the command needs no leader
             except Failed as error:
                 failures.append(error)
-                _disconnect(sock)
+                tasks.disconnect(sock)
 
     threading.Thread(target=renew, daemon=True).start()
     try:

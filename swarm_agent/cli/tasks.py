@@ -8,6 +8,7 @@ import datetime
 import http.client
 import json
 import os
+import queue
 import re
 import signal
 import socket
@@ -17,7 +18,7 @@ import termios
 import threading
 import time
 import tty
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any
 from urllib.parse import parse_qsl, quote, urlencode
 
@@ -30,6 +31,10 @@ CHUNK = 64 * 1024
 SIZE_S = 10.0  # how long to try to set the terminal's size, which the engine refuses until the command runs
 ENDED_S = 5.0  # how long the engine may take to know the exit code after the command's output has ended
 PAUSE_S = 0.02
+MIN_RATE = 1 << 20  # bytes per second at which output is read ahead
+IN_TRANSIT = 16 << 20  # more than all buffers between the command and swarmctl
+MAX_AHEAD = 256 << 20
+STALL_S = 0.1
 MULTIPLEXED = "application/vnd.docker.multiplexed-stream"
 SYSTEM_ERROR = 3  # the stream of a frame that holds an error of the daemon
 HEAD = struct.Struct(">BxxxL")  # of a piece: its stream, and its length
@@ -85,26 +90,71 @@ def execute(path: str, arguments: argparse.Namespace) -> None:
     command = f"{target}/{call(path, 'POST', target, {k: v for k, v in wanted.items() if v})['Id']}"
     sock, answer = open_stream(path, f"{command}/start", {"Tty": has_terminal})
     with sock, answer:
-        relay(path, command, sock, answer, has_terminal=has_terminal)
-    sys.exit(read_exit_code(path, command))
+        sys.exit(relay(path, command, sock, answer, has_terminal=has_terminal))
 
 
 def relay(
-    path: str,
-    command: str,
-    sock: socket.socket,
-    answer: http.client.HTTPResponse,
-    *,
-    has_terminal: bool,
-    buffer: Callable[[Output], Output] = iter,
-) -> None:
-    """Connect the standard streams to a command until its output ends."""
-    with _terminal(path, command) if has_terminal else contextlib.nullcontext():
-        threading.Thread(target=_type, args=(sock,), daemon=True).start()
-        # A reset only means unread input. ``read_exit_code`` fails if output is missing.
-        with contextlib.suppress(ConnectionResetError):
-            for stream, data in buffer(_pieces(answer.fp, framed=not has_terminal)):
+    path: str, command: str, sock: socket.socket, answer: http.client.HTTPResponse, *, has_terminal: bool
+) -> int:
+    """Connect the standard streams to a command, and return its exit code. Raises Failed if output is lost."""
+    codes: list[int] = []
+
+    def read() -> Output:
+        with contextlib.suppress(ConnectionResetError):  # the command has not read all input
+            yield from _pieces(answer.fp, framed=not has_terminal)
+        codes.append(read_exit_code(path, command))  # the engine may forget it before the output is consumed
+
+    try:
+        with _terminal(path, command) if has_terminal else contextlib.nullcontext():
+            threading.Thread(target=_type, args=(sock,), daemon=True).start()
+            for stream, data in read() if has_terminal else read_ahead(read()):
                 _put(stream, data)
+    finally:
+        disconnect(sock)  # the response cannot be closed while a thread reads it
+    return codes[0]
+
+
+def read_ahead(output: Output) -> Output:
+    """Keep reading while the consumer stalls: seconds after an exit, the engine drops unread output.
+
+    Raises Failed if the buffer was full so close to the end that this may have happened.
+    """
+    pending = queue.SimpleQueue[tuple[int, bytes] | Exception | None]()
+    progress, consumed = threading.Condition(), 0
+
+    def read() -> None:
+        received = safe_from = 0
+        try:
+            for piece in output:
+                pending.put(piece)
+                received += len(piece[1])
+                wait_until_consumed(received - MIN_RATE, len(piece[1]) / MIN_RATE)
+                if not wait_until_consumed(received - MAX_AHEAD, STALL_S):
+                    safe_from = received + IN_TRANSIT
+                    wait_until_consumed(received - MAX_AHEAD, None)
+        except Exception as error:  # noqa: BLE001 - the consumer raises it
+            pending.put(error)
+        else:
+            text = "the output was read too slowly, and its end may be missing: write it to a file"
+            pending.put(Failed(text) if received < safe_from else None)
+
+    def wait_until_consumed(count: int, timeout_s: float | None) -> bool:
+        with progress:
+            return progress.wait_for(lambda: consumed >= count, timeout_s)
+
+    threading.Thread(target=read, daemon=True).start()
+    while (item := pending.get()) is not None:
+        if isinstance(item, Exception):
+            raise item
+        yield item
+        with progress:
+            consumed += len(item[1])
+            progress.notify()
+
+
+def disconnect(sock: socket.socket) -> None:
+    with contextlib.suppress(OSError):
+        sock.shutdown(socket.SHUT_RDWR)
 
 
 def read_exit_code(path: str, command: str) -> int:
@@ -272,6 +322,8 @@ def _pieces(source: Any, *, framed: bool) -> Iterator[tuple[int, bytes]]:
                 raise Failed(rest[HEAD.size : end].decode(errors="replace"))
             yield stream, rest[HEAD.size : end]
             rest = rest[end:]
+    if rest:
+        raise Failed("the connection was interrupted, so the output is incomplete")
 
 
 def split_lines(source: http.client.HTTPResponse) -> Iterator[tuple[int, bytes]]:

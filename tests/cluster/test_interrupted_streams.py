@@ -6,6 +6,7 @@ import select
 import signal
 import subprocess
 import sys
+import time
 
 import pytest
 
@@ -122,6 +123,17 @@ def test_slow_reader_gets_all_output(lab):
     with start_blocked(lab[1], [EXEC, RUN]) as started:
         for process in started.values():
             assert (1 + len(process.communicate(timeout=60)[0]), process.returncode) == (SIZE, 0)
+
+
+def test_reader_of_exec_may_stall_beyond_the_commands_end(lab):
+    # One of these sizes ends the command while its last output is in a buffer that the engine drops.
+    sizes = range(1_200_000, 2_600_000, 100_000)
+    commands = {("swarmctl", "exec", "db", "--", "sh", "-c", dump(size)): size for size in sizes}
+    with start_blocked(lab[1], commands) as started:
+        time.sleep(5)  # the stall; the engine waits for two seconds
+        for words, process in started.items():
+            output, errors = process.communicate(timeout=60)
+            assert (1 + len(output), process.returncode) == (commands[words], 0), errors
 
 
 def test_engine_refuses_to_start_a_strict_singleton(lab):

@@ -2,7 +2,6 @@
 
 import contextlib
 import socket
-import threading
 
 import pytest
 
@@ -38,7 +37,7 @@ def run(monkeypatch):
             monkeypatch.setattr(module, "call", call)
         monkeypatch.setattr(one_off, "POLL_S", 0.001)
         monkeypatch.setattr(tasks, "open_stream", lambda *_: (ours, contextlib.nullcontext()))
-        monkeypatch.setattr(tasks, "relay", lambda *_, buffer, **__: (relay(ours), *buffer(iter(()))))
+        monkeypatch.setattr(tasks, "relay", lambda *_, **__: (relay(ours), tasks.read_exit_code("", "")))
         with ours, theirs, pytest.raises(SystemExit) as exited:
             cli.main(["--socket", "/unused", "run", *line.split()])
         return exited.value.code, sent
@@ -99,34 +98,3 @@ def test_task_without_a_node_times_out(run, monkeypatch, capsys):
     monkeypatch.setattr(one_off, "TIMEOUT_S", 0)
     assert run(renew=[{**READY, "State": "pending", "Error": "no suitable node"}])[0] == 125
     assert "not started: no suitable node" in capsys.readouterr().err
-
-
-def test_output_is_read_while_the_consumer_stalls():
-    pieces, finished = [(1, bytes([number]) * 32768) for number in range(36)], threading.Event()
-
-    def produce():
-        yield from pieces
-        finished.set()
-
-    output = one_off.read_ahead(produce())
-    first = next(output)
-    assert finished.wait(60)
-    assert [first, *output] == pieces
-
-
-def test_full_buffer_near_the_end_is_no_success(monkeypatch):
-    is_full = threading.Event()
-
-    class Condition(threading.Condition):
-        def wait_for(self, predicate, timeout=None):
-            if timeout is None:
-                is_full.set()
-            return super().wait_for(predicate, timeout)
-
-    monkeypatch.setattr(threading, "Condition", Condition)
-    monkeypatch.setattr(one_off, "MAX_AHEAD", 5)
-    output = one_off.read_ahead(iter([(1, b"data")] * 3))
-    next(output)
-    assert is_full.wait(60)
-    with pytest.raises(Failed, match="its end may be missing"):
-        list(output)

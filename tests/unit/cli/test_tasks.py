@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import http.client
+import socket
+import threading
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
+from swarm_agent import cli
 from swarm_agent.cli import tasks
 from swarm_agent.cli.client import Failed
 
@@ -27,3 +31,89 @@ def test_a_lost_connection_is_no_success(monkeypatch: pytest.MonkeyPatch) -> Non
     monkeypatch.setattr(tasks, "ENDED_S", 0.1)
     with pytest.raises(Failed, match="the connection with the command was lost; it may still run"):
         tasks.read_exit_code("", "")
+
+
+@pytest.fixture
+def engine(monkeypatch):
+    """The engine's end of the stream of an exec, whose exit code is 0."""
+    ours, theirs = socket.socketpair()
+    monkeypatch.setattr(tasks, "find_tasks", lambda *_: [{"ID": "task", "Status": {"State": "running"}}])
+    monkeypatch.setattr(tasks, "call", lambda *_: {"Id": "exec", "ExitCode": 0})
+    monkeypatch.setattr(tasks, "open_stream", lambda *_: (ours, http.client.HTTPResponse(ours)))
+    with ours, theirs:
+        yield theirs
+
+
+def execute():
+    with pytest.raises(SystemExit) as exited:
+        cli.main(["--socket", "/unused", "exec", "-T", "db", "pg_dump"])
+    return exited.value.code
+
+
+def frame(data):
+    return tasks.HEAD.pack(1, len(data)) + data
+
+
+def test_exec_reads_output_and_exit_code_while_its_reader_stalls(engine, monkeypatch):
+    pieces, written = [bytes([number]) * 32768 for number in range(36)], []
+    inspected = threading.Event()
+
+    def produce():
+        engine.sendall(b"".join(map(frame, pieces)))
+        engine.shutdown(socket.SHUT_WR)
+
+    def put(stream, data):
+        assert inspected.wait(20), "the engine would have dropped the output, and later the exit code"
+        written.append(data)
+
+    monkeypatch.setattr(tasks, "read_exit_code", lambda *_: inspected.set() or 7)
+    monkeypatch.setattr(tasks, "_put", put)
+    threading.Thread(target=produce, daemon=True).start()
+    assert (execute(), written) == (7, pieces)
+
+
+def test_output_that_ends_within_a_frame_is_no_success(engine, capsys):
+    engine.sendall(frame(b"whole") + frame(b"partial")[:-1])
+    engine.shutdown(socket.SHUT_WR)
+    assert execute() == 2
+    assert "output is incomplete" in capsys.readouterr().err
+
+
+def test_exec_ends_with_its_reader_while_the_command_is_silent(engine, monkeypatch):
+    def put(stream, data):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(tasks, "_put", put)
+    engine.sendall(frame(b"line"))
+    assert execute() == 130
+
+
+def test_output_is_read_while_the_consumer_stalls():
+    pieces, finished = [(1, bytes([number]) * 32768) for number in range(36)], threading.Event()
+
+    def produce():
+        yield from pieces
+        finished.set()
+
+    output = tasks.read_ahead(produce())
+    first = next(output)
+    assert finished.wait(60)
+    assert [first, *output] == pieces
+
+
+def test_full_buffer_near_the_end_is_no_success(monkeypatch):
+    is_full = threading.Event()
+
+    class Condition(threading.Condition):
+        def wait_for(self, predicate, timeout=None):
+            if timeout is None:
+                is_full.set()
+            return super().wait_for(predicate, timeout)
+
+    monkeypatch.setattr(threading, "Condition", Condition)
+    monkeypatch.setattr(tasks, "MAX_AHEAD", 5)
+    output = tasks.read_ahead(iter([(1, b"data")] * 3))
+    next(output)
+    assert is_full.wait(60)
+    with pytest.raises(Failed, match="its end may be missing"):
+        list(output)

@@ -124,14 +124,19 @@ lf-string "%[path,field(4,/)].%[var(txn.thumbprint)]" if challenge has_account
     http-request set-var-fmt(txn.key) %[var(txn.host)]%[path]/
     http-request set-var(txn.backend) var(txn.key),map_beg({directory}/{routes}),set-var(txn.route),field(1,:)
     acl trusted src -M -f {directory}/{header_fronts}
+    # A client's quotation mark would hide the address that the front has appended.
+    http-request replace-header x-forwarded-for '^.*"(.*)$' '\\1' if trusted
     http-request set-var-fmt(txn.front) "%[req.hdr_ip(x-forwarded-for,-1)]|%[req.hdr_ip(x-forwarded-for,-2)]|\
 %[req.hdr_ip(x-forwarded-for,-3)]|%[req.hdr(x-forwarded-proto,-1)]" if trusted"""
 
 # "allow" ends the rules, so a plain route pays for none after the first.
 _ROUTE_RULES = """\
     http-request {not_found} if {{ var(txn.host) -m sub / }}
-    # Some frameworks do not distinguish underscores from hyphens.
-    http-request del-header ^(forwarded$|x[-_]forwarded[-_]|x[-_]real[-_]ip$) -m reg
+    # Requests inside a tunnel to the task would pass none of these rules.
+    http-request return status 405 {text} "the method CONNECT is not allowed\\n" if METH_CONNECT
+    http-request del-header upgrade if {{ req.fhdr(upgrade) -m reg -i (^|[^a-z0-9])h2 }}
+    # Some frameworks do not distinguish underscores and dots from hyphens.
+    http-request del-header ^(forwarded$|x[-_.]forwarded[-_.]|x[-_.]real[-_.]ip$) -m reg
     # Formatting an address is slow, so concat() makes it a string once.
     http-request add-header X-Forwarded-For %[src,concat(),set-var(txn.peer)]
     http-request add-header X-Real-IP %[var(txn.peer)]

@@ -21,6 +21,7 @@ from swarm_agent.reverse_proxy.route_map import digest_users
 log = logging.getLogger(__name__)
 
 MAX_WAITING = 16  # different credentials for one file
+MAX_REQUESTS = 256  # that wait for one file; each holds a socket, and many can have the same credentials
 TIMEOUT_S = 10.0
 
 
@@ -29,6 +30,7 @@ class _PasswordFile:
         self.hashes = users.hashes
         self.turn = asyncio.Lock()
         self.checks: dict[bytes, asyncio.Task[HTTPStatus]] = {}  # by credentials
+        self.requests = 0
         self.has_failed = False
 
 
@@ -73,11 +75,16 @@ class PasswordServer:
             return HTTPStatus.UNAUTHORIZED
         if (file := self._files.get(digest)) is None:
             return HTTPStatus.CONFLICT  # HAProxy's map is about to change
-        if credentials not in file.checks:
-            if len(file.checks) >= MAX_WAITING:
-                return HTTPStatus.TOO_MANY_REQUESTS
+        is_new = credentials not in file.checks
+        if file.requests >= MAX_REQUESTS or (is_new and len(file.checks) >= MAX_WAITING):
+            return HTTPStatus.TOO_MANY_REQUESTS
+        if is_new:
             file.checks[credentials] = asyncio.create_task(self._verify(file, credentials))
-        return await asyncio.shield(file.checks[credentials])
+        file.requests += 1
+        try:
+            return await asyncio.shield(file.checks[credentials])
+        finally:
+            file.requests -= 1
 
     async def _verify(self, file: _PasswordFile, credentials: bytes) -> HTTPStatus:
         user, _, password = credentials.partition(b":")

@@ -50,6 +50,8 @@ end
 local function is_ambiguous(txn, name, path, route)
   local target = txn.sf:url():gsub("^https?://[%w._:-]+", "")
   if #path > MAX_GUARDED_PATH or not target:find("^/") or target:find("^/[/\\]") then return true end
+  -- Only HTTP/2 can carry such bytes, and some servers trim them as white space.
+  if path:find("[^!-~]") then return true end
   if not txn.sf:req_fhdr("host"):find("^[%w._-]+:?%d*$") then return true end
   for _ = 1, 4 do
     -- Some servers remove parameters before they decode.
@@ -77,6 +79,8 @@ end
 local function check_password(txn, users)
   local scheme, credentials = txn.sf:req_fhdr("authorization"):match("^(%a+) +([%w+/=]+)$")
   if not scheme or scheme:lower() ~= "basic" or #credentials > MAX_CREDENTIALS then return 401 end
+  -- The task could take the user's name from a header that was not verified.
+  if txn.f:req_fhdr_cnt("authorization") > 1 then return 401 end
   local key = users .. txn.c:sha2(users .. credentials)
   if verified.values[key] then return OK end
   local socket, status = core.tcp(), nil

@@ -18,6 +18,7 @@ _LOCAL_RESPONSES = {
     401: "the password is missing or wrong",
     403: "the client's address is not on the allow list",
     404: "no route has this host and path",
+    405: "the method CONNECT is not allowed",
     429: "there are too many login attempts",
     503: "the route is unavailable: its password secret is unusable, or the agent cannot check the password",
 }

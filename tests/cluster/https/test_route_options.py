@@ -162,6 +162,7 @@ def test_front_that_ends_tls_passes_on_the_client(host, tasks, tmp_path):
     assert curl(host, "/", *FORGED, scheme="http") == (308, f"https://{HOST}/")
     assert curl(host, "/", *FORGED)[1]["x-forwarded-for"] == STRANGER
     assert curl(host, "/", *FORGED, name="ops.test")[0] == 403
+    assert CLIENT not in curl(host, "/", f"-HX.Forwarded_For: {CLIENT}")[1].values()
 
 
 def test_client_is_the_last_address_that_is_not_a_front(host, tasks):
@@ -178,6 +179,8 @@ def test_client_is_the_last_address_that_is_not_a_front(host, tasks):
         ("192.0.2.1:4711", "192.0.2.1", 200),
         ("192.0.2.1, unknown", FRONT, 403),
         ("192.0.2.1, unknown, 10.0.0.1", "10.0.0.1", 403),
+        ('", 192.0.2.200', "192.0.2.200", 403),
+        ('192.0.2.200, "a", b"c\\, 192.0.2.1, 10.0.0.1', "192.0.2.1", 200),
         ("", FRONT, 403),
     ):
         header = f"-HX-Forwarded-For: {chain}"
@@ -230,6 +233,8 @@ def test_every_format_of_htpasswd_is_verified_once(host, tasks, monkeypatch):
     assert curl(host, "/", f"-unobody:{password}")[0] == 401
     assert curl(host, "/", f"-um:{password}", name="ops.test")[0] == 401
     assert curl(host, "/", f"-um:{password}", "--anyauth")[0] == 200
+    both = (base64.b64encode(one.encode()).decode() for one in ("B:wrong", f"m:{password}"))
+    assert curl(host, "/", *(f"-HAuthorization: Basic {one}" for one in both))[0] == 401
     for header in ("", "Basic", "Basic =", "Basic Og==", "Bearer abc", "Basic " + "A" * 5000):
         assert curl(host, "/", f"-HAuthorization: {header}")[0] == 401
     assert curl(host, CHALLENGE) == (200, f"token.{view.thumbprint}")
@@ -257,17 +262,18 @@ def test_passwords_fail_closed(host, tasks):
     assert log_in("bob") == [503]
 
 
-def test_hung_password_check_delays_no_known_user(host, tasks, pool, monkeypatch):
+@pytest.mark.parametrize(("limit", "attempt"), [("MAX_WAITING", "second"), ("MAX_REQUESTS", "first")])
+def test_hung_password_check_delays_no_known_user(host, tasks, pool, monkeypatch, limit, attempt):
     serve(host, route(tasks[0], users=build_users()))
     assert curl(host, "/", "-uann:right")[0] == 200
     busy, release = threading.Event(), threading.Event()
     monkeypatch.setattr(password_server, "verify_password", lambda *_: busy.set() or not release.wait(60))
-    monkeypatch.setattr(password_server, "MAX_WAITING", 1)
+    monkeypatch.setattr(password_server, limit, 1)
     monkeypatch.setattr(password_server, "TIMEOUT_S", 2)
     try:
         hung = pool.submit(curl, host, "/", "-uann:first")
         assert busy.wait(30)
-        assert [curl(host, "/", f"-uann:{one}")[0] for one in ("second", "right")] == [429, 200]
+        assert [curl(host, "/", f"-uann:{one}")[0] for one in (attempt, "right")] == [429, 200]
         assert hung.result()[0] == 503
     finally:
         release.set()
@@ -300,12 +306,56 @@ def test_no_spelling_gets_past_a_restricted_path(host, tasks, protocol):
         assert curl(host, "/admin", protocol, f"-HHost: {name}")[0] in (0, 400, 403, 404), name
     for target in ("admin", "admin/x", "/admin#x", f"https://{HOST}/admin", f"https://{HOST}?/admin/open"):
         assert curl(host, "/", protocol, "--request-target", target)[0] in (0, 400, 403), target
+    for target in (b"/admin\xa0", b"/admin\x85", "https://hook.test/hook"):
+        assert curl(host, "/", protocol, "--request-target", target)[0] in (0, 400), target
     assert curl(host, "/hook/../admin", protocol, name="hook.test")[0] == 400
     assert not task.paths
     fine = ["/", "/administrator", "/a%2Fb//c;d", "/.well-known/x", "/admin/open/X.css?a=/../", "/100%25"]
     assert {curl(host, path, protocol)[0] for path in fine} == {200}
     assert task.paths == fine
     assert curl(host, "/admin/x", protocol, source=CLIENT)[0] == 200
+
+
+def test_client_gets_no_tunnel_for_further_requests(host, tasks):
+    serve(host, route(tasks[0]))
+    for offer, passes in (("h2c", False), ("a, H2", False), ("ssh2", True)):
+        _, seen = curl(host, "/", "--http1.1", "-HConnection: Upgrade", f"-HUpgrade: {offer}")
+        assert ("h2" in seen.get("upgrade", "").lower()) == passes
+    with host.connect() as connection:
+        connection.request("CONNECT", f"{HOST}:443", headers={"Host": f"{HOST}:443"})
+        assert connection.getresponse().status == 405
+
+
+def test_websocket_over_http2_is_not_refused_as_a_tunnel(host, websocket_port):
+    def send(kind, flags, stream, data):
+        client.sock.sendall(len(data).to_bytes(3) + bytes((kind, flags)) + stream.to_bytes(4) + data)
+
+    def receive(kind):
+        while True:
+            head = frames.read(9)
+            data = frames.read(int.from_bytes(head[:3]))
+            if head[3] == kind:
+                return data
+
+    serve(host, route(websocket_port, allow=("127.0.0.1",)))
+    fields = f":method CONNECT :protocol websocket :scheme https :authority {HOST} :path /"
+    words = f"{fields} sec-websocket-version 13".encode().split()
+    data, headers, settings = 0, 1, 4  # types of frames
+    host.context.set_alpn_protocols(["h2"])
+    with host.connect() as client, client.sock.makefile("rb") as frames:
+        client.sock.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+        send(settings, 0, 0, b"")
+        send(
+            headers,
+            4,
+            1,
+            b"".join(
+                b"\0%c%b%c%b" % (len(k), k, len(v), v) for k, v in zip(words[::2], words[1::2], strict=True)
+            ),
+        )
+        assert receive(headers)[0] == 0x88  # status 200 in HPACK
+        send(data, 0, 1, b"\x81\x82\0\0\0\0hi")
+        assert receive(data) == b"\x81\x02hi"
 
 
 def test_held_request_meets_a_restriction_that_is_added_meanwhile(host, tasks, pool):

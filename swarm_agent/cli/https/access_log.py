@@ -14,6 +14,7 @@ from urllib.parse import quote, urlencode
 from swarm_agent.cli.client import ApiConnection, Failed, add_command, call, describe_refusal
 from swarm_agent.cli.tasks import parse_log_time, split_lines
 from swarm_agent.cli.terminal import escape_controls
+from swarm_agent.objects.labels.http_routes import parse_hosts, to_wildcard
 
 
 def print_log(path: str, arguments: argparse.Namespace) -> None:
@@ -46,11 +47,15 @@ def _find_service(path: str, name: str) -> str:
     if "." not in name:
         return name
     host, _, prefix = name.removeprefix("https://").rstrip("/").partition("/")
+    try:
+        (host,) = parse_hosts(host)
+    except ValueError:
+        raise Failed(f"{name!r} is neither a service nor a URL such as shop.example.com/api") from None
     by_host: dict[str, list[dict[str, Any]]] = {}
     for route in call(path, "GET", "/swarm-agent/routes"):
         for one in (*route["Hosts"], *route.get("RedirectFrom", ())):
             by_host.setdefault(one, []).append(route)
-    routes = by_host.get(host.lower()) or by_host.get(f"*.{host.lower().partition('.')[2]}", [])
+    routes = by_host.get(host) or by_host.get(to_wildcard(host), [])
     matches = [route for route in routes if f"/{prefix}/".startswith(route["Path"].rstrip("/") + "/")]
     if not matches:
         raise Failed(f"no route serves {name!r}: swarmctl route ls lists the routes")

@@ -34,6 +34,7 @@ def test_records_are_sorted_and_stay_text(tmp_path, capsys):
         for name, service in {
             "shop.test/apis": web,
             "https://shop.test/api/x": api,
+            "Bücher.test.": await create(home, routed("books", "bücher.test")),
             "--unrouted": "-",
         }.items():
             output = await swarmctl(home, capsys, "route", "logs", name, "--json", "--errors", "-n5")

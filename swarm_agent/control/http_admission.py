@@ -13,6 +13,7 @@ from swarm_agent.objects.labels.http_routes import (
     MAX_ROUTES,
     PROXY_LABEL,
     PROXY_PORTS,
+    find_bypass,
     is_internal,
     is_proxy,
     is_wildcard,
@@ -20,6 +21,7 @@ from swarm_agent.objects.labels.http_routes import (
     list_claims,
     needs_new_proxy,
 )
+from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import NodeSpec
 from swarm_agent.objects.stored.certificate_records import ISSUERS_ID, CertificateIssuers
@@ -101,6 +103,13 @@ def list_warnings(view: View, service: Service) -> list[str]:
         warnings.append(
             f"the routes of {service.spec.name} fail on {', '.join(outdated)}: upgrade these proxy hosts"
         )
+    routes = options(service.spec.labels).routes
+    warnings += (
+        f"{route.url} is restricted, but {url} leads to the same path of {service.spec.name} and "
+        "is open: give that address a restricted route too"
+        for route in routes
+        if (url := find_bypass(route, routes))
+    )
     warnings += _list_untrusted(view, service)
     networks = (view.networks.get(one.target or "") for one in service.spec.task_template.networks or ())
     encrypted = [one.spec.name for one in networks if one and encryption.of_network(one, view.cluster)]

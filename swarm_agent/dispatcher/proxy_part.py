@@ -46,7 +46,7 @@ def select_listener(service: Service, route: HttpRoute, revision: Revision) -> T
     else:
         candidates = revision.listeners[:1]
     others = (one for one in options(service.spec.labels).routes if one.port != route.port)
-    restricted = {one.port for one in others if one.auth or one.allow}
+    restricted = {one.port for one in others if one.is_restricted}
     return next((one for one in candidates if one in revision.listeners and one[0] not in restricted), None)
 
 

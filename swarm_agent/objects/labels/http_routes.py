@@ -82,6 +82,10 @@ class HttpRoute(NamedTuple):
         return self.hosts + self.redirect_from
 
     @property
+    def is_restricted(self) -> bool:
+        return bool(self.auth or self.allow)
+
+    @property
     def url(self) -> str:
         return f"https://{self.hosts[0]}{self.path}"
 
@@ -147,6 +151,19 @@ def _find_conflict(route: HttpRoute, others: Sequence[HttpRoute]) -> tuple[str, 
         if len({route.certificate, other.certificate} - {""}) > 1:
             label = other.format_label("certificate")
             return "certificate", f"{label} has another value, and {min(shared)} has one certificate"
+    return None
+
+
+def find_bypass(route: HttpRoute, routes: Sequence[HttpRoute]) -> str | None:
+    """Return a URL at which an open route of the service leads to the path that ``route`` restricts."""
+    if not route.is_restricted or not route.path or route.strip_path:
+        return None  # the task may distinguish the routes by their host names
+    for other in routes:
+        path = other.path + route.path if other.strip_path else route.path
+        for host in other.hosts if other.port == route.port and not other.is_restricted else ():
+            matches = (r for r in routes if host in r.all_hosts and f"{path}/".startswith(f"{r.path}/"))
+            if max(matches, key=lambda match: len(match.path), default=None) == other:
+                return f"https://{host}{path}"
     return None
 
 

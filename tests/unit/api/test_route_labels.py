@@ -152,6 +152,30 @@ def test_older_proxy_host_and_untrusted_wildcard_are_reported(tmp_path):
     play(tmp_path, story)
 
 
+@pytest.mark.parametrize(
+    ("given", "url"),
+    [
+        ({}, None),
+        ({"hosts": "shop.test, www.test"}, "www.test/admin"),
+        ({"hosts": "shop.test, *.a.test"}, "*.a.test/admin"),
+        ({"hosts": "shop.test, www.test", "allow": "::1"}, None),
+        ({"hosts": "shop.test, www.test", "admin.path": "/", "admin.hosts": "ops.test"}, None),
+        ({"redirect-from": "www.test"}, None),
+        (API, None),
+        ({**API, "api.port": "80", "api.path": "/v1"}, None),
+        ({**API, "api.port": "80", "api.path": "/v1", "api.strip-path": "true"}, "api.test/v1/admin"),
+    ],
+)
+def test_open_route_to_a_restricted_path_is_reported(tmp_path, given, url):
+    async def story(home):
+        admin = {"admin.hosts": "shop.test", "admin.port": "80", "admin.path": "/admin", "admin.allow": "::1"}
+        _, created = await home.ask("POST", "/services/create", routed("web", **admin | given))
+        found = [one.split()[4] for one in created["Warnings"] if "is restricted, but" in one]
+        assert found == ([f"https://{url}"] if url else [])
+
+    play(tmp_path, story)
+
+
 def test_only_a_new_port_or_protocol_replaces_tasks(tmp_path):
     async def story(home):
         await home.ask("POST", "/services/create", routed("web"))

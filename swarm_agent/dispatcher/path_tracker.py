@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-from collections.abc import Iterator, Mapping, Sequence
+import posixpath
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -14,6 +15,8 @@ from swarm_agent.dispatcher.node_session import NodeSession
 from swarm_agent.objects import features
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.labels.host_paths import list_parents
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.path_records import HostPath, PathState, PathSurvey
 from swarm_agent.objects.stored.records import Node, Service
 from swarm_agent.rpc.messages import PathsChecked, PathsWanted
@@ -27,6 +30,7 @@ GATHER_S = 1.0
 MAX_WRITES = 8  # in one log entry; a record lists every node
 MAX_UNUSED = 1000  # records of paths that no service uses any more
 MAX_REMOVED = 8  # removed nodes in a record
+MAX_WRITERS = 32  # stacks in a record, besides those that use the path
 MAX_ERROR = 100  # characters
 _PRESENT = PathState()
 
@@ -133,6 +137,7 @@ class PathTracker:
         for path in sorted(used):
             stored = self._records.get(path)
             record = apply_states(stored or HostPath(id=path), self._store.nodes.rows, self._get_states(path))
+            record = add_writers(record, self._store.services.by("host-path", path))
             if record != stored:
                 yield Put(record, record.version)
         unused = [record for record in self._records.all() if record.id not in used]
@@ -143,6 +148,22 @@ class PathTracker:
                 yield Delete("hostpath", record.id, record.version)
             elif bare != record:
                 yield Put(bare, record.version)
+
+
+def add_writers(record: HostPath, services: Iterable[Service]) -> HostPath:
+    """Return the record with the stacks of those services that write to the path."""
+    stacks = {
+        service.spec.labels[STACK_LABEL]
+        for service in services
+        for mount in defaults.container(service.spec.task_template).mounts or ()
+        if STACK_LABEL in service.spec.labels
+        and not mount.read_only
+        and posixpath.normpath(mount.source or "") == record.id
+    }
+    if stacks.issubset(record.writers):
+        return record
+    earlier = [name for name in record.writers if name not in stacks]
+    return replace(record, writers=(*earlier[-MAX_WRITERS:], *sorted(stacks)))
 
 
 def apply_states(record: HostPath, nodes: Mapping[str, Node], reported: Mapping[str, PathState]) -> HostPath:

@@ -1,5 +1,6 @@
 """Project files and data folders on a swarm of several nodes."""
 
+import asyncio
 import base64
 import json
 
@@ -8,20 +9,22 @@ import pytest
 from swarm_agent.cli.stacks.project_files import read_mounts
 from tests.lib.sim_cluster import simulation
 from tests.lib.sim_host import ApiError
+from tests.sim.test_sim_host_paths import wait_for_reason
 from tests.sim.test_sim_large_stack import without_threads  # noqa: F401
 
 SERVICE = {"image": "web:1", "user": "1000:100", "volumes": ["./conf:/conf:ro", "./data:/data"]}
 
 
-async def deploy(c, folder):
+async def deploy(c, folder, name="shop", **services):
     (folder / "conf").mkdir(parents=True, exist_ok=True)
     (folder / "conf/a").write_text("text")
-    file, text = str(folder / "compose.yaml"), json.dumps({"services": {"a": SERVICE, "b": SERVICE}})
+    services = services or {"a": SERVICE, "b": SERVICE}
+    file, text = str(folder / "compose.yaml"), json.dumps({"services": services})
     contents = {file: base64.b64encode(text.encode()).decode()}
-    body = {"Files": [file], "Contents": contents, "Name": "shop", "Digests": False}
+    body = {"Files": [file], "Contents": contents, "Name": name, "Digests": False}
     while "NeededMounts" in (found := await c.api("POST", "/swarm-agent/compose", body, "mounts=1")):
         body["Mounts"] = read_mounts(found["NeededMounts"])
-    await c.api("POST", "/swarm-agent/stacks/shop/deploy", {"Spec": found["Spec"]})
+    await c.api("POST", f"/swarm-agent/stacks/{name}/deploy", {"Spec": found["Spec"]})
     return found
 
 
@@ -72,8 +75,77 @@ def test_host_folder_guides_placement_and_outlives_the_stack(tmp_path):
             await deploy(c, tmp_path)
         c.heal()
         await c.until("all nodes", c.nodes_trouble)
-        (warning,) = (await deploy(c, tmp_path / "other"))["Warnings"]
+        (warning,) = (await deploy(c, tmp_path / "other", "blog"))["Warnings"]
         assert f"a removed service used {tmp_path}/data" in warning
+        for _ in ("missing", "with files"):
+            with pytest.raises(ApiError, match=f"the stack wrote to the host path {tmp_path}/data: mount"):
+                await deploy(c, tmp_path / "other")
+            (tmp_path / "other/data").mkdir(exist_ok=True)
+            (tmp_path / "other/data/upload").touch()
+        old = SERVICE | {"volumes": [f"{tmp_path}/data:/data"]}
+        await deploy(c, tmp_path / "third", a=old, b=old | {"volumes": [*old["volumes"], "./data:/new"]})
+        assert await find_host(c) is host
+
+    play(story)
+
+
+def test_renamed_service_of_another_checkout_does_not_start_empty(tmp_path):
+    async def story(c):
+        (await c.any_leader()).paths.add(str(tmp_path / "data"))
+        await deploy(c, tmp_path)
+        await find_host(c)
+        with pytest.raises(ApiError, match="the stack wrote to the host path"):
+            await deploy(c, tmp_path / "other", renamed=SERVICE)
+
+    play(story)
+
+
+@pytest.mark.parametrize("fault", ["drain", pytest.param("power", marks=pytest.mark.slow)])
+def test_tasks_wait_for_their_data_folder(tmp_path, fault):
+    async def set_availability(c, node, availability):
+        shown = await c.api("GET", f"/nodes/{node}")
+        spec = shown["Spec"] | {"Availability": availability}
+        await c.api("POST", f"/nodes/{node}/update", spec, f"version={shown['Version']['Index']}")
+
+    async def story(c):
+        writer = SERVICE | {"deploy": {"placement": {"constraints": ["node.role==worker"]}}}
+        await deploy(c, tmp_path, a=writer, b=writer | {"volumes": ["./data:/data:ro"]})
+        host = await find_host(c)
+        node = c.running("shop_a")[0].node_id
+        await asyncio.sleep(10)
+        await (host.power_cut() if fault == "power" else set_availability(c, node, "drain"))
+        await asyncio.sleep(400 if fault == "power" else 60)
+        text = f'volume "shop_dir.data" is on node {host.name}'
+        await wait_for_reason(c, text, "a")
+        assert f"is on node {host.name}" in str(await c.api("GET", "/swarm-agent/findings"))
+        assert [one for one in c.hosts.values() if "shop_dir.data" in one.engine.volumes] == [host]
+        if fault == "power":
+            host.start()
+        else:
+            await set_availability(c, node, "active")
+        assert await find_host(c) is host
+
+    play(story)
+
+
+def test_replicas_share_their_data_folder(tmp_path):
+    async def story(c):
+        await deploy(c, tmp_path, a=SERVICE | {"scale": 3})
+        await c.until_running("shop_a", 3)
+        assert len({task.node_id for task in c.running("shop_a")}) == 1
+
+    play(story)
+
+
+def test_only_a_node_within_the_constraints_delays_a_new_data_folder(tmp_path):
+    async def story(c):
+        host = list(c.hosts.values())[-1]
+        await host.power_cut()
+        with pytest.raises(ApiError, match=f"may have data on {host.name}"):
+            await deploy(c, tmp_path)
+        placed = SERVICE | {"deploy": {"placement": {"constraints": [f"node.hostname!={host.name}"]}}}
+        await deploy(c, tmp_path, a=placed, b=placed)
+        await find_host(c)
 
     play(story)
 

@@ -12,10 +12,11 @@ from swarm_agent.api.backend import Reader
 from swarm_agent.api.identities.scoped_backend import ScopedBackend
 from swarm_agent.api.leader.stack_draft import list_of_stack
 from swarm_agent.compose.relative.decisions import DeployedMounts, MountResolver, PathOnNodes
-from swarm_agent.compose.relative.paths import LocalPath, NeededMounts, list_paths
+from swarm_agent.compose.relative.paths import LocalPath, MountedPath, NeededMounts, list_paths
 from swarm_agent.compose.stack import BadProject, Project
 from swarm_agent.objects import features
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Service
 from swarm_agent.policy.lookup import get_policy
@@ -40,14 +41,15 @@ async def resolve_relative_mounts(
     store = backend.store
     policy = get_policy(store, project.name)
     is_restricted = policy is not None or isinstance(backend, ScopedBackend)
-    known = () if is_restricted else store.tables[HostPath].all()
+    known = () if is_restricted else list(store.tables[HostPath].all())
     deployed = DeployedMounts(
         (service.spec for service in list_of_stack(store, Service, project.name)),
         (name for node in store.nodes.all() for name in node.description.volumes),
         policy.spec.bind_mounts if policy else (),
         [one.id for one in known if one.seen and not any(store.services.by("host-path", one.id))],
+        [one.id for one in known if one.seen and project.name in one.writers],
     )
-    candidates = sorted({one for path in paths for one in deployed.list_candidates(path)})
+    candidates = {one: path for path in paths for one in deployed.list_candidates(path)}
     on_nodes = await _survey(backend, project.name, candidates) if candidates and not is_restricted else {}
     resolver = MountResolver(project, paths, deployed, on_nodes)
     if needed := await asyncio.to_thread(resolver.find_needed, local):
@@ -64,15 +66,23 @@ def _list_used(view: View, stack: str) -> Iterator[str]:
             yield from (mount.source or "" for mount in defaults.container(revision.template).mounts or ())
 
 
-async def _survey(backend: Reader, stack: str, paths: list[str]) -> dict[str, PathOnNodes]:
-    found = await backend.survey_paths(paths)
+async def _survey(backend: Reader, stack: str, paths: Mapping[str, MountedPath]) -> dict[str, PathOnNodes]:
+    found = await backend.survey_paths(sorted(paths))
     used = set(_list_used(backend.store, stack))
     names = {node.id: node.description.hostname for node in backend.store.nodes.all()}
 
     def name(ids: Iterable[str]) -> list[str]:
         return sorted(names.get(id_) or id_ for id_ in ids)
 
-    return {
-        path: PathOnNodes(name(one.present), name(one.unknown), one.existed or path in used)
-        for path, one in found.items()
-    }
+    on_nodes = {}
+    for path, one in found.items():
+        was_used = one.existed or path in used
+        unknown = [id_ for id_ in one.unknown if was_used or _may_mount(backend.store, id_, paths[path])]
+        on_nodes[path] = PathOnNodes(name(one.present), name(unknown), was_used)
+    return on_nodes
+
+
+def _may_mount(view: View, node_id: str, path: MountedPath) -> bool:
+    node = view.nodes.get(node_id)
+    constraints = (defaults.constraints(use.service.task_template) for use in path.uses)
+    return node is None or any(node_matches(one, node) for one in constraints)

@@ -6,6 +6,8 @@
 4. A folder that is a volume stays one while a service may write to it, whatever the client has there.
 5. The client's files travel as configs.
 6. A folder without files, or with a database, becomes a volume, unless its data may be on a node.
+
+Rules 5 and 6 refuse a new path if the stack has written to it in another checkout.
 """
 
 from __future__ import annotations
@@ -49,7 +51,7 @@ class DeployedMounts:
     """What a stack mounts today.
 
     ``volumes``: those that nodes have. ``allowed``: the host paths of its policy. ``abandoned``: those that
-    only removed services have used.
+    only removed services have used. ``written``: those to which this stack has ever written.
     """
 
     def __init__(
@@ -58,10 +60,12 @@ class DeployedMounts:
         volumes: Iterable[str],
         allowed: Collection[str],
         abandoned: Sequence[str],
+        written: Sequence[str],
     ) -> None:
         self.mounted: set[str] = set()
         self._allowed = allowed
         self.abandoned = abandoned
+        self.written = written
         self._configs: set[str] = set()
         self._binds: dict[tuple[str | None, str], str] = {}
         for service in services:
@@ -90,10 +94,13 @@ class DeployedMounts:
         options = (use.mount.bind_options for use in path.uses)
         return path.absolute in self._allowed or any(one and one.create_mountpoint for one in options)
 
+    def is_known(self, path: MountedPath) -> bool:
+        return path.volume in self.volumes or path.config in self._configs
+
     def list_candidates(self, path: MountedPath) -> set[str]:
         """Return the paths to look up on the nodes."""
         bound = self.find_bind(path)
-        is_settled = not bound and (path.volume in self.volumes or path.config in self._configs)
+        is_settled = not bound and self.is_known(path)
         return set() if is_settled or self.is_explicit(path) else {path.absolute, bound} - {""}
 
 
@@ -115,6 +122,11 @@ class MountResolver:
         self._warnings: list[Remark] = []
         self._data: list[MountedPath] = []
         self._notes: list[Remark] = []
+        self._bound = {
+            posixpath.normpath(mount.source or "")
+            for one in project.spec.services
+            for mount in list_mounts(one)
+        }
         self._open = [path for path in paths if not self._keep_on_nodes(path, is_data=path.is_writable)]
 
     def find_needed(self, local: Mapping[str, LocalPath]) -> NeededMounts | None:
@@ -166,6 +178,7 @@ class MountResolver:
         else:
             return False
         self._rewriter.bind(path, source)
+        self._bound.add(source)
         self._notes.append(path.remark(f"is not sent: it is the host path {source} {where}"))
         return True
 
@@ -197,14 +210,21 @@ class MountResolver:
         self._warn_of_replaced(path)
 
     def _refuse_lost(self, path: MountedPath) -> bool:
-        was_used = self._look_up(path.absolute).was_used
-        if was_used:
+        former = [one for one in self._deployed.written if path.resembles(one) and one not in self._bound]
+        if self._look_up(path.absolute).was_used:
             text = (
                 f"was the host path {path.absolute}, which no node that responds has now: "
                 "bring it back, or write a named volume to start without its data"
             )
-            self._errors.append(path.remark(text))
-        return was_used
+        elif former and not self._deployed.is_known(path):
+            text = (
+                f"would start without its data, because the stack wrote to the host path {_join(former)}: "
+                "mount that path instead. To do without the data, write a named volume, or add :ro to files"
+            )
+        else:
+            return False
+        self._errors.append(path.remark(text))
+        return True
 
     def _hold_data(self, path: MountedPath, found: LocalPath) -> None:
         if self._refuse_lost(path):
@@ -212,7 +232,7 @@ class MountResolver:
         if unknown := self._look_up(path.absolute).unknown:
             text = (
                 f"may have data on {_join(unknown)}, which did not respond or needs an upgrade: "
-                "try again when the node is ready, or write a named volume"
+                "try again when the node is ready, exclude it with a constraint, or write a named volume"
             )
             self._errors.append(path.remark(text))
             return
@@ -236,6 +256,9 @@ class MountResolver:
             )
         elif is_new and found.kind == "folders":
             self._warn(path, "has empty subfolders, which the volume lacks: the service has to create them")
+        if spread := sorted({use.service.name or "" for use in path.uses if _is_spread(use.service)}):
+            text = f"is a separate volume on each node of {_join(spread)}: its tasks do not share the files"
+            self._notes.append(path.remark(text))
         if is_new and (former := list(filter(path.resembles, self._deployed.abandoned))):
             advice = "if that is its data, mount it by that path"
             self._warn(path, f"starts empty, but a removed service used {_join(former)}: {advice}")
@@ -256,6 +279,12 @@ class MountResolver:
 
     def _warn(self, path: MountedPath, text: str) -> None:
         self._warnings.append(path.remark(text))
+
+
+def _is_spread(service: ServiceSpec) -> bool:
+    placement = service.task_template.placement
+    limit = (placement and placement.max_replicas) or 0
+    return defaults.is_global(service) or 0 < limit < defaults.replicas(service)
 
 
 def _leads_outside(link: str, destination: str) -> bool:

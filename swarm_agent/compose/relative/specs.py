@@ -37,6 +37,7 @@ class MountRewriter:
         self._mounts: defaultdict[str | None, dict[str | None, Mount | None]] = defaultdict(dict)
         self._references: defaultdict[str | None, list[ConfigReference]] = defaultdict(list)
         self._required: defaultdict[str | None, list[str]] = defaultdict(list)
+        self._with_data: set[str | None] = set()
 
     def bind(self, path: MountedPath, source: str) -> None:
         for use in path.uses:
@@ -48,6 +49,8 @@ class MountRewriter:
         for use in path.uses:
             mount = replace(use.mount, type="volume", source=path.volume, bind_options=None)
             self._replace(use, replace(mount, volume_options=options))
+            if path.is_writable and not defaults.is_global(use.service):  # global tasks never move
+                self._with_data.add(use.service.name)
 
     def ship(self, path: MountedPath, entries: Sequence[ArchiveEntry]) -> None:
         """Raises InvalidSpec if the entries are no valid archive."""
@@ -89,6 +92,8 @@ class MountRewriter:
             container, mounts=tuple(filter(None, mounts)) or None, configs=tuple(configs) or None
         )
         labels = {f"{PREFIX}config.{one.config_name}": "track" for one in added} | service.labels
+        if service.name in self._with_data:
+            labels.setdefault(f"{PREFIX}volume-affinity", "require")
         if required := self._required[service.name]:
             labels = host_paths.add_paths(labels, host_paths.REQUIRE, required)
         template = replace(service.task_template, container_spec=container)

@@ -3,6 +3,7 @@
 Once a node reports the volume, claims and the preference for that node take over. Until then:
 
 1. A volume joins the services of a ``swarmctl`` stack that mount it, if one of them has a single task.
+   A project's data folder always joins them, and their replicas.
    Services that are joined directly or through others form a group.
 2. The task goes to a node that has a volume of the group, else to one with a task of the group.
 3. The first task goes to the node that suits most services of the group, and then has the fewest tasks.
@@ -24,6 +25,7 @@ from swarm_agent.control.scheduler.host_paths import PathFilter, build_filter
 from swarm_agent.control.scheduler.rejections import refusal_of
 from swarm_agent.control.scheduler.usage import FAILURES_THAT_COUNT, ClusterUsage
 from swarm_agent.control.volumes import claims
+from swarm_agent.objects.spec.project_files import DATA_INFIX, list_data_volumes
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Node, Revision, Service, Task
 from swarm_agent.store import View
@@ -38,7 +40,9 @@ def choose_common_node(
     stack, own = task.service_labels.get(STACK_LABEL, ""), view.revisions.get(task.revision_id)
     if own is None or view.stacks.get(stack) is None or task.failures >= FAILURES_THAT_COUNT:
         return None
-    if preferences.held or preferences.preferred or len(group := _list_group(view, stack, own)) == 1:
+    if preferences.held or preferences.preferred:
+        return None
+    if len(group := _list_group(view, stack, own)) == 1 and not list_data_volumes(own.template):
         return None
     holders = {id_ for one in group for name in local_volumes(one) for id_ in usage.volumes.get(name, ())}
     tasks = (t for one in group for t in view.tasks.by("service", one.service_id) if t.revision_id == one.id)
@@ -77,7 +81,8 @@ def _list_group(view: View, stack: str, own: Revision) -> list[Revision]:
             continue
         seen.add(name)
         users = [one for one in view.services.by("volume", name) if _may_join(one, stack)]
-        for service in users if any(map(claims.has_one_slot, users)) else ():
+        is_joining = name.startswith(stack + DATA_INFIX) or any(map(claims.has_one_slot, users))
+        for service in users if is_joining else ():
             # The record of a managed volume decides where its users run.
             if options_of(service).volume or len(group) > MAX_GROUP:
                 return [own]

@@ -56,7 +56,7 @@ _REDUCERS: Final[dict[type[Record], Callable[[Any], object]]] = {
     Node: lambda node: (node.spec, node.role),
     Service: _reduce_service,
     ManagedVolume: _reduce_volume,
-    HostPath: lambda path: path.seen,
+    HostPath: lambda path: (path.seen, path.writers),
     StoredImage: lambda image: replace(image, pushed_at=0, holders=(), errors={}),
     SiteCertificate: lambda site: site.current,
     CertificateIssuers: _reduce_issuers,

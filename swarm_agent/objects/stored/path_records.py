@@ -24,6 +24,7 @@ class HostPath(Record, frozen=True, kw_only=True, tag="hostpath"):
     seen: dict[str, str] = {}  # the host names of the nodes that have ever had it
     creating: tuple[str, ...] = ()
     per_node: bool = False  # it was created for a global service
+    writers: tuple[str, ...] = ()  # the stacks that have mounted it writable
 
 
 class PathSurvey(Part, frozen=True, kw_only=True):

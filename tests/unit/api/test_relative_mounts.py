@@ -165,6 +165,33 @@ def test_data_folder_becomes_a_volume(run, names):
     run(story)
 
 
+@pytest.mark.parametrize(
+    ("mount", "more", "affinity"),
+    [
+        ("./data:/data", "", "require"),
+        ("./data:/data", "deploy: {labels: {swarm-agent.volume-affinity: prefer}}", "prefer"),
+        ("./data:/data", "deploy: {mode: global}", None),
+        ("./data:/data:ro", "", None),
+        ("./key.txt:/key", "", None),
+    ],
+)
+def test_data_folder_is_required_unless_the_file_decides(run, mount, more, affinity):
+    async def story(shop):
+        await shop.mount(mount, more=more)
+        assert shop.service.spec.labels.get("swarm-agent.volume-affinity") == affinity
+
+    run(story)
+
+
+@pytest.mark.parametrize("deploy", ["mode: global", "replicas: 2, placement: {max_replicas_per_node: 1}"])
+def test_data_folder_on_several_nodes_is_reported(run, deploy):
+    async def story(shop):
+        output = await shop.mount("./data:/data", more=f"deploy: {{{deploy}}}")
+        assert "./data is a separate volume on each node of shop_web" in output
+
+    run(story)
+
+
 def test_filled_folder_stays_a_volume_until_it_is_read_only(run):
     async def story(shop):
         await shop.mount("./data:/data")

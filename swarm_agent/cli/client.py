@@ -28,6 +28,8 @@ UNKNOWN_ROUTE = (
 _SSH_FAILED = 255  # any other exit code is the remote command's
 _EXIT_WAIT_S = 1.0
 _UNAVAILABLE = (502, 503, 504)
+# Like Docker's, some of these errors have the status 500.
+_NO_LEADER = ("does not have a leader", "is not the leader", "has no session with the leader")
 _tunnels: list[subprocess.Popen[bytes]] = []  # each ends with its connection
 _stale: list[
     str
@@ -46,6 +48,10 @@ class Failed(Exception):
 
 class AgentUnavailable(Failed):
     """The agent cannot be reached or cannot serve yet, as during its restart or an election."""
+
+
+class LeaderMissing(AgentUnavailable):
+    """The swarm has no leader, or a node has yet to connect to the new one."""
 
 
 class ApiConnection(http.client.HTTPConnection):
@@ -164,8 +170,10 @@ def exchange(path: str, method: str, target: str, body: Any = None, patience_s: 
             file=sys.stderr,
         )
     if answer.status >= 400:
-        kind = AgentUnavailable if answer.status in _UNAVAILABLE else Failed
-        raise kind(describe_refusal(answer.status, data))
+        text = describe_refusal(answer.status, data)
+        if answer.status >= 500 and any(part in text for part in _NO_LEADER):
+            raise LeaderMissing(text)
+        raise (AgentUnavailable if answer.status in _UNAVAILABLE else Failed)(text)
     return data
 
 

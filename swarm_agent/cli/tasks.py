@@ -22,7 +22,7 @@ from collections.abc import Iterator
 from typing import Any
 from urllib.parse import parse_qsl, quote, urlencode
 
-from swarm_agent.cli.client import ApiConnection, Failed, add_command, call, describe_refusal
+from swarm_agent.cli.client import ApiConnection, Failed, LeaderMissing, add_command, call, describe_refusal
 from swarm_agent.objects.durations import parse_duration
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels.options import EXEC
@@ -31,6 +31,7 @@ CHUNK = 64 * 1024
 SIZE_S = 10.0  # how long to try to set the terminal's size, which the engine refuses until the command runs
 ENDED_S = 5.0  # how long the engine may take to know the exit code after the command's output has ended
 PAUSE_S = 0.02
+ELECTION_S = 60.0
 MIN_RATE = 1 << 20  # bytes per second at which output is read ahead
 IN_TRANSIT = 16 << 20  # more than all buffers between the command and swarmctl
 MAX_AHEAD = 256 << 20
@@ -161,11 +162,25 @@ def read_exit_code(path: str, command: str) -> int:
     """Raises Failed if the command has not ended: then only the connection with it has."""
     deadline = time.monotonic() + ENDED_S
     while time.monotonic() < deadline:
-        code: int | None = call(path, "GET", f"{command}/json")["ExitCode"]
+        code = _inspect_exit_code(path, command)
         if code is not None:
             return code
         time.sleep(PAUSE_S)
     raise Failed("the connection with the command was lost; it may still run")
+
+
+def _inspect_exit_code(path: str, command: str) -> int | None:
+    """Wait out an election, because only the leader can request a connection to another node."""
+    deadline = time.monotonic() + ELECTION_S
+    while True:
+        try:
+            code: int | None = call(path, "GET", f"{command}/json")["ExitCode"]
+        except LeaderMissing:
+            if time.monotonic() > deadline:
+                raise
+            time.sleep(25 * PAUSE_S)
+        else:
+            return code
 
 
 def _allow(path: str, *, allowed: bool) -> None:

@@ -7,12 +7,16 @@ import socket
 import threading
 from collections.abc import Callable
 from typing import Any
+from unittest import mock
 
 import pytest
 
 from swarm_agent import cli
-from swarm_agent.cli import tasks
+from swarm_agent.cli import client, tasks
 from swarm_agent.cli.client import Failed
+from swarm_agent.http.server import error_response
+from swarm_agent.objects.errors import NoLeader
+from swarm_agent.rpc.grpc import Redirect
 
 
 def answering(*codes: int | None) -> Callable[..., Any]:
@@ -117,3 +121,21 @@ def test_full_buffer_near_the_end_is_no_success(monkeypatch):
     assert is_full.wait(60)
     with pytest.raises(Failed, match="its end may be missing"):
         list(output)
+
+
+@pytest.mark.parametrize("error", [NoLeader(), Redirect("")])
+def test_missing_leader_is_temporary(monkeypatch, error):
+    response = error_response(error)
+    answer = mock.Mock(status=response.status, read=lambda: response.body, getheader=lambda _: None)
+    monkeypatch.setattr(client, "ApiConnection", lambda *_: mock.Mock(getresponse=lambda: answer))
+    with pytest.raises(client.AgentUnavailable):
+        client.call("/unused", "POST", "/swarm-agent/runs/job/renew")
+
+
+def test_exit_code_outlasts_an_election_but_no_other_failure(monkeypatch):
+    monkeypatch.setattr(tasks, "PAUSE_S", 0)
+    responses = [client.LeaderMissing("election"), {"ExitCode": 3}, client.AgentUnavailable("interrupted")]
+    monkeypatch.setattr(tasks, "call", mock.Mock(side_effect=responses))
+    assert tasks.read_exit_code("", "") == 3
+    with pytest.raises(Failed, match="interrupted"):
+        tasks.read_exit_code("", "")

@@ -2,14 +2,17 @@
 
 1. A service that another awaits to complete is not restarted, unless it has a restart condition.
 2. ``container_name`` and the aliases in ``links`` resolve to their service, unless another has that name.
-3. A health check can reach its own task by the service's name.
+3. So does a ``hostname`` that only one service has. A task's own address changes with every update, and
+   clients such as nginx look a name up only once.
+4. A health check can reach its own task by the service's name.
 
-Rules 2 and 3 add no name to a deployed service, because new tasks would lose its anonymous volumes.
+Rules 2 to 4 add no name to a deployed service, because new tasks would lose its anonymous volumes.
 """
 
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
@@ -41,9 +44,12 @@ def apply_relations(
             advice = f"write aliases: [{name}] under its networks:, which replaces its tasks"
             services[user].warn(field, f"service {target} already runs without the name {name}: {advice}")
         else:
-            networks = {one.target for one in specs[user].task_template.networks or ()}
-            related[target] = _add_alias(related[target], name, networks)
-            services[user].reading.output.charge(services[user].place, len(_list_names(related[target])))
+            add_alias(user, target, name)
+
+    def add_alias(user: str, target: str, name: str) -> None:
+        networks = {one.target for one in specs[user].task_template.networks or ()}
+        related[target] = _add_alias(related[target], name, networks)
+        services[user].reading.output.charge(services[user].place, len(_list_names(related[target])))
 
     for key, given in services.items():
         for name, entry in given.entries("depends_on").items():
@@ -56,7 +62,18 @@ def apply_relations(
                 given.warn("links", f"there is no service {target}, or its profile is not active")
             elif alias:
                 add_name(key, "links", target, alias)
+    hostnames = Counter(_get_hostname(spec).lower() for spec in specs.values())
+    for key, spec in specs.items():
+        name = _get_hostname(spec)
+        if _HOSTNAME.fullmatch(name) and hostnames[name.lower()] == 1 and name.lower() not in owners:
+            deployed = services[key].reading.sources.deployed.get(spec.name or "")
+            if deployed is None or _get_hostname(deployed) != name or name in _list_names(deployed):
+                add_alias(key, key, name)
     return {key: _resolve_own_name(services[key], spec) for key, spec in related.items()}
+
+
+def _get_hostname(spec: ServiceSpec) -> str:
+    return defaults.container(spec.task_template).hostname or ""
 
 
 def _list_names(spec: ServiceSpec) -> list[str]:
@@ -65,9 +82,12 @@ def _list_names(spec: ServiceSpec) -> list[str]:
 
 
 def _add_alias(spec: ServiceSpec, name: str, targets: Collection[str | None]) -> ServiceSpec:
-    """Networks without any alias get none: they are the engine's, or the service hides its name there."""
+    """Networks without any alias get none: they are the engine's, or the service hides its name there.
+
+    The service's key stays last, so that an exported file yields the same spec.
+    """
     networks = tuple(
-        replace(one, aliases=(*one.aliases, name))
+        replace(one, aliases=(*one.aliases[:-1], name, one.aliases[-1]))
         if one.target in targets and one.aliases and name not in (spec.name, *one.aliases)
         else one
         for one in spec.task_template.networks or ()
@@ -97,7 +117,7 @@ def _resolve_own_name(given: ComposeFields, spec: ServiceSpec) -> ServiceSpec:
     name = min(names)
     is_single = defaults.is_replicated(spec) and defaults.replicas(spec) <= 1
     deployed = given.reading.sources.deployed.get(spec.name or "")
-    is_new_name = deployed is not None and defaults.container(deployed.task_template).hostname != name
+    is_new_name = deployed is not None and _get_hostname(deployed) != name
     if container.hostname or is_new_name or len(names) > 1 or not is_single or not _HOSTNAME.fullmatch(name):
         given.note("healthcheck", f"{name} leads only to tasks that are already healthy: write localhost")
         return spec

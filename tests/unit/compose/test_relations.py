@@ -46,8 +46,27 @@ def test_awaited_service_runs_once(db, web, condition):
 
 def test_container_name_and_links_become_aliases():
     project = read(db={"container_name": "pg", "networks": ["default", "front"]}, web={"links": ["db:sql"]})
-    assert [one.aliases for one in get_template(project).networks] == [("db", "pg", "sql"), ("db", "pg")]
+    assert [one.aliases for one in get_template(project).networks] == [("pg", "sql", "db"), ("pg", "db")]
     assert not project.warnings
+
+
+def test_hostname_becomes_an_alias_and_stays_one():
+    first = read(db={"hostname": "backend"})
+    assert get_template(first).networks[0].aliases == ("backend", "db")
+    assert read(first, db={"hostname": "backend"}).spec == first.spec
+    assert read(read(db={}), db={"hostname": "backend"}).spec == first.spec
+
+
+@pytest.mark.parametrize("hostname", ["web", "shared", "db-{{.Task.Slot}}"])
+def test_ambiguous_hostname_is_no_alias(hostname):
+    project = read(db={"hostname": hostname}, web={"hostname": "shared"})
+    assert (get_template(project).networks[0].aliases, project.warnings) == (("db",), ())
+
+
+def test_hostname_of_a_deployed_service_replaces_no_task():
+    before = read(db={"hostname": "backend"}, web={"hostname": "backend"})
+    project = read(before, db={"hostname": "backend"})
+    assert (get_template(project), project.warnings) == (get_template(before), ())
 
 
 @pytest.mark.parametrize("name", ["db", "shop_db", "web"])
@@ -102,6 +121,11 @@ def test_advice_does_not_fail_strict(fields, advice):
 def test_volume_affinity_is_advised_only_once():
     db = {"volumes": ["data:/data"]}
     assert not list_notes(read(read(db=db), db=db))
+
+
+def test_volumes_from_names_its_replacement():
+    (warning,) = read(db={"volumes": ["data:/data"]}, web={"volumes_from": ["db"]}).warnings
+    assert "write volumes: [NAME:/path] in both services" in warning.text
 
 
 def test_minor_fields_share_one_warning():

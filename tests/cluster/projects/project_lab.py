@@ -61,10 +61,10 @@ def reboot(lab, number, witness):
     host.start_agent(timeout_s=90)
 
 
-def run_each(function):
+def run_each(function, names):
     """Return a finished future for each project's name, so that one failure does not hide the others."""
     with ThreadPoolExecutor(4) as pool:
-        return {name: pool.submit(function, name) for name in NAMES}
+        return {name: pool.submit(function, name) for name in names}
 
 
 class SampleProject:

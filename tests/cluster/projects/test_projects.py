@@ -52,12 +52,19 @@ def laptop(lab):
 
 
 @pytest.fixture(scope="module")
-def expected(laptop):
-    return run_each(lambda name: record_compose(laptop, name))
+def names(request):
+    """The projects of the selected tests, so that ``-k`` deploys no others."""
+    items = (item for item in request.session.items if item.module is request.module)
+    return sorted({item.callspec.params["name"] for item in items})
 
 
 @pytest.fixture(scope="module")
-def deployed(lab, laptop):
+def expected(laptop, names):
+    return run_each(lambda name: record_compose(laptop, name), names)
+
+
+@pytest.fixture(scope="module")
+def deployed(lab, laptop, names):
     def record(name):
         project, pages = SampleProject(laptop, name, "swarm", lab[2].address), {}
         project.check_out(1)
@@ -71,7 +78,7 @@ def deployed(lab, laptop):
         pages["restored"] = project.store("restored")
         return pages
 
-    return run_each(record)
+    return run_each(record, names)
 
 
 @pytest.fixture(scope="module")
@@ -86,11 +93,13 @@ def test_deployment_update_and_rollback_match_compose(expected, deployed, name):
     assert deployed[name].result() == expected[name].result()
 
 
-def test_loopback_port_is_private(lab, deployed):
+@pytest.mark.parametrize("name", ["redis"])
+def test_loopback_port_is_private(lab, deployed, name):
     def connect(space, address):
         script = f"exec 3<>/dev/tcp/{address}/6379 && echo PING >&3 && head -1 <&3"
         return space.run("timeout", "10", "bash", "-c", script, check=False).strip()
 
+    deployed[name].result()
     assert connect(lab[1].space, "127.0.0.1") == "+PONG"
     assert not connect(lab.client, lab[1].address)
 

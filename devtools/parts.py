@@ -202,7 +202,7 @@ _FEATURES = (
     Part(
         "https",
         "long",
-        6,
+        10,
         f"{HOSTS} rsync",
         UNPACK,
         split="loadfile",

@@ -5,6 +5,7 @@ local PASSWORD_SOCKET = "unix@@PASSWORD_SOCKET@"
 local PASSWORD_TIMEOUT_S = 10
 local MAX_CREDENTIALS = 1024
 local MAX_GUARDED_PATH = 8192
+local MAX_SEGMENTS = 256 -- each costs time in which no other request can run this script
 local MAX_CACHED = 10000
 local STEP_MS = 100
 local OK, STALE = 200, 409
@@ -34,10 +35,12 @@ end
 
 local function decode_byte(hex) return string.char(tonumber(hex, 16)) end
 
--- Returns the path as the most lenient server would read it, or nil if it has a dot segment.
+-- Returns the path as the most lenient server would read it, or nil if it has a dot segment or too many.
 local function fold_path(path)
-  local segments = {""}
+  local segments, count = {""}, 0
   for segment in path:lower():gmatch("[^/\\]+") do
+    count = count + 1
+    if count > MAX_SEGMENTS then return nil end
     segment = segment:match("^[^;?#%c]*")
     local name = segment:match("^.*[^. ]")
     if not name and segment:find(".", 1, true) then return nil end

@@ -309,8 +309,17 @@ def test_no_spelling_gets_past_a_restricted_path(host, tasks, protocol):
     for target in (b"/admin\xa0", b"/admin\x85", "https://hook.test/hook"):
         assert curl(host, "/", protocol, "--request-target", target)[0] in (0, 400), target
     assert curl(host, "/hook/../admin", protocol, name="hook.test")[0] == 400
+    assert curl(host, "/;" * 257, protocol)[0] == 400
     assert not task.paths
-    fine = ["/", "/administrator", "/a%2Fb//c;d", "/.well-known/x", "/admin/open/X.css?a=/../", "/100%25"]
+    fine = [
+        "/",
+        "/a" * 256,
+        "/administrator",
+        "/a%2Fb//c;d",
+        "/.well-known/x",
+        "/admin/open/X.css?a=/../",
+        "/100%25",
+    ]
     assert {curl(host, path, protocol)[0] for path in fine} == {200}
     assert task.paths == fine
     assert curl(host, "/admin/x", protocol, source=CLIENT)[0] == 200

@@ -85,7 +85,7 @@ class PathTracker:
         return PathSurvey(
             present=tuple(sorted(id_ for id_ in known if states[id_] == _PRESENT)),
             unknown=tuple(sorted(self._store.nodes.rows.keys() - known)),
-            existed=record is not None and bool(record.seen),
+            existed=bool(record and record.seen) or any(state.unmounted for state in states.values()),
         )
 
     async def run(self) -> None:
@@ -173,13 +173,14 @@ def apply_states(record: HostPath, nodes: Mapping[str, Node], reported: Mapping[
     valid = {id_ for id_, node in nodes.items() if node.status.state != NodeState.DOWN} - unchecked
     states = {id_: merged[id_] for id_ in sorted(merged.keys() & valid)}
     present = {id_: nodes[id_].description.hostname for id_, state in states.items() if state == _PRESENT}
+    unmounted = {id_: nodes[id_].description.hostname for id_, state in states.items() if state.unmounted}
     forgotten = sorted(record.seen.keys() - nodes.keys())[MAX_REMOVED:]
     return replace(
         record,
         present=tuple(present),
         absent={id_: state for id_, state in states.items() if id_ not in present},
         unchecked=tuple(sorted(unchecked)),
-        seen={id_: name for id_, name in (record.seen | present).items() if id_ not in forgotten},
+        seen={id_: name for id_, name in (record.seen | present | unmounted).items() if id_ not in forgotten},
         creating=tuple(
             id_
             for id_ in record.creating

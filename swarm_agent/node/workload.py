@@ -43,7 +43,7 @@ class Workload:
         self.attachments = create_watcher(
             client, engine, network, node_files.state_dir, environment.write_state
         )
-        self.paths = PathChecker(environment.inspect_path, session.report_paths)
+        self.paths = PathChecker(environment.inspect_path, session.report_paths, node_files.state_dir)
         self.images = NodeImages(context, node_files, managing, leader)
         images = self.images.images
 
@@ -80,6 +80,7 @@ class Workload:
             self.volume_steps.prepare_start,
             images=images,
             port_access=PortAccess(environment.connect, environment.sockets, environment.forward_port),
+            check_paths=self.paths.check_start,
         )
         self.worker.must_halt = read_stopped_tasks(node_files.state_dir).__contains__
         self.usage = UsageSampler(

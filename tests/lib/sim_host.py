@@ -108,6 +108,7 @@ class SimHost:
         self.network = FakeNodeNetwork()
         self.files = FakeFiles()
         self.paths = set()  # that exist
+        self.unmounted = set()  # of those: their disk is gone
         self.path_delay_s = 0
         self.path_faults = {}  # by path: "hang", or the error of creating it
         self.sockets = [BoundSocket("tcp", 80, "0.0.0.0"), BoundSocket("udp", 53, "0.0.0.0")]  # of each task
@@ -153,8 +154,10 @@ class SimHost:
     async def read_sockets(self, pids):
         return dict.fromkeys(pids, self.sockets)
 
-    async def inspect_path(self, path, create):
+    async def inspect_path(self, path, create, _memory):
         await asyncio.sleep(self.path_delay_s)
+        if path in self.unmounted:
+            return PathState(missing=1, unmounted=True)
         while self.path_faults.get(path) == "hang":
             await asyncio.sleep(1)
         parts, error = {path, *list_parents(path)}, self.path_faults.get(path, "") if create else ""

@@ -140,6 +140,44 @@ def test_directory_is_not_created_again_after_the_leader_reboots_without_its_dis
     play(story)
 
 
+@pytest.mark.parametrize("when", ["before the check", pytest.param("reboot", marks=slow)])
+def test_no_container_starts_on_the_mount_point_of_an_unmounted_disk(when):
+    async def story(c):
+        host = c["m3"]
+        host.paths.add(DATA)
+        await deploy(c, db=DB)
+        await locate(c)
+        started = {task.id for task in c.tasks("shop_db")}
+        host.unmounted.add(DATA)
+        if when == "reboot":
+            await host.power_cut()
+            host.start()
+        else:
+            host.path_delay_s = 1
+            await c.scale("shop_db", 2)
+        text = f"{DATA} is empty on m3, and its disk is not mounted"
+        await wait_for_reason(c, text)
+        await asyncio.sleep(90)
+        assert text in str(await c.api("GET", "/swarm-agent/findings"))
+        assert {task.id for task in c.tasks("shop_db") if task.status.started_at} == started
+        host.unmounted.clear()
+        assert await locate(c, replicas=1 if when == "reboot" else 2) == list_holders(c) == ["m3"]
+
+    play(story)
+
+
+@slow
+def test_task_that_may_mount_the_disk_itself_starts_without_it():
+    async def story(c):
+        c["m3"].paths.add(DATA)
+        c["m3"].unmounted.add(DATA)
+        await deploy(c, db=DB, mounter={"volumes": [f"{DATA}:/data:rshared"]})
+        assert await locate(c, "mounter") == list_holders(c) == ["m3"]
+        await wait_for_reason(c, "its disk is not mounted")
+
+    play(story)
+
+
 @slow
 @pytest.mark.parametrize("fault", ["down", "hang"])
 def test_nothing_is_created_while_a_node_may_have_the_directory(fault):

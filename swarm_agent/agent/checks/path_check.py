@@ -1,24 +1,36 @@
-"""Checks which of the leader's paths exist on this host, and creates directories on its request."""
+"""Checks which of the leader's paths exist on this host, and creates directories on its request.
+
+A directory counts as missing while it is empty and the file system that it was on is not mounted. The host
+stores each directory's mount point itself, because after a reboot a task may start before the first report.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import hashlib
 import os
 import threading
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
+from swarm_agent.objects.errors import FailedPrecondition
+from swarm_agent.objects.labels.host_paths import list_paths
+from swarm_agent.objects.spec.host_mounts import list_fixed_binds
 from swarm_agent.objects.stored.path_records import PathState
+from swarm_agent.objects.stored.records import Revision, Task
 from swarm_agent.rpc.messages import PathsChecked, PathsWanted
 from swarm_agent.system import slowness, ticks
+from swarm_agent.system.durable_files import read_written, write_atomically
 from swarm_agent.system.waiting import cancel_tasks, wait_for_event
 
 INTERVAL_S = 5.0
 TIMEOUT_S = 2.0
+START_TIMEOUT_S = 30.0
+FOLDER = "mount-points"  # in the state directory
 MODE = 0o755  # as the engine creates them
 
-InspectPath = Callable[[str, bool], Awaitable[PathState]]
+InspectPath = Callable[[str, bool, Path], Awaitable[PathState]]
 
 
 def read_state(path: str, create: bool) -> PathState:
@@ -43,6 +55,35 @@ def read_state(path: str, create: bool) -> PathState:
     return PathState()
 
 
+def check_path(path: str, create: bool, memory: Path) -> PathState:
+    """Like ``read_state``, but detect an unmounted disk. ``memory``: the folder with the mount points."""
+    state = read_state(path, create)
+    try:
+        if state == PathState() and _is_unmounted(Path(os.path.realpath(path)), memory):
+            return PathState(missing=1, unmounted=True)
+    except OSError as err:
+        return PathState(error=err.strerror or str(err))
+    return state
+
+
+def _is_unmounted(path: Path, memory: Path) -> bool:
+    """Also store the present mount point, unless the earlier one is awaited."""
+    if not path.is_dir():
+        return False
+    file = memory / hashlib.sha256(bytes(path)).hexdigest()
+    present, earlier = next(filter(os.path.ismount, (path, *path.parents)), Path("/")), Path("/")
+    with contextlib.suppress(OSError):
+        earlier = Path(os.fsdecode(read_written(file)))
+    if present in earlier.parents:
+        with os.scandir(path) as entries:
+            if next(entries, None) is None:
+                return True
+    if present != earlier:
+        with contextlib.suppress(OSError):  # a full disk must not stop tasks; the next check tries again
+            write_atomically(file, bytes(present))
+    return False
+
+
 def _persist(directory: Path) -> None:
     """Undo the umask and flush: after a power cut, a lost directory would not be created again."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
@@ -55,13 +96,13 @@ def _persist(directory: Path) -> None:
         os.close(descriptor)
 
 
-async def inspect_path(path: str, create: bool) -> PathState:
-    """Run ``read_state`` in its own thread, so that a hung mount blocks neither the pool nor the exit."""
+async def inspect_path(path: str, create: bool, memory: Path) -> PathState:
+    """Run ``check_path`` in its own thread, so that a hung mount blocks neither the pool nor the exit."""
     loop = asyncio.get_running_loop()
     results: asyncio.Queue[PathState] = asyncio.Queue()
 
     def work() -> None:
-        state = read_state(path, create)
+        state = check_path(path, create, memory)
         with contextlib.suppress(RuntimeError):  # the loop is closed
             loop.call_soon_threadsafe(results.put_nowait, state)
 
@@ -75,8 +116,9 @@ async def inspect_path(path: str, create: bool) -> PathState:
 class PathChecker:
     """Reports after each request and each change. A path has at most one check in progress."""
 
-    def __init__(self, inspect: InspectPath, report: Callable[[PathsChecked], None]) -> None:
+    def __init__(self, inspect: InspectPath, report: Callable[[PathsChecked], None], state_dir: Path) -> None:
         self._inspect, self._report = inspect, report
+        self._memory = state_dir / FOLDER
         self._wanted = PathsWanted("")
         self._to_create: set[str] = set()
         self._checks: dict[str, asyncio.Future[PathState]] = {}
@@ -85,6 +127,17 @@ class PathChecker:
     def assign(self, wanted: PathsWanted) -> None:
         self._wanted, self._to_create = wanted, set(wanted.create)
         self._due.set()
+
+    async def check_start(self, task: Task, revision: Revision) -> None:
+        """Raise FailedPrecondition if a disk is not mounted. The engine reports all other faults."""
+        paths = list_paths(task.service_labels)
+        for path in sorted(paths and paths & list_fixed_binds(revision.template)):
+            with contextlib.suppress(TimeoutError):  # a file system that hangs is mounted
+                async with asyncio.timeout(START_TIMEOUT_S):
+                    state = await self._inspect(path, False, self._memory)
+                if state.unmounted:
+                    self._due.set()
+                    raise FailedPrecondition(f"host path {path} is empty, and its disk is not mounted")
 
     async def run(self) -> None:
         last = None
@@ -105,7 +158,7 @@ class PathChecker:
 
     async def _check(self, paths: tuple[str, ...]) -> tuple[PathState, ...]:
         started = {
-            path: asyncio.ensure_future(self._inspect(path, path in self._to_create))
+            path: asyncio.ensure_future(self._inspect(path, path in self._to_create, self._memory))
             for path in paths
             if path not in self._checks
         }

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
 
 import msgspec
 
@@ -25,10 +25,14 @@ class FileMount(msgspec.Struct, frozen=True):
     target: str
 
 
+CheckPaths = Callable[[Task, Revision], Awaitable[None]]
+
+
 class ContentStore:
     """The contents this node has received. ``node`` is its own record, for templates."""
 
-    def __init__(self, node_id: str, files: Files) -> None:
+    def __init__(self, node_id: str, files: Files, check_paths: CheckPaths | None = None) -> None:
+        self._check_paths = check_paths
         self._files = files
         self._pieces: dict[str, Piece] = {}
         self.node = Node(id=node_id, spec=NodeSpec())
@@ -89,7 +93,9 @@ class ContentStore:
         return tuple(FileMount(path, target) for path, target in zip(paths, files, strict=True))
 
     async def prepare_start(self, task: Task, revision: Revision, engine: Engine, container: str) -> None:
-        """Restore the files of a created container, and make its data folders writable."""
+        """Restore the files of a created container, check its host paths, and open its data folders."""
+        if self._check_paths is not None:
+            await self._check_paths(task, revision)
         await self.provide(task, revision)
         await open_data_volumes(engine, container, revision.template, self._files)
 

@@ -19,7 +19,7 @@ from swarm_agent.agent.tasks.container_controller import (
     ContainerController,
     Shared,
 )
-from swarm_agent.agent.tasks.content_store import ContentStore
+from swarm_agent.agent.tasks.content_store import CheckPaths, ContentStore
 from swarm_agent.agent.tasks.draining import LookAt, connections_of
 from swarm_agent.agent.tasks.host_ports import HostPorts, IsFree, nobody_listens
 from swarm_agent.agent.tasks.host_processes import ContainerProcesses
@@ -74,6 +74,7 @@ class Worker:
         prepare_volume: Callable[[str, bool], Awaitable[None]] | None = None,
         images: Images | None = None,
         port_access: PortAccess | None = None,
+        check_paths: CheckPaths | None = None,
     ) -> None:
         """``container_left``: called when any container of this host has left a network."""
         self._engine_networks_changed = engine_networks_changed
@@ -85,7 +86,7 @@ class Worker:
         self._report = report
         self._cannot_write = cannot_write
         self._now = now
-        self._contents = ContentStore(node_id, files)
+        self._contents = ContentStore(node_id, files, check_paths)
         self._shared = Shared(
             engine,
             network,

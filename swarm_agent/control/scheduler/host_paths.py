@@ -25,6 +25,7 @@ from swarm_agent.objects.labels.host_paths import list_parents, list_paths, norm
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
+from swarm_agent.objects.spec.host_mounts import list_fixed_binds
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Node, Revision, Service
 from swarm_agent.policy.lookup import find_policy
@@ -68,16 +69,24 @@ def list_records(view: View, service: Service, revision: Revision) -> list[HostP
         return []
     paths &= {*_get_binds(revision), *(device.source for device in revision.devices)}
     stored = view.base if isinstance(view, PendingView) else view
-    return [
+    records = [
         view.tables[HostPath].get(path) or HostPath(id=path)
         for path in sorted(paths)
         if any(stored.services.by(HOST_PATH, path))
     ]
+    fixed = list_fixed_binds(revision.template)
+    return [one if one.id in fixed else _accept_unmounted(one) for one in records]
+
+
+def _accept_unmounted(record: HostPath) -> HostPath:
+    absent = {id_: state for id_, state in record.absent.items() if not state.unmounted}
+    return replace(record, present=(*record.present, *sorted(record.absent.keys() - absent)), absent=absent)
 
 
 def request_creation(view: View, service: Service, revision: Revision, node_id: str) -> list[HostPath]:
     """Return the records of the directories that the chosen node lacks, with the request to create them."""
-    lacking = [record for record in list_records(view, service, revision) if node_id in record.absent]
+    paths = (record.id for record in list_records(view, service, revision) if node_id in record.absent)
+    lacking = list(filter(None, map(view.tables[HostPath].get, paths)))
     # Another replica may have chosen a node since the filter was built.
     if any(node_id not in _judge(view, service, record).nodes for record in lacking):
         return lacking
@@ -253,6 +262,11 @@ def _describe(view: View, record: HostPath) -> str:
 
 def _format_errors(view: View, record: HostPath) -> str:
     for id_, state in record.absent.items():
+        if state.unmounted:
+            return (
+                f"host path {record.id} is empty on {_name_nodes(view, [id_])}, and its disk is not mounted: "
+                "mount the disk, or create a file in the directory to start without it"
+            )
         if state.error:
             verb = "created" if state.missing else "checked"
             return f"host path {record.id} cannot be {verb} on {_name_nodes(view, [id_])}: {state.error}"

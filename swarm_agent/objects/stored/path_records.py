@@ -10,6 +10,7 @@ class PathState(Part, frozen=True, kw_only=True):
 
     missing: int = 0  # how many of its last components do not exist
     error: str = ""  # why it could not be checked or, with ``missing``, created
+    unmounted: bool = False  # it counts as missing, because it is empty and its file system is gone
 
 
 class HostPath(Record, frozen=True, kw_only=True, tag="hostpath"):

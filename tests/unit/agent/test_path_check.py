@@ -2,10 +2,13 @@
 
 import asyncio
 import os
+import subprocess
 import threading
 
+import pytest
+
 from swarm_agent.agent.checks import path_check
-from swarm_agent.agent.checks.path_check import PathChecker, inspect_path, read_state
+from swarm_agent.agent.checks.path_check import PathChecker, check_path, inspect_path, read_state
 from swarm_agent.objects.stored.path_records import PathState
 from swarm_agent.rpc.messages import PathsWanted
 
@@ -27,6 +30,42 @@ def test_target_of_a_dangling_link_is_not_created(tmp_path):
     assert not (tmp_path / "disk").exists()
 
 
+@pytest.mark.parametrize("below", ["", "db"])
+def test_empty_directory_is_missing_only_while_its_disk_is_awaited(tmp_path, monkeypatch, below):
+    disk, mounted = tmp_path / "disk", {"/"}
+    path = disk / below
+    path.mkdir(parents=True)
+    monkeypatch.setattr(os.path, "ismount", lambda one: str(one) in mounted)
+
+    def check():
+        return check_path(str(path), False, tmp_path / "memory")
+
+    assert check() == PathState()
+    mounted.add(str(disk))
+    (path / "file").touch()
+    assert check() == PathState()
+    (path / "file").unlink()  # emptied on purpose
+    assert check() == PathState()
+    mounted.remove(str(disk))
+    assert check() == check() == PathState(missing=1, unmounted=True)
+    (path / "file").touch()  # the way to start without the disk
+    assert check() == PathState()
+    (path / "file").unlink()
+    assert check() == PathState()
+
+
+@pytest.mark.host
+def test_real_mount_is_missed(tmp_path):
+    disk, memory = tmp_path / "disk", tmp_path / "memory"
+    disk.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "disk", disk], check=True)
+    try:
+        assert check_path(str(disk), False, memory) == PathState()
+    finally:
+        subprocess.run(["umount", disk], check=True)
+    assert check_path(str(disk), False, memory).unmounted
+
+
 def test_hung_path_takes_one_thread_and_delays_no_other(tmp_path, monkeypatch):
     release, calls, path = threading.Event(), [], tmp_path / "db"
 
@@ -38,7 +77,7 @@ def test_hung_path_takes_one_thread_and_delays_no_other(tmp_path, monkeypatch):
 
     async def run():
         reports = asyncio.Queue()
-        checker = PathChecker(inspect_path, reports.put_nowait)
+        checker = PathChecker(inspect_path, reports.put_nowait, tmp_path)
         checker.assign(PathsWanted("1", ("/hung", str(path)), (str(path),)))
         task = asyncio.create_task(checker.run())
         hung = PathState(error="the file system does not respond")

@@ -204,6 +204,45 @@ def test_managed_volume_keeps_one_writer(labels):
     simulate(story)
 
 
+@pytest.mark.parametrize("verb", ["", "move"])
+def test_removed_command_remains_the_writer_until_it_has_stopped(verb):
+    async def story(world):
+        cluster = world.cluster
+        _, other = await world.deploy(MOVES)
+        await cluster.scale("db", 0)
+        await cluster.set_image("db", "deaf:1")
+        await asyncio.sleep(1)
+        writer = await Client(cluster).start("db")
+        await cluster.set_image("db", "web:1")
+        await cluster.scale("db", 1)
+        if verb:
+            await world.request(verb, Node=other)
+            await world.reach("stop")
+        await cluster.remove(writer.id)
+        await world.settle()
+        assert (world.owner == other) == bool(verb)
+
+    simulate(story)
+
+
+def test_move_ends_a_reader_and_no_task_starts_on_the_old_copy():
+    async def story(world):
+        cluster = world.cluster
+        _, other = await world.deploy()
+        await world.request("move", Node=other)
+        reader = await Client(cluster).start("db")
+        await world.reach("stop")
+        late = await Client(cluster).create("db")
+        await world.settle()
+        await asyncio.sleep(3)
+        assert world.owner == other
+        assert ((await reader.send())["Ended"], (await reader.send())["ExitCode"]) == (True, None)
+        status = await late.send()
+        assert (status["State"], f"is on node {other}" in status["Error"]) == ("pending", True)
+
+    simulate(story)
+
+
 @pytest.mark.slow
 def test_backup_does_not_interrupt_a_writing_command():
     async def story(world):

@@ -100,7 +100,18 @@ def list_binding(view: View, service: Service, task: Task) -> list[ManagedVolume
     store = _get_committed(view)
     mounted = managed.list_mounted(store, task) if len(store.volumes) else []
     mounted = [volume for volume in mounted if not managed.is_unplaced(view, volume)]
-    return [v for v in mounted if managed.is_pinned(view, v) or _is_unused(view, service, v)]
+    return [
+        volume
+        for volume in mounted
+        if managed.is_pinned(view, volume)
+        or _is_unused(view, service, volume)
+        or (service.one_off is not None and _has_moved_since(volume, task.created_at))
+    ]
+
+
+def _has_moved_since(volume: ManagedVolume, time: int) -> bool:
+    """A one-off task's node is chosen at its creation, and may have only an old copy by now."""
+    return any(copy.name == volume.id and copy.at >= time for copy in volume.copies)
 
 
 def _is_unused(view: View, service: Service, volume: ManagedVolume) -> bool:

@@ -517,7 +517,7 @@ class VolumePlanner:
         moving = {user.service.id for user in users}
         for user in users:
             revision = view.revisions.get(user.service.revision_id)
-            if revision is None or defaults.is_global(user.service.spec):
+            if revision is None or defaults.is_global(user.service.spec) or user.service.one_off is not None:
                 continue
             requirements = demand_of(revision, view)
             preferences = preferences_of(revision, user.service, view, usage)

@@ -293,10 +293,11 @@ class StackDraft:
         if there is not None:
             given, unknown = service_rows.with_known_digest(given, there.spec)
             self.warnings += unknown
-        if there is not None and after_rollback:
-            # The rollback has left failed jobs as they were, and has set newer versions of contents aside.
+            # Other services wait for an awaited one, and a rollback leaves failed jobs as they were.
+            retries = after_rollback or (there.spec.name or "").lower() in awaited
             once = restoration.runs_once(there.spec, awaited)
-            rerun = once and dependencies.has_failed_for_good(self.view, there)
+            rerun = retries and once and dependencies.has_failed_for_good(self.view, there)
+        if there is not None and after_rollback:  # it has set newer versions of contents aside
             versions = dict(self._list_declared_versions(with_ids(self.view, given), command.spec))
         self._service(given, command.registry_auth.get(given.name or "", ""), versions, rerun=rerun)
         return given

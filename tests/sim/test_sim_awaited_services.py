@@ -1,0 +1,35 @@
+"""A service that another awaits to complete, from the Compose file to its tasks."""
+
+import asyncio
+
+from swarm_agent.objects.enums import TaskState
+from tests.sim.test_sim_host_paths import deploy, play
+from tests.sim.test_sim_large_stack import without_threads  # noqa: F401
+
+WEB = {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
+
+
+async def list_runs(cluster, **migrate):
+    """Deploy the stack, and return the states of all tasks that the migration has had."""
+    await deploy(cluster, web=WEB, migrate=migrate)
+    await asyncio.sleep(12)  # more than the restart delay
+    return [task.status.state for task in cluster.tasks("shop_migrate")]
+
+
+def test_migration_runs_once_for_each_release():
+    async def story(cluster):
+        for release, runs in ((1, 1), (1, 1), (2, 2)):
+            states = await list_runs(cluster, image="batch:1", environment={"RELEASE": release})
+            assert states == [TaskState.COMPLETE] * runs
+        assert cluster.running("shop_web")
+
+    play(story)
+
+
+def test_unchanged_deployment_repeats_a_failed_migration():
+    async def story(cluster):
+        for runs in (1, 2):
+            assert await list_runs(cluster, image="crash:1") == [TaskState.FAILED] * runs
+        assert not cluster.running("shop_web")
+
+    play(story)

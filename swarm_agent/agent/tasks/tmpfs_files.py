@@ -15,7 +15,7 @@ import re
 import shutil
 from collections.abc import Callable
 from pathlib import Path
-from typing import NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.spec.project_files import ArchiveEntry
@@ -70,6 +70,7 @@ class Files(Protocol):
 class TmpfsFiles:
     def __init__(self, folder: Path = FOLDER) -> None:
         self._folder = folder
+        self._accesses: dict[Path, asyncio.Future[Any]] = {}
 
     async def write(self, task_id: str, files: tuple[File, ...]) -> tuple[str, ...]:
         return await asyncio.to_thread(self._write, task_id, files)
@@ -83,10 +84,22 @@ class TmpfsFiles:
         return []
 
     async def is_folder(self, path: Path) -> bool:
-        return await _access(path, lambda: path.is_dir() or not path.exists())
+        return await self._access(path, lambda: path.is_dir() or not path.exists())
 
     async def make_writable(self, folder: Path, owner: tuple[int, int] | None) -> None:
-        await _access(folder, lambda: _make_writable(folder, owner))
+        await self._access(folder, lambda: _make_writable(folder, owner))
+
+    async def _access(self, path: Path, call: Callable[[], T]) -> T:
+        """Run one call for a path at a time, or the retries on a hung mount would take all threads."""
+        try:
+            async with asyncio.timeout(_DISK_TIMEOUT_S):
+                while earlier := self._accesses.get(path):
+                    await asyncio.wait([earlier])
+                access = self._accesses[path] = asyncio.ensure_future(asyncio.to_thread(call))
+                access.add_done_callback(lambda _: self._accesses.pop(path))
+                return await asyncio.shield(access)
+        except OSError as err:
+            raise FilesError(f"cannot prepare the mount of {path}: {err.strerror or 'timeout'}") from err
 
     # --- in a thread -----------------------------------------------------------------------------------------------
     def _write(self, task_id: str, files: tuple[File, ...]) -> tuple[str, ...]:
@@ -140,13 +153,6 @@ class TmpfsFiles:
         self._folder.chmod(0o700)
         if _file_system(self._folder) not in _IN_MEMORY:
             _mount(self._folder)
-
-
-async def _access(path: Path, call: Callable[[], T]) -> T:
-    try:
-        return await asyncio.wait_for(asyncio.to_thread(call), _DISK_TIMEOUT_S)
-    except OSError as err:
-        raise FilesError(f"cannot prepare the mount of {path}: {err.strerror or 'timeout'}") from err
 
 
 def _make_writable(folder: Path, owner: tuple[int, int] | None) -> None:

@@ -2,6 +2,8 @@
 
 import asyncio
 import os
+import threading
+from pathlib import Path
 
 import pytest
 
@@ -54,3 +56,28 @@ def test_volume_belongs_to_its_first_numeric_user(tmp_path):
 def test_missing_volume_is_reported(tmp_path):
     with pytest.raises(FilesError, match="cannot prepare the mount"):
         asyncio.run(TmpfsFiles().make_writable(tmp_path / "gone", None))
+
+
+def test_hung_path_takes_one_thread_however_often_a_task_retries(tmp_path, monkeypatch):
+    release, calls = threading.Event(), []
+
+    def is_dir(path):
+        calls.append(path)
+        return release.wait()
+
+    async def run():
+        files = TmpfsFiles()
+        try:
+            for _ in range(3):
+                with pytest.raises(FilesError, match="timeout"):
+                    await files.is_folder(tmp_path)
+            assert len(calls) <= 1
+        finally:
+            release.set()
+        patch.setattr("swarm_agent.agent.tasks.tmpfs_files._DISK_TIMEOUT_S", 60)
+        assert await files.is_folder(tmp_path)
+
+    with monkeypatch.context() as patch:
+        patch.setattr("swarm_agent.agent.tasks.tmpfs_files._DISK_TIMEOUT_S", 0.05)
+        patch.setattr(Path, "is_dir", is_dir)
+        asyncio.run(run())

@@ -19,7 +19,7 @@ async def deploy(c, folder, name="shop", **services):
     (folder / "conf").mkdir(parents=True, exist_ok=True)
     (folder / "conf/a").write_text("text")
     services = services or {"a": SERVICE, "b": SERVICE}
-    file, text = str(folder / "compose.yaml"), json.dumps({"services": services})
+    file, text = str(folder / "compose.yaml"), json.dumps({"services": services, "volumes": {"cache": {}}})
     contents = {file: base64.b64encode(text.encode()).decode()}
     body = {"Files": [file], "Contents": contents, "Name": name, "Digests": False}
     while "NeededMounts" in (found := await c.api("POST", "/swarm-agent/compose", body, "mounts=1")):
@@ -128,11 +128,31 @@ def test_tasks_wait_for_their_data_folder(tmp_path, fault):
     play(story)
 
 
-def test_replicas_share_their_data_folder(tmp_path):
+@pytest.mark.parametrize("named", [[], ["cache:/cache"]])
+def test_replicas_share_their_data_folder(tmp_path, named):
     async def story(c):
-        await deploy(c, tmp_path, a=SERVICE | {"scale": 3})
+        other = {"image": "web:1", "volumes": named, "scale": 3}
+        await deploy(c, tmp_path, other=other)
+        await c.until_running("shop_other", 3)
+        await asyncio.sleep(10)
+        await deploy(c, tmp_path, other=other, a=other | {"volumes": ["./data:/data", *named]})
         await c.until_running("shop_a", 3)
         assert len({task.node_id for task in c.running("shop_a")}) == 1
+
+    play(story)
+
+
+def test_job_and_later_service_follow_the_data_folder_after_a_removal(tmp_path):
+    async def story(c):
+        job = SERVICE | {"deploy": {"mode": "replicated-job"}}
+        waiting = SERVICE | {"depends_on": ["job"]}
+        await deploy(c, tmp_path)
+        host = await find_host(c)
+        await asyncio.sleep(10)
+        await c.api("DELETE", "/swarm-agent/stacks/shop")
+        await deploy(c, tmp_path / "other", job=job, a=waiting, b=waiting)
+        assert await find_host(c) is host
+        assert [one for one in c.hosts.values() if "shop_dir.data" in one.engine.volumes] == [host]
 
     play(story)
 

@@ -5,7 +5,8 @@ Once a node reports the volume, claims and the preference for that node take ove
 1. A volume joins the services of a ``swarmctl`` stack that mount it, if one of them has a single task.
    A project's data folder always joins them, and their replicas.
    Services that are joined directly or through others form a group.
-2. The task goes to a node that has a volume of the group, else to one with a task of the group.
+2. The task goes to a node where a task has its new data folder, else to one that has a volume of the group,
+   else to one with a task of the group.
 3. The first task goes to the node that suits most services of the group, and then has the fewest tasks.
    It waits until the nodes have checked the group's host paths.
 """
@@ -40,13 +41,15 @@ def choose_common_node(
     stack, own = task.service_labels.get(STACK_LABEL, ""), view.revisions.get(task.revision_id)
     if own is None or view.stacks.get(stack) is None or task.failures >= FAILURES_THAT_COUNT:
         return None
-    if preferences.held or preferences.preferred:
+    folders = {name for name in list_data_volumes(own.template) if name not in usage.volumes}
+    if not folders and (preferences.held or preferences.preferred):
         return None
-    if len(group := _list_group(view, stack, own)) == 1 and not list_data_volumes(own.template):
+    if len(group := _list_group(view, stack, own)) == 1 and not folders:
         return None
     holders = {id_ for one in group for name in local_volumes(one) for id_ in usage.volumes.get(name, ())}
-    tasks = (t for one in group for t in view.tasks.by("service", one.service_id) if t.revision_id == one.id)
-    first = next((t.node_id for t in tasks if t.node_id in usage.up), "")
+    if first := _find_placed(view, usage, [one for one in group if folders.intersection(local_volumes(one))]):
+        holders = set()
+    first = first or _find_placed(view, usage, group)
     demands = [demand_of(one, view) for one in group]
     paths = _list_filters(view, group)
 
@@ -59,6 +62,12 @@ def choose_common_node(
     nodes = (usage.rows[id_] for id_ in holders or ([first] if first else usage.up))
     feasible = (node for node in nodes if not refusal_of(usage, requirements, preferences, node))
     return min(feasible, key=rank, default=None)
+
+
+def _find_placed(view: View, usage: ClusterUsage, group: list[Revision]) -> str:
+    """Return the id of a node that has a task of these revisions, or ""."""
+    tasks = (t for one in group for t in view.tasks.by("service", one.service_id) if t.revision_id == one.id)
+    return next((t.node_id for t in tasks if t.node_id in usage.up), "")
 
 
 def awaits_paths(view: View, task: Task, preferences: Preferences) -> bool:

@@ -212,7 +212,7 @@ class OutcomeView(ApiAnswer, frozen=True, kw_only=True):
 
 class ProgressView(ApiAnswer, frozen=True, kw_only=True):
     """``state``: ``converged``, ``starting``, ``updating``, ``paused``, ``rolling back``, ``rolled back`` or ``failed`` (a job, or a service that waits for it
-    or for a decision about its volume). ``warnings``: what nodes have found out about its volumes.
+    or for a decision about its volume). ``warnings``: what nodes have found out about its volumes, and its host names without a certificate.
     ``waits_for``: its unmet dependency. ``order`` and ``parallelism`` (0: all at once) are those of its updates,
     or of the rollback under way. ``tasks``: those that start or stop, and the last that failed in each slot where none runs; at most 20.
     ``reason``: a code for the state. ``running`` counts slots with the current ``revision``, and ``outdated`` those that run an earlier one.

@@ -117,7 +117,7 @@ def describe_certificate(store: Store, host: str, now: int) -> SiteCertificateVi
     account = store.issuers.acme if store.issuers is not None and source.kind == ACME else None
     next_at = record.renew_at if current is not None and current.source == source.id else 0
     next_at = max(next_at, rules.compute_attempt_time(record, source, account, now))
-    error = issuance.error or ("" if record.check_unreliable else record.check_error)
+    error = record.error
     if not error and account is not None and current is None and now < account.paused_until:
         error = account.error
     return SiteCertificateView(

@@ -21,6 +21,7 @@ from tests.lib.sim_acme import SimAcme
 from tests.lib.sim_cluster import service_spec, simulation
 from tests.sim.test_sim_notifications import list_codes as list_all_codes
 from tests.sim.test_sim_notifications import replace_leader
+from tests.sim.test_sim_outcomes import STACK, release, service
 from tests.unit.certificates.test_bundles import ca, private_ca, split
 
 HOST = "shop.example.com"
@@ -229,5 +230,24 @@ def test_restricted_stack_orders_no_more_certificates_than_its_quota():
         await cluster.api("POST", "/swarm-agent/certificates/second.example.com/renew")
         await wait_for_certificate(cluster, "second.example.com")
         assert (await cluster.api("GET", "/swarm-agent/policies"))[0]["Certificates"] == 2
+
+    play(story)
+
+
+@pytest.mark.parametrize("cause", ["", "the name does not resolve", "the CA has not issued it yet"])
+def test_deployment_awaits_the_first_certificate_or_warns(cause):
+    async def story(cluster, acme):
+        hosts = [*(f"{letter}.example.com" for letter in "abcdefg"), HOST]  # outlast the monitor period
+        if "resolve" in cause:
+            acme.checks[HOST] = NameCheck("failed", cause)
+        elif cause:
+            acme.holding.add(FinishOrder)
+        labels = {"swarm-agent.http.hosts": ",".join(hosts), "swarm-agent.http.port": "8000"}
+        assert (await release(cluster, service("web", "web:1", labels)))["State"] == "succeeded"
+        warnings = (await cluster.api("GET", STACK))["Services"][0]["Warnings"]
+        if cause:
+            assert f"https://{HOST} is unavailable until it has a certificate: {cause}" in "".join(warnings)
+        else:
+            assert (warnings, len(acme.issued)) == ([], len(hosts))
 
     play(story)

@@ -11,6 +11,7 @@ from swarm_agent.api import views
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.log_tail import describe_log
 from swarm_agent.api.resolve import resolve
+from swarm_agent.control.deployments import certificates
 from swarm_agent.control.deployments.outcome import (
     ChangeOutcome,
     get_revision_number,
@@ -139,7 +140,10 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
         "Serving": is_serving(store, service, found, now or store.now),
         "Message": failure or (message if state != "converged" else ""),
         "WaitsFor": dependencies.unmet(store, service) if state in ("starting", "updating") else "",
-        "Warnings": [one.what for one in volume_data.find_problems(store, service) if one.what != failure],
+        "Warnings": [
+            *(one.what for one in volume_data.find_problems(store, service) if one.what != failure),
+            *certificates.list_warnings(store, service, now or store.now),
+        ],
         "Job": job,
         "Order": pace.order,
         "Parallelism": pace.parallelism,

@@ -6,6 +6,7 @@ decides:
 1. The leader watches it, because it rolls back on failure: the leader's result, once a rollback is over.
 2. A later deployment or another client has changed one of these services: superseded.
 3. ``verdict`` judges them. One that rolls itself back is awaited, and so are the others meanwhile.
+4. A success stays pending for a short time while a route's first certificate is being issued.
 
 A request that changed nothing repeats the latest deployment, so that a second try of a failed one fails too.
 """
@@ -14,7 +15,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from swarm_agent.control.deployments import history
+from swarm_agent.control.deployments import certificates, history
 from swarm_agent.control.deployments.restoration import list_awaited, specs_differ
 from swarm_agent.control.deployments.texts import (
     format_failure,
@@ -88,7 +89,10 @@ def judge_deployment(view: View, stack: Stack, number: int, asked_at: int, now: 
             own = [one for one in own if not one.job or one.job.last_execution <= deployment.at + MIN_MONITOR]
         awaited = list_awaited(stack.id, (service.spec for service in present.values()))
         outcome = _judge(view, subject, own, awaited, (deployment.at, asked_at), now)
-        if deployment.state == "running":
+        changed = (present[name] for name in names if name in present)
+        if deployment.state == "running" or (
+            outcome.state == "succeeded" and certificates.are_pending(view, changed, deployment.at, now)
+        ):
             outcome = outcome._replace(state="pending", message="")
     return outcome._replace(services=tuple(dict.fromkeys(names)))
 
@@ -103,6 +107,10 @@ def judge_revision(view: View, service: Service, number: int, now: int) -> Chang
             service.spec.labels.get(STACK_LABEL, ""), (s.spec for s in view.services.all())
         )
         outcome = _judge(view, subject, [service], awaited, (since, now + 1), now)
+        if outcome.state == "succeeded" and certificates.are_pending(
+            view, [service], service.updated_at, now
+        ):
+            outcome = outcome._replace(state="pending", message="")
     elif has_rolled_itself_back(service):
         outcome = _judge(view, subject, [service], set(), (0, 0), now)
     else:

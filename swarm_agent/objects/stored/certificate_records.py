@@ -101,6 +101,11 @@ class SiteCertificate(Record, frozen=True, kw_only=True, tag="sitecertificate"):
     check_unreliable: bool = False  # the CA validated the name although the leader could not
 
     @property
+    def error(self) -> str:
+        """Why the name gets no new certificate; empty if nothing has failed."""
+        return self.issuance.error or ("" if self.check_unreliable else self.check_error)
+
+    @property
     def for_clients(self) -> IssuedCertificate | None:
         """The current certificate, unless it is an interim one, which clients do not trust."""
         return self.current if self.current is not None and self.current.source != INTERIM else None

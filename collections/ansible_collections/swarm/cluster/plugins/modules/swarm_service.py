@@ -382,6 +382,8 @@ class ServiceModule:
         progress, log = _change.wait(lambda query: fetch(**query), self.params["wait_timeout"], resume.get("log", ""))
         if progress is None:
             return None, ""
+        for warning in progress.get("Warnings", ()) if progress["Outcome"]["State"] != "pending" else ():
+            self.module.warn(warning)
         return _converge.Verdict(_change.to_verdict_state(progress), _change.format_state(progress)), log
 
     def wait_without_outcome(self, resume):

@@ -402,6 +402,7 @@ class StackModule:
             # The change is a key, because Ansible masks the parts of values that equal a secret.
             resume.update(change={change: ""}, log=log)
             self.time_out(result, progress or "its new tasks are being monitored", resume, log)
+        self.warn([text for s in stack["Services"] if s["Name"] in outcome["Services"] for text in s.get("Warnings", ())])
         if outcome["State"] != "succeeded":
             self.fail(dict(result, reason=outcome["Reason"]), outcome["Message"] + log)
         others = [s for s in stack["Services"] if s["Name"] not in outcome["Services"] and s["State"] not in ("converged", "rolled back")]

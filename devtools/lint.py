@@ -56,7 +56,7 @@ def commands() -> dict[str, list[str]]:
             "-q",
             *_NOT_ANSIBLE,
         ],
-        "mypy": ["mypy", "swarm_agent", "devtools", *_typed_collection_files()],
+        "mypy": ["mypy", "swarm_agent", "devtools", "setup.py", *_typed_collection_files()],
         "ruff check": ["ruff", "check", "."],
         "ruff format": ["ruff", "format", "--check", "."],
         "import contracts": ["lint-imports", "--no-cache"],

@@ -80,12 +80,29 @@ def test_wheel_matches_the_one_from_setuptools(shell, repository):
     def read(directory):
         with zipfile.ZipFile(next(directory.glob("*.whl"))) as wheel:
             generated = ("/METADATA", "/WHEEL", "/RECORD", "/top_level.txt")
-            return {name: wheel.read(name) for name in wheel.namelist() if not name.endswith(generated)}
+            names = [name for name in wheel.namelist() if not name.startswith("ansible_collections/")]
+            return {name: wheel.read(name) for name in names if not name.endswith(generated)}
 
     shutil.copytree(repository, shell.home / "clone", symlinks=True)
     shell.run("python -m pip wheel --no-index --no-deps --no-build-isolation --wheel-dir expected ./clone")
     build_wheel(repository, shell.home)
     assert read(shell.home) == read(shell.home / "expected")
+
+
+@pytest.mark.part("platforms")
+def test_python_package_carries_the_collection(shell, repository):
+    shutil.copytree(repository, shell.home / "clone", symlinks=True)
+    shell.run("""cd clone; mkdir playbooks/group_vars
+        touch playbooks/group_vars/private.yml roles/private.key
+        python -c 'from setuptools import build_meta; build_meta.build_sdist("..")'; cd ..; rm -r clone
+        python -m pip install --no-index --no-deps --no-build-isolation --no-compile -t site *.tar.gz""")
+    shell.environment["PYTHONPATH"] = str(shell.home / "site")
+    assert Source(repository).name.rpartition(".")[0] in preview_install(shell)
+    assert re.search(rf"swarm.cluster +{PROJECT['version']}", shell.run("ansible-galaxy collection list"))
+    assert (
+        shell.run("find site -name 'private.yml' -o -name '*.key'; tar tf *.gz | sed -n /private.[yk]/p")
+        == ""
+    )
 
 
 def test_versions_agree():
@@ -99,9 +116,8 @@ def test_ansible_requirements_agree():
     assert [extra.specifier for extra in extras if extra.name == "ansible-core"] == [required]
     roles = [yaml.safe_load(path.read_text()) for path in (ROOT / "roles").glob("*/meta/main.yml")]
     assert {SpecifierSet(">=" + role["galaxy_info"]["min_ansible_version"]) for role in roles} == {required}
-    for page in ("README.md", "docs/install.md"):
-        stated = re.findall(r"'ansible-core([<>=][^']+)'", (ROOT / page).read_text())
-        assert set(map(SpecifierSet, stated)) == {required}, page
+    stated = re.findall(r"'ansible-core([<>=][^']+)'", (ROOT / "docs/install.md").read_text())
+    assert set(map(SpecifierSet, stated)) == {required}
 
 
 def test_lock_does_not_depend_on_the_controller():

@@ -15,8 +15,20 @@ from pathlib import Path
 
 COLLECTION = Path(__file__).resolve().parents[1]
 PROJECT = COLLECTION.parents[3]
-# Generated files, which are not part of the collection.
-IGNORED = shutil.ignore_patterns("__pycache__", "*.pyc", "dist")
+# Generated files, and an operator's own files, which may hold secrets.
+IGNORED = shutil.ignore_patterns(
+    "__pycache__", "*.pyc", "dist", ".*", "*.backup", "*.key", "*.pem", "backups", "group_vars", "host_vars"
+)
+
+
+def copy_collection(copy: Path) -> None:
+    """Copy the collection, and add the agent's wheel with its lock file."""
+    shutil.copytree(COLLECTION, copy, ignore=IGNORED)
+    dist = copy / "roles" / "swarm_agent" / "files" / "dist"
+    dist.mkdir(parents=True)
+    shutil.copy(PROJECT / "requirements.lock", dist)
+    # Loaded by path: the collection is not importable outside of Ansible.
+    runpy.run_path(str(COLLECTION / "plugins/plugin_utils/_wheel.py"))["build_wheel"](PROJECT, dist)
 
 
 def main() -> int:
@@ -27,12 +39,7 @@ def main() -> int:
     out.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as scratch:
         copy = Path(scratch) / "collection"
-        shutil.copytree(COLLECTION, copy, ignore=IGNORED)
-        dist = copy / "roles" / "swarm_agent" / "files" / "dist"
-        dist.mkdir(parents=True)
-        shutil.copy(PROJECT / "requirements.lock", dist)
-        # Loaded by path: the collection is not importable outside of Ansible.
-        runpy.run_path(str(COLLECTION / "plugins/plugin_utils/_wheel.py"))["build_wheel"](PROJECT, dist)
+        copy_collection(copy)
         galaxy = shutil.which("ansible-galaxy", path=Path(sys.executable).parent) or "ansible-galaxy"
         subprocess.run([galaxy, "collection", "build", "--force", "--output-path", out, copy], check=True)
     return 0

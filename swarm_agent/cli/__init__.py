@@ -13,6 +13,7 @@ from swarm_agent.cli import (
     dashboard,
     doctor,
     identities,
+    inventory,
     logins,
     migrate,
     notify,
@@ -97,6 +98,7 @@ def arguments_parser() -> argparse.ArgumentParser:
     )
     commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND", title="commands")
     add_command(commands, "status", "show the state, role and managers of this node", status)
+    inventory.register(commands)
     versions.register(commands)
     services.register(commands)
     one_off.register(commands)

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Any
 
 GROUPS = {
-    "Deploy": "stack plan revisions rollback pause run rebalance migrate",
+    "Deploy": "init stack plan revisions rollback pause run rebalance migrate",
     "Data": "volume secret config image registry backup fetch-backup restore",
     "HTTPS": "route certificate",
     "Monitor": "status versions top stats logs dashboard notify plot audit",
@@ -20,6 +20,7 @@ GROUPS = {
 DEPRECATED = {"story": "history"}
 EXAMPLES = {
     "": ("stack deploy -c compose.yaml shop", "why shop_web", "--context production doctor"),
+    "init": ("--letsencrypt root@server.example.com", "admin@192.0.2.11:2222"),
     "stack plan": ("shop", "-c base.yaml -c production.yaml shop"),
     "stack deploy": ("shop", "--env-file production.env --prune shop"),
     "stack export": ("shop > compose.yaml",),

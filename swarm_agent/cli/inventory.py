@@ -1,0 +1,109 @@
+"""``swarmctl init``: writes the Ansible inventory of a new swarm. It contacts no host."""
+
+from __future__ import annotations
+
+import argparse
+import re
+import shlex
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from swarm_agent.cli.client import SSH, Failed, add_command
+
+_LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
+_TERMS = "https://letsencrypt.org/repository/"
+# Other characters have a meaning in an INI inventory, in Jinja or to ssh.
+_NAME = r"\w[\w.-]{0,252}"
+_LOGIN = re.compile(rf"(?:{SSH})?({_NAME})@({_NAME})(?::(\d{{1,5}}))?/?", re.ASCII)
+
+
+class SshLogin(NamedTuple):
+    user: str
+    host: str
+    port: int | None
+
+    @property
+    def url(self) -> str:
+        return f"{SSH}{self.user}@{self.host}" + (f":{self.port}" if self.port else "")
+
+
+def parse_logins(words: Sequence[str]) -> list[SshLogin]:
+    """Raises Failed, without repeating an invalid word, which may contain a password."""
+    logins: dict[str, SshLogin] = {}
+    for number, word in enumerate(words, 1):
+        found = _LOGIN.fullmatch(word.strip())
+        if found is None:
+            raise Failed(
+                f"server {number} is not like USER@HOST or USER@HOST:PORT, such as root@192.0.2.11. "
+                "HOST is an IPv4 address, or a name from DNS or ~/.ssh/config"
+            )
+        user, host, port = found.groups()
+        if port and not 0 < int(port) < 65536:
+            raise Failed(f"{host}: the port {port} is not between 1 and 65535")
+        if host.lower() in logins:
+            raise Failed(f"{host} is named twice: each server needs its own name")
+        logins[host.lower()] = SshLogin(user, host, int(port) if port else None)
+    return list(logins.values())
+
+
+def format_inventory(logins: Sequence[SshLogin], *, lets_encrypt: bool) -> str:
+    lines = ["[managers]"]
+    for user, host, port in logins:
+        become = "" if user == "root" else " ansible_become=true"
+        lines.append(f"{host} ansible_user={user}{become}" + (f" ansible_port={port}" if port else ""))
+    lines += [
+        "[swarm_proxies:children]",
+        "managers",
+        "[all:vars]",
+        "ansible_pipelining=true",
+        "ansible_python_interpreter=auto_silent",
+        "swarm_agent_open_ports=true",
+    ]
+    if lets_encrypt:
+        lines += [f"swarm_acme_directory={_LETS_ENCRYPT}", "swarm_acme_agree_to_terms=true"]
+    return "".join(f"{line}\n" for line in lines)
+
+
+def write_inventory(path: str, arguments: argparse.Namespace) -> None:  # noqa: ARG001
+    logins, target = parse_logins(arguments.servers), Path(arguments.output)
+    if target.suffix in (".yml", ".yaml", ".json", ".toml"):
+        raise Failed(f"the inventory has the INI format: name it {target.with_suffix('.ini')}")
+    try:
+        with target.open("x") as file:
+            file.write(format_inventory(logins, lets_encrypt=arguments.letsencrypt))
+    except FileExistsError:
+        raise Failed(f"{target} exists and was not changed: edit it, or use --output") from None
+    except OSError as err:
+        raise Failed(f"cannot write {target}: {err.strerror}") from err
+    print(f"Wrote {target}, an Ansible inventory for you to keep and edit.")
+    if arguments.letsencrypt:
+        print(f"It agrees to the terms of Let's Encrypt: {_TERMS}")
+    else:
+        print("Without --letsencrypt, certificates come from a private CA, which browsers do not trust.")
+    first = logins[0]
+    print("\nInstall the swarm, and deploy the Compose project of the current directory:")
+    print(f"  ansible-playbook swarm.cluster.site -i {shlex.quote(str(target))}")
+    if first.user != "root":
+        print(f"  ssh -t {first.url} sudo usermod -aG docker {first.user}")
+    print(f"  swarmctl -H {first.url} stack deploy NAME")
+    if any(login.user != "root" for login in logins):
+        print("If sudo needs a password, add --ask-become-pass to the first command.")
+
+
+def register(commands: Any) -> None:
+    command = add_command(commands, "init", "write the inventory of a new swarm", write_inventory)
+    command.add_argument(
+        "servers",
+        metavar="USER@HOST[:PORT]",
+        nargs="+",
+        help="the SSH login of root or a user with sudo; each server becomes a manager and serves HTTPS",
+    )
+    command.add_argument(
+        "--letsencrypt",
+        action="store_true",
+        help="get certificates from Let's Encrypt, and agree to its terms of service",
+    )
+    command.add_argument(
+        "-o", "--output", metavar="FILE", default="hosts.ini", help="the file to create (default hosts.ini)"
+    )

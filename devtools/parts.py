@@ -82,7 +82,7 @@ _DASHBOARD = _daemon("dashboard/ api/dashboard/")
 _SIMULATION = "tests/lib/ tests/sim/ " + _RAFT
 _ROLES = _collection("roles/ playbooks/") + "site.yml molecule/shared/ molecule/conftest.py "
 _UNITS = _collection("roles/swarm_agent/templates/")
-_PACKAGING = "pyproject.toml requirements.lock galaxy.yml " + _collection("tools/")
+_PACKAGING = "pyproject.toml setup.py MANIFEST.in requirements.lock galaxy.yml " + _collection("tools/")
 _PLATFORMS = _collection(
     "roles/swarm_engine/ plugins/modules/swarm_packages.py plugins/module_utils/_programs.py"
 )
@@ -244,6 +244,18 @@ _FAULTS = (
     ),
 )
 _RELEASES = (
+    Part(
+        "getting-started",
+        "long",
+        15,
+        HOSTS,
+        f"{UNPACK} pebble, tests.getting_started.world",
+        timeout=2400,
+        covers="docs/getting-started.md examples/notes/ tests/getting_started/ "
+        + _PACKAGING
+        + _ROLES
+        + _daemon("cli/ compose/"),
+    ),
     Part(
         "platforms",
         "long",

@@ -17,7 +17,7 @@ from devtools.hosts.packages import build_once, download_debian, list_sources
 from devtools.hosts.shell import run, wait_for
 
 _COMMON = ("apparmor", "btrfs-progs", "conntrack", "docker.io", "restic", "rsync", "wireguard-go")
-PACKAGES = {"bookworm": _COMMON, "trixie": (*_COMMON, "docker-cli")}
+PACKAGES = {"bookworm": (*_COMMON, "haproxy"), "trixie": (*_COMMON, "docker-cli")}
 
 
 def _describe_package(path: Path) -> str:

@@ -1,4 +1,4 @@
-"""Install a swarm on three test hosts, or a user's, with the README's commands.
+"""Install a swarm on three test hosts, or a user's, with the manual's commands for a clone.
 
 This is the converge step of Molecule's ``readme`` scenario.
 """
@@ -51,11 +51,11 @@ def _edit_inventory(directory: Path, hosts: HostSet) -> None:
 
 
 def _set_up_controller(terminal: Terminal) -> str:
-    """Run the README's first commands in a new home directory. Returns those that deploy."""
+    """Run the manual's first commands in a new home directory. Returns those that deploy."""
     if terminal.home.exists():
         shutil.rmtree(terminal.home)
     snapshot_repository(terminal.home / "origin")
-    set_up, deploy = extract_commands(ROOT / "README.md", "Install")
+    set_up, deploy = extract_commands(ROOT / "docs/install.md", "From a clone")
     print(terminal.run(f"export REPO=~/origin\n{set_up}"))
     return deploy
 

@@ -30,6 +30,8 @@ _OWN_OPTIONAL = ("docker", "ctr", "docker-init")
 _IN_SBIN = ("dockerd", "docker-proxy", "runc")
 _CLI = "docker-cli-29.5.2-h280c20c_0"
 _CLI_SHA256 = "6b952a650bc9e75b03146765cad68dae96c2adc05b29485ce677bdf430826c86"
+_RCLONE = "rclone-1.73.3-h519d9b9_0"
+_RCLONE_SHA256 = "62d4238a154f04d6c925a80912dc4c7622e7366c8395f6ed819466c99c778dd1"
 _COMPOSE = "docker-compose-5.5.1-hfc2019e_0"
 _COMPOSE_SHA256 = "3e0d851dd1a79de75ae7b07d4821179dac2724d870a76b207a6832670bec1bc0"
 
@@ -118,6 +120,12 @@ def fetch_compose() -> Path:
     """Return the ``docker-compose`` program, which also runs without ``docker``."""
     root = build_once(f"releases/{_COMPOSE}", lambda root: unpack_conda(_COMPOSE, _COMPOSE_SHA256, root))
     return next(root.rglob("docker-compose"))
+
+
+def fetch_rclone() -> Path:
+    """Return an ``rclone`` that can serve S3, which Debian's cannot."""
+    root = build_once(f"releases/{_RCLONE}", lambda root: unpack_conda(_RCLONE, _RCLONE_SHA256, root))
+    return root / "bin/rclone"
 
 
 def fetch_buildx() -> Path:

@@ -1,6 +1,6 @@
 ---
 # docker stack deploy -c stack.yml shop
-# docs/stacks.md has the steps before and after. IMAGE_PREFIX selects a registry other than Docker Hub.
+# docs/recipes.md has the steps before and after. IMAGE_PREFIX selects a registry other than Docker Hub.
 version: "3.8"
 
 services:

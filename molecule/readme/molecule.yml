@@ -1,5 +1,5 @@
 ---
-# A new user: the README on a clean controller, hosts with engines 20.10, 26 and 28, the tutorial stack.
+# A new user: a clone on a clean controller, hosts with engines 20.10, 26 and 28, the tutorial stack.
 # SWARM_TEST_INVENTORY selects your own disposable hosts instead (docs/design/hosts.md#check-a-platform).
 prerun: false
 driver:

@@ -57,7 +57,7 @@ exec $as_postgres postgres -h '*' -c jit=off
 _POSTGRES_PROGRAMS = ("postgres", "initdb", "pg_isready", "psql")
 _PYTHON_PACKAGES = ("django", "asgiref", "sqlparse", "pytz", "psycopg2")
 _PYTHON_LIBRARIES = ("libpq.so.5", "libsqlite3.so.0", "libbz2.so.1.0", "liblzma.so.5")
-_RECIPES = {
+RECIPES = {
     "images.test/busybox": Recipe({"Cmd": ["sh"]}, ()),
     "images.test/nginx": Recipe(
         {"Cmd": ["nginx", "-g", "daemon off;"], "StopSignal": "SIGQUIT"},
@@ -113,7 +113,7 @@ def _unpack(root: Path) -> None:
 
 
 def build() -> list[Image]:
-    return build_images(Path(__file__), _RECIPES, _unpack)
+    return build_images(Path(__file__), RECIPES, _unpack)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""The swarm that the README's commands leave behind."""
+"""The swarm that the manual's commands leave behind."""
 
 import json
 import re
@@ -23,7 +23,7 @@ def test_host_variants_are_in_effect(hosts):
 
 
 def test_second_run_changes_nothing(terminal):
-    command = extract_commands(ROOT / "README.md", "Install")[-1].splitlines()[-1]
+    command = extract_commands(ROOT / "docs/install.md", "From a clone")[-1].splitlines()[-1]
     assert "--check" not in command
     output = terminal.run(command)
     assert re.findall(r" changed=(\d+) ", output) == ["0"] * len(HOSTS), output

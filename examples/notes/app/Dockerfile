@@ -1,0 +1,7 @@
+ARG IMAGE_PREFIX=
+FROM ${IMAGE_PREFIX}python:3.11-slim
+WORKDIR /app
+COPY requirements.txt .
+RUN pip install --no-cache-dir -r requirements.txt
+COPY --chown=nobody . .
+USER nobody

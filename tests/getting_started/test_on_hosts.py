@@ -1,0 +1,86 @@
+"""The commands of docs/getting-started.md, in their order and without a retry."""
+
+import contextlib
+import re
+import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+from devtools.hosts.controller import extract_commands
+from devtools.hosts.hosts import ROOT
+from devtools.hosts.shell import wait_for
+from tests.getting_started.world import DOMAIN, SERVERS, create_world
+
+PAGE = ROOT / "docs/getting-started.md"
+SITE = "My notes\n- buy milk (2 words)\n"
+
+
+def read_site(world):
+    command = ["curl", "--config", world.terminal.home / ".curlrc", f"https://{DOMAIN}"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    return done.stdout + done.stderr
+
+
+@contextlib.contextmanager
+def expect_no_failed_request(world):
+    finished = threading.Event()
+
+    def send_requests():
+        return [read_site(world) for _ in iter(lambda: finished.wait(0.5), True)]
+
+    with ThreadPoolExecutor(1) as pool:
+        pages = pool.submit(send_requests)
+        try:
+            yield
+        finally:
+            finished.set()
+    assert pages.result()
+    assert [page for page in pages.result() if "buy milk" not in page] == []
+
+
+def count_web_servers(world, number):
+    return int(world.hosts.ssh(number, "pgrep -cf '^python3 notes.py serve'", check=False))
+
+
+def test_page_leads_from_one_bare_server_to_three(tmp_path):
+    headings = re.findall(r"^## (.*)", PAGE.read_text(), re.MULTILINE)
+
+    def follow(heading):
+        assert heading == headings.pop(0)
+        return world.run("".join(extract_commands(PAGE, heading)))
+
+    with create_world(tmp_path) as world:
+        follow("Install the tools")
+        follow("Choose a project")
+        world.run("install -D ~/lab.json group_vars/managers.json")  # Pebble instead of Let's Encrypt
+        output = follow("Serve it over HTTPS")
+        assert "Notes\n- buy milk" in output
+        assert not re.findall(r"^(?:warning:|\[.*WARNING\]).*", output, re.MULTILINE)
+        wait_for("the report", lambda: "notes: 1" in world.run("swarmctl logs notes_report"), timeout=60)
+
+        with expect_no_failed_request(world):
+            assert follow("Deploy a change").endswith(SITE)
+            assert "No such file or directory: 'title.txt'" in follow("Roll back a bad release")
+            follow("Back up")
+        output = follow("Restore")
+        assert "- a mistake" in output
+        assert output.endswith(SITE)
+
+        follow("Get notified")
+        assert len(world.messages) == 1
+        with expect_no_failed_request(world):
+            follow("Add two servers")
+        for number in SERVERS:
+            world.point_domain(number)
+            assert (read_site(world), count_web_servers(world, number)) == (SITE, 1)
+        for repository in ("notes_data", "_swarm"):
+            assert list((tmp_path / "s3/backups" / repository / "snapshots").iterdir())
+        world.run("swarmctl doctor")
+        assert world.messages[1:] == []
+
+        world.point_domain(3, 2, 1)
+        assert follow("Switch one off").endswith(SITE)
+        wait_for("the notification", lambda: world.hosts.name(3) in "".join(world.messages), timeout=180)
+        assert world.hosts.name(3) not in world.hosts.running()
+        assert count_web_servers(world, 1) + count_web_servers(world, 2) == 3
+    assert not headings

@@ -1,0 +1,16 @@
+import re
+
+from devtools.hosts.hosts import ROOT
+
+PAGE = (ROOT / "docs/getting-started.md").read_text()
+
+
+def test_page_is_short():
+    assert len(PAGE.split()) <= 900
+
+
+def test_readme_shows_only_commands_that_the_page_tests():
+    opening = (ROOT / "README.md").read_text().partition("## Demo")[0]
+    deploy, install = re.findall(r"```sh\n.*?```", opening, re.DOTALL)
+    assert deploy in PAGE
+    assert install in PAGE

@@ -1,0 +1,123 @@
+"""What docs/getting-started.md assumes: bare servers, a laptop, DNS, a CA, a bucket and an ntfy server.
+
+Run this module to download what that needs.
+"""
+
+import contextlib
+import ipaddress
+import json
+import shutil
+import subprocess
+from dataclasses import dataclass
+
+from devtools.hosts import engine, image, mirror, registry, releases
+from devtools.hosts.controller import Terminal, snapshot_repository
+from devtools.hosts.hosts import ROOT, TEST_PREFIX, TEST_SUBNET, HostSet
+from devtools.hosts.images import notes
+from devtools.hosts.readme import REGISTRY
+from tests.lib.pebble import Pebble, QuietServer, find_free_port
+
+SERVERS = (1, 2, 3)
+DOMAIN = "notes.example.com"
+
+
+@dataclass
+class World:
+    hosts: HostSet
+    terminal: Terminal
+    pebble: Pebble
+    addresses: dict  # of the lab's servers, for the page's examples
+    messages: list  # that the ntfy server has received
+
+    def run(self, commands):
+        """Return all that the page's commands print."""
+        for example, actual in self.addresses.items():
+            commands = commands.replace(example, actual)
+        output = self.terminal.run(f"exec 2>&1\n{commands}")
+        print(commands, output, sep="\n", flush=True)
+        return output
+
+    def point_domain(self, *numbers):
+        addresses = list(map(self.hosts.address, numbers))
+        self.pebble.set_addresses(DOMAIN, *addresses)
+        home = self.terminal.home
+        options = f"resolve {DOMAIN}:443:{','.join(addresses)}\ncacert {home}/root.pem\n"
+        (home / ".curlrc").write_text(options + "noproxy *\nfail\nsilent\nshow-error\nmax-time 30\n")
+
+
+def _set_up_servers(hosts, name_server):
+    hosts.up(SERVERS, kinds=dict.fromkeys(SERVERS, image.Kind(bare=True)))
+    mirror.serve(hosts, dict.fromkeys(SERVERS, "bookworm"))
+    registry.fill(hosts.registry_address, hosts.ca, notes.build())
+    config = hosts.directory / "ssh/config"
+    for number in SERVERS:
+        hosts.ssh(number, f"echo nameserver {name_server} >/etc/resolv.conf")
+        alias = f"Host server-{number}.example.com\n  HostName {hosts.address(number)}\n"
+        config.write_text(alias + config.read_text())
+    config.write_text(config.read_text().replace(f"{hosts.prefix}-*", f"{hosts.prefix}-* *.example.com"))
+
+
+def _set_up_laptop(home, hosts, pebble):
+    """The laptop builds on the machine's engine, which gets the base image beforehand."""
+    snapshot_repository(home / "origin")
+    (home / "root.pem").write_text(pebble.fetch_root())
+    (home / "base.tar").write_bytes(notes.build()[1].archive(f"{REGISTRY}/python:3.11-slim"))
+    variables = {
+        "swarm_acme_directory": pebble.directory,
+        "swarm_acme_ca_cert": pebble.ca_cert,
+        "swarm_engine_registries": [{"name": REGISTRY, "ca": str(hosts.ca)}],
+        "ansible_ssh_common_args": f"-F {hosts.directory}/ssh/config",  # also for sftp
+    }
+    (home / "lab.json").write_text(json.dumps(variables))
+    terminal = Terminal(home)
+    terminal.run(f"""
+        export REPO=~/origin IMAGE_PREFIX={REGISTRY}/ PATH={hosts.directory}/bin:$PATH
+        export ANSIBLE_SSH_CONTROL_PATH_DIR=/run/{hosts.prefix}-ssh
+        docker context create laptop --docker host=unix://{hosts.engine.socket}
+        docker context use laptop
+        docker load -i base.tar""")
+    return terminal
+
+
+@contextlib.contextmanager
+def _serve_bucket(folder, address):
+    (folder / "backups").mkdir(parents=True)
+    listener = f"{address}:{find_free_port(address)}"
+    options = ["--quiet", f"--addr={listener}", "--auth-key=YOUR_KEY,YOUR_SECRET"]
+    with subprocess.Popen([releases.fetch_rclone(), "serve", "s3", *options, folder]) as server:
+        try:
+            yield f"http://{listener}"
+        finally:
+            server.kill()
+
+
+@contextlib.contextmanager
+def create_world(folder):
+    subnet = ipaddress.IPv4Network(TEST_SUBNET)
+    hosts = HostSet(engine.start(), TEST_PREFIX, subnet, ROOT / ".cache" / TEST_PREFIX)
+    gateway, messages = str(subnet[1]), []
+
+    def receive(request):
+        messages.append(request.rfile.read(int(request.headers["Content-Length"])).decode())
+        return 200, {}, b"{}"
+
+    with contextlib.ExitStack() as stack:
+        hosts.down()
+        stack.callback(hosts.down)
+        stack.callback(shutil.rmtree, f"/run/{hosts.prefix}-ssh", ignore_errors=True)
+        _set_up_servers(hosts, gateway)
+        pebble = stack.enter_context(Pebble(folder, gateway, dns_port=53))
+        ntfy = stack.enter_context(QuietServer((gateway, 0), receive))
+        addresses = {
+            "https://s3.example.com": stack.enter_context(_serve_bucket(folder / "s3", gateway)),
+            "ntfys://ntfy.example.com": f"ntfy://{gateway}:{ntfy.server_port}",
+        }
+        world = World(hosts, _set_up_laptop(folder / "home", hosts, pebble), pebble, addresses, messages)
+        world.point_domain(1)
+        yield world
+
+
+if __name__ == "__main__":
+    mirror.fetch("bookworm")
+    notes.build()
+    releases.fetch_rclone()

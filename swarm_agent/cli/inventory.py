@@ -50,13 +50,15 @@ def parse_logins(words: Sequence[str]) -> list[SshLogin]:
 def format_inventory(logins: Sequence[SshLogin], *, lets_encrypt: bool) -> str:
     lines = ["[managers]"]
     for user, host, port in logins:
-        become = "" if user == "root" else " ansible_become=true"
-        lines.append(f"{host} ansible_user={user}{become}" + (f" ansible_port={port}" if port else ""))
+        words = [host, f"ansible_user={user}", "ansible_pipelining=true"]
+        words += ["ansible_become=true"] if user != "root" else []
+        words += [f"ansible_port={port}"] if port else []
+        lines.append(" ".join(words))
     lines += [
+        "[workers]",
         "[swarm_proxies:children]",
         "managers",
         "[all:vars]",
-        "ansible_pipelining=true",
         "ansible_python_interpreter=auto_silent",
         "swarm_agent_open_ports=true",
     ]

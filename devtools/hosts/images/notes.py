@@ -12,7 +12,7 @@ from devtools.hosts.images.recipes import POSTGRES, Recipe, add_debian, build_im
 from devtools.hosts.shell import run
 
 _DEBIAN = "postgresql-15 postgresql-client-15 libpq5 libxml2 libicu72 tzdata python3-pip"
-_LIBRARIES = ("libssl.so.3", "libffi.so.8", "libpthread.so.0", "libdl.so.2", "libresolv.so.2")
+_LIBRARIES = ("libssl.so.3", "libffi.so.8", "libpthread.so.0", "libdl.so.2")
 _PIP_CONF = "[install]\nno-index = true\nfind-links = /wheels\nbreak-system-packages = true\n"
 _POSTGRES = projects.RECIPES["images.test/postgres"]
 _RECIPES = {

@@ -2,6 +2,8 @@
 
 import asyncio
 
+import pytest
+
 from swarm_agent.objects.enums import TaskState
 from tests.sim.test_sim_host_paths import deploy, play
 from tests.sim.test_sim_large_stack import without_threads  # noqa: F401
@@ -31,5 +33,25 @@ def test_unchanged_deployment_repeats_a_failed_migration():
         for runs in (1, 2):
             assert await list_runs(cluster, image="crash:1") == [TaskState.FAILED] * runs
         assert not cluster.running("shop_web")
+
+    play(story)
+
+
+@pytest.mark.parametrize(
+    "idle",
+    [
+        {"mode": "replicated-job", "labels": {"swarm-agent.schedule": "@yearly"}},
+        {"mode": "replicated-job"},
+        {"replicas": 0},
+    ],
+    ids=["scheduled job", "job", "no replicas"],
+)
+def test_idle_dependent_of_a_migration_does_not_prevent_a_rollback(idle):
+    async def story(cluster):
+        report = {**WEB, "image": "batch:1", "deploy": idle}
+        for image in ("web:1", "crash:1"):
+            await deploy(cluster, web={**WEB, "image": image}, migrate={"image": "batch:1"}, report=report)
+            await asyncio.sleep(30)
+        assert (await cluster.api("POST", "/swarm-agent/stacks/shop/rollback", {}))["To"] == 1
 
     play(story)

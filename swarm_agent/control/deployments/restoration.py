@@ -90,9 +90,15 @@ def _has_failed(deployment: Deployment) -> bool:
     return deployment.state in ("failed", "rolled back") or bool(deployment.failure)
 
 
+def _never_started(state: DeployedService) -> bool:
+    """A job is held before each run, and a service without replicas has nothing to start."""
+    is_stopped = defaults.is_replicated(state.spec) and not defaults.replicas(state.spec)
+    return state.held and not defaults.is_job(state.spec) and not is_stopped
+
+
 def _find_defect(stack: Stack, deployment: Deployment) -> str:
     """Return why a deployment is no default target, as the end of a sentence; "" if it is one."""
-    if held := sorted(name for name, state in deployment.services.items() if state.held):
+    if held := sorted(name for name, state in deployment.services.items() if _never_started(state)):
         return f"never started {held[0]}"
     if _has_failed(deployment):
         return "has failed"

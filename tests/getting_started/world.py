@@ -83,7 +83,7 @@ def _set_up_laptop(home, hosts, pebble):
 def _serve_bucket(folder, address):
     (folder / "backups").mkdir(parents=True)
     listener = f"{address}:{find_free_port(address)}"
-    options = ["--quiet", f"--addr={listener}", "--auth-key=YOUR_KEY,YOUR_SECRET"]
+    options = ["--quiet", "--no-cleanup", f"--addr={listener}", "--auth-key=YOUR_KEY,YOUR_SECRET"]
     with subprocess.Popen([releases.fetch_rclone(), "serve", "s3", *options, folder]) as server:
         try:
             yield f"http://{listener}"

@@ -10,6 +10,7 @@ from urllib.parse import quote
 
 from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.terminal import LiveRows, ProgressRow, is_terminal
+from swarm_agent.cli.volumes import restarts
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.units import format_bytes
 
@@ -77,6 +78,9 @@ def run_operation(
         print(f"{subject} has ended, but left out the data in {', '.join(omitted)}: see swarmctl volume ls")
     else:
         print(f"{subject} complete")
+    if verb in ("restore", "failover", "backup") and name in finished.volumes:
+        sys.stdout.flush()
+        restarts.wait_for_services(path, finished.volumes[name])
     return finished
 
 

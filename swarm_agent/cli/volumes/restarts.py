@@ -1,0 +1,48 @@
+"""Waits until a volume's services run again after an operation that may have stopped them.
+
+A service that stays down causes only a warning. The operation has taken effect and must not be repeated,
+and the service may need another volume that a script restores next.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from typing import Final
+
+from swarm_agent.cli.client import Failed
+from swarm_agent.cli.progress import progress, step_of
+from swarm_agent.cli.terminal import plain
+from swarm_agent.cli.watching import EVERY_S
+from swarm_agent.objects.json_types import Json
+
+START_TIMEOUT_S: Final = 120.0
+SCHEDULE_TIMEOUT_S: Final = 10.0  # for a task that is not even starting
+_STARTING: Final = ("starting", "not_listening", "updating", "rolling_back")
+
+
+def wait_for_services(path: str, volume: Json) -> None:
+    for name in sorted({claim["Service"] for claim in volume["Claims"]}):
+        try:
+            problem = _wait_for_service(path, name)
+        except Failed as err:
+            problem = f"cannot check whether {name} runs: {err}"
+        if problem:
+            print(f"warning: {plain(problem)}", file=sys.stderr)
+
+
+def _wait_for_service(path: str, name: str) -> str:
+    """Return why it does not run, or an empty string."""
+    began, is_announced = time.monotonic(), False
+    while True:
+        (service,) = progress(path, [name])
+        running = service["Running"] + service.get("Outdated", 0)
+        if service["Job"] or service["State"] == "converged" or running >= service["Wanted"]:
+            return ""
+        is_starting = service.get("Reason", service["State"]) in _STARTING  # released agents send no reason
+        if time.monotonic() - began >= (START_TIMEOUT_S if is_starting else SCHEDULE_TIMEOUT_S):
+            return f"the service does not run yet ({step_of(service)}); see swarmctl why {name}"
+        if not is_announced:
+            is_announced = True
+            print(f"waiting for {name} to run", file=sys.stderr)
+        time.sleep(EVERY_S)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import socket
 from collections import Counter
@@ -16,6 +17,7 @@ from swarm_agent.node.member import LocalMember
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.limits import METRICS_PORT
 from swarm_agent.objects.stored import conditions
+from swarm_agent.observe.stalls import StackSampler
 from swarm_agent.system import slowness, ticks
 from swarm_agent.version import compute_version
 
@@ -80,16 +82,20 @@ class ObserveServer:
     async def _watch_lag(self) -> None:
         """Measure how late the event loop runs its timers."""
         loop = asyncio.get_running_loop()
-        while True:
-            before = loop.time()
-            interval = ticks.compute_delay(LAG_EVERY_S if self._observed.is_manager else WORKER_LAG_EVERY_S)
-            await asyncio.sleep(interval)
-            lag = loop.time() - before - interval
-            slowness.record_delay(lag)
-            self.worst_lag_s = max(self.worst_lag_s, lag)
-            if lag > LAG_EVERY_S:
-                self.stalls += 1
-                log.warning("the event loop was blocked for %.0f ms", lag * 1000)
+        with contextlib.closing(StackSampler()) as sampler:
+            while True:
+                before = loop.time()
+                every_s = LAG_EVERY_S if self._observed.is_manager else WORKER_LAG_EVERY_S
+                interval = ticks.compute_delay(every_s)
+                sampler.set_deadline(interval + LAG_EVERY_S / 2)
+                await asyncio.sleep(interval)
+                lag = loop.time() - before - interval
+                slowness.record_delay(lag)
+                self.worst_lag_s = max(self.worst_lag_s, lag)
+                if lag > LAG_EVERY_S:
+                    self.stalls += 1
+                    place = sampler.stack and f" in {sampler.stack}"
+                    log.warning("the event loop was blocked for %.0f ms%s", lag * 1000, place)
 
     async def _serve(self, sock: socket.socket, visitor: Visitor) -> None:
         reader, writer = await open_streams(sock)

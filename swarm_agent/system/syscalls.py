@@ -1,10 +1,13 @@
-"""Linux calls that ``os`` and ``signal`` lack in portable Python builds, such as conda-forge's."""
+"""Linux calls that ``os`` and ``signal`` lack in Python 3.11 or in portable builds, such as conda-forge's."""
 
 from __future__ import annotations
 
 import ctypes
 import os
+import struct
+import time
 
+_LIBC = ctypes.CDLL(None, use_errno=True)
 _MFD_CLOEXEC = 1
 # The same on x86 and Arm; glibc has no wrappers before 2.36.
 _PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
@@ -23,8 +26,18 @@ def pidfd_send_signal(pidfd: int, number: int) -> None:
     _call("syscall", _PIDFD_SEND_SIGNAL, pidfd, number, 0, 0)
 
 
+def timerfd_create() -> int:
+    """Open a timer. Reading it blocks until it expires."""
+    return _call("timerfd_create", time.CLOCK_MONOTONIC, os.O_CLOEXEC)
+
+
+def timerfd_set(timer: int, seconds: float) -> None:
+    nanoseconds = max(1, int(seconds * 1e9))  # zero would disarm it
+    _call("timerfd_settime", timer, 0, struct.pack("4l", 0, 0, *divmod(nanoseconds, 10**9)), 0)
+
+
 def _call(name: str, *arguments: bytes | int) -> int:
-    function = ctypes.CDLL(None, use_errno=True)[name]
+    function = getattr(_LIBC, name)
     result: int = function(*(ctypes.c_long(one) if isinstance(one, int) else one for one in arguments))
     if result < 0:
         code = ctypes.get_errno()

@@ -1,0 +1,47 @@
+"""Samples the stack of an event loop whose timer is late, to show which callback blocks it.
+
+A thread sleeps on a kernel timer that the loop keeps postponing, so it never wakes on a healthy node.
+"""
+
+from __future__ import annotations
+
+import itertools
+import os
+import sys
+import threading
+import traceback
+
+from swarm_agent.system import syscalls
+
+_MAX_FRAMES = 12
+
+
+class StackSampler:
+    """Samples the thread that creates it. ``stack``: its calls at the last deadline, the innermost first."""
+
+    def __init__(self) -> None:
+        self.stack = ""
+        self._watched = threading.get_ident()
+        self._timer = syscalls.timerfd_create()
+        self._is_closed = False
+        self._thread = threading.Thread(target=self._run, name="stack sampler", daemon=True)
+        self._thread.start()
+
+    def set_deadline(self, seconds: float) -> None:
+        self.stack = ""
+        syscalls.timerfd_set(self._timer, seconds)
+
+    def close(self) -> None:
+        self._is_closed = True
+        self.set_deadline(0)
+        self._thread.join()
+        os.close(self._timer)
+
+    def _run(self) -> None:
+        while os.read(self._timer, 8) and not self._is_closed:
+            self.stack = _format_stack(self._watched)
+
+
+def _format_stack(thread_id: int) -> str:
+    frames = itertools.islice(traceback.walk_stack(sys._current_frames()[thread_id]), _MAX_FRAMES)
+    return " < ".join(f"{one.f_globals.get('__name__')}.{one.f_code.co_name}:{line}" for one, line in frames)

@@ -26,7 +26,7 @@ REGISTRY = f"{CLIENT}:5000"
 MANAGERS = (1, 2, 3)
 STORES = {"containerd": 4, "classic": 5}  # the hosts that build
 LAYERS, LAYER_BYTES = 5, 100_000_000
-TARGETS = {"first": 1.2, "after a one-line change": 1.0, "unchanged": 1.0}
+TARGETS = {"first": 1.0, "after a one-line change": 0.9, "unchanged": 1.0}
 SUBJECTS = ("upload", "registry")
 CHANGES = 3  # after each first deployment
 SERVICE = {"stop_grace_period": "0s", "deploy": {"mode": "global", "update_config": {"parallelism": 0}}}
@@ -216,9 +216,9 @@ and each is timed until all hosts run the image. Figures are medians and ranges 
 |---|---|---|---|---|
 {table}
 
-A changed image is read whole with `docker save`, which takes most of a later deployment's time, whereas
-`docker push` reads only the new layer. The links are as fast as memory: on a slow network between nodes, a
-registry's compressed layers gain further on uncompressed ones.
+A first upload reads the image with `docker save`, and later uploads
+[read only the new layer](design/images.md#reading-a-build). The links are as fast as memory: on a slow
+network between nodes, a registry's compressed layers gain further on uncompressed ones.
 """
     print(text)
     write_section(ROOT / "docs" / "benchmarks.md", BEGIN, text)

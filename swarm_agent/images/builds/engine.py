@@ -59,8 +59,8 @@ class UserEngine:
         except (OSError, ValueError) as err:
             raise ImageError(f"cannot run the docker command, which builds and saves images: {err}") from err
 
-    def read(self, *words: str) -> str:
-        return _check(words[0], self.run(words)).decode(errors="replace")
+    def read(self, *words: str, timeout_s: float = TIMEOUT_S) -> str:
+        return _check(words[0], self.run(words, timeout_s)).decode(errors="replace")
 
     def inspect(self, image: str) -> Json:
         found: Json = json.loads(self.read("inspect", "--type=image", "--", image))[0]

@@ -11,6 +11,10 @@ class BuildFailed(ImageError):
     """``docker build`` failed, and its output has the reason."""
 
 
+class LayerMissing(ImageError):
+    """The swarm needs a layer that was not read from the engine."""
+
+
 class ImageRequestFailed(ImageError):
     """``status``: the HTTP status, or 0 if there was no response."""
 

@@ -4,7 +4,8 @@
 2. Services with equal ``build:`` sections share one build.
 3. If an image has the layers and settings of the one that bears its name in the swarm, that one stays. New
    timestamps therefore restart nothing, and the image is not even saved.
-4. A dry run builds and computes the digests, but uploads nothing.
+4. If the swarm has most of an image, only its new layers are read. Otherwise, or if that fails, it is saved.
+5. A dry run builds and computes the digests, but uploads nothing.
 """
 
 from __future__ import annotations
@@ -12,16 +13,17 @@ from __future__ import annotations
 import contextlib
 import json
 import secrets
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from http import HTTPStatus
 from typing import IO, NamedTuple
 from urllib.parse import quote
 
-from swarm_agent.images.builds.archive import read_archive
+from swarm_agent.images.builds import new_layers
+from swarm_agent.images.builds.archive import SavedImage, read_archive
 from swarm_agent.images.builds.blobs import Scratch
 from swarm_agent.images.builds.docker_build import ImageBuilder
 from swarm_agent.images.builds.engine import UserEngine
-from swarm_agent.images.builds.errors import ImageError, ImageIncomplete, ImageRequestFailed
+from swarm_agent.images.builds.errors import ImageError, ImageIncomplete, ImageRequestFailed, LayerMissing
 from swarm_agent.images.builds.manifests import summarise_inspected
 from swarm_agent.images.builds.names import format_platform, is_compatible
 from swarm_agent.images.builds.store_client import ImageStoreClient
@@ -46,7 +48,7 @@ class _Built(NamedTuple):
     """``tag``: on the user's engine, unique so that a concurrent build cannot move it."""
 
     tag: str
-    summary: str
+    inspected: Json
 
 
 class ProjectBuilder:
@@ -107,12 +109,12 @@ class ProjectBuilder:
                     f"the build of {service} is for {actual} instead of {platform}: install Docker's buildx, "
                     "and remove --platform from the Dockerfile's last FROM"
                 )
-            self._built[key] = _Built(tag, summarise_inspected(image))
+            self._built[key] = _Built(tag, image)
         return self._built[key]
 
     def _keep(self, name: str, digest: str, built: list[_Built], *, dry_run: bool) -> bool:
         """Return whether the swarm has all of the image with this digest, and it equals the build."""
-        if self._store.summarise(digest) != sorted(each.summary for each in built):
+        if self._store.summarise(digest) != sorted(summarise_inspected(each.inspected) for each in built):
             return False
         if not dry_run:
             try:
@@ -123,21 +125,46 @@ class ProjectBuilder:
         return True
 
     def _upload(self, images: Mapping[str, tuple[str, list[_Built]]], *, dry_run: bool) -> dict[str, str]:
-        tags = sorted({each.tag for _, built in images.values() for each in built})
+        builds = {each.tag: each for _, built in images.values() for each in built}
         with Scratch() as scratch:
-            archive = self._engine.save(tags, scratch.create())
-            saved = {
-                tag: image
-                for image in read_archive(archive, "the saved build", scratch)
-                for tag in image.names
-            }
-            if absent := set(tags) - saved.keys():
-                raise ImageError(f"the saved build is incomplete: docker save left out {min(absent)}")
+            saved = self._read_new_layers(builds.values(), scratch)
+            saved |= self._save(builds.keys() - saved.keys(), scratch)
             uploader = Uploader(self._store, scratch, self._progress)
-            digests = {}
-            for service, (name, built) in images.items():
+
+            def upload(name: str, built: list[_Built]) -> str:
                 prepared = uploader.prepare(name, [saved[each.tag] for each in built])
                 if not dry_run:
                     uploader.upload(name, prepared)
-                digests[service] = prepared.digest
+                return prepared.digest
+
+            digests = {}
+            for service, (name, built) in images.items():
+                try:
+                    digests[service] = upload(name, built)
+                except LayerMissing:  # the swarm has lost a layer that was skipped
+                    saved |= self._save({each.tag for each in built}, scratch)
+                    digests[service] = upload(name, built)
         return digests
+
+    def _read_new_layers(self, builds: Iterable[_Built], scratch: Scratch) -> dict[str, SavedImage]:
+        """Return the images that need not be saved, by tag."""
+        found = {}
+        for tag, inspected in builds:
+            layers = inspected["RootFS"].get("Layers")
+            held = self._store.find_sizes(sorted(set(layers))) if layers else {}
+            if new_layers.is_worthwhile(inspected, held):
+                try:
+                    found[tag] = new_layers.read_new_layers(self._engine, tag, inspected, held, scratch)
+                except ImageError as err:
+                    self._progress.note(f"reading all layers with docker save, because {err}")
+                    break
+        return found
+
+    def _save(self, tags: set[str], scratch: Scratch) -> dict[str, SavedImage]:
+        if not tags:
+            return {}
+        images = read_archive(self._engine.save(sorted(tags), scratch.create()), "the saved build", scratch)
+        saved = {tag: image for image in images for tag in image.names}
+        if absent := tags - saved.keys():
+            raise ImageError(f"the saved build is incomplete: docker save left out {min(absent)}")
+        return saved

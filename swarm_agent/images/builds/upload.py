@@ -8,7 +8,7 @@ from typing import NamedTuple, Protocol
 
 from swarm_agent.images.builds.archive import SavedImage
 from swarm_agent.images.builds.blobs import FileRange, Scratch
-from swarm_agent.images.builds.errors import ImageError, ImageIncomplete, ImageRequestFailed
+from swarm_agent.images.builds.errors import ImageError, ImageIncomplete, ImageRequestFailed, LayerMissing
 from swarm_agent.images.builds.manifests import compute_digest, write_index, write_manifest
 from swarm_agent.images.builds.names import is_compatible
 from swarm_agent.images.builds.store_client import ImageStoreClient
@@ -92,7 +92,7 @@ class Uploader:
 
     def _open_layer(self, name: str, digest: str, data: FileRange | None) -> FileRange:
         if data is None:
-            raise ImageError(
+            raise LayerMissing(
                 f"the archive of {name} is incomplete: it lacks layer {digest}; "
                 "pull or build the image again, and save it anew"
             )

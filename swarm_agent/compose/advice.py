@@ -51,12 +51,9 @@ def condense_warnings(warnings: Iterable[Remark]) -> tuple[Remark, ...]:
 
 
 def add_advice(services: Mapping[str, ComposeFields], specs: Mapping[str, ServiceSpec]) -> None:
-    """Note anonymous volumes and empty entrypoints. Both mappings have the services' keys."""
+    """Note anonymous volumes. Both mappings have the services' keys."""
     for key, spec in specs.items():
-        given = services[key]
-        _note_anonymous_volumes(given, key, spec)
-        if given.words("entrypoint") == ():
-            given.note("entrypoint", "the image's entrypoint stays: write the command as entrypoint: instead")
+        _note_anonymous_volumes(services[key], key, spec)
 
 
 def list_volume_notes(

@@ -5,8 +5,9 @@
 3. So does a ``hostname`` that only one service has. A task's own address changes with every update, and
    clients such as nginx look a name up only once.
 4. A health check can reach its own task by the service's name.
+5. An empty ``entrypoint`` beside a ``command`` removes the image's entrypoint.
 
-Rules 2 to 4 add no name to a deployed service, because new tasks would lose its anonymous volumes.
+Rules 2 to 5 do not change a deployed service, because new tasks would lose its anonymous volumes.
 """
 
 from __future__ import annotations
@@ -52,6 +53,7 @@ def apply_relations(
         services[user].reading.output.charge(services[user].place, len(_list_names(related[target])))
 
     for key, given in services.items():
+        related[key] = _clear_entrypoint(given, related[key])
         for name, entry in given.entries("depends_on").items():
             if name in specs and entry.text("condition") == "service_completed_successfully":
                 related[name] = _run_once(related[name])
@@ -102,6 +104,20 @@ def _run_once(spec: ServiceSpec) -> ServiceSpec:
     # A policy with only a delay or a number of attempts asks for retries.
     policy = RestartPolicy(condition="none") if policy is None else replace(policy, condition="on-failure")
     return replace(spec, task_template=replace(spec.task_template, restart_policy=policy))
+
+
+def _clear_entrypoint(given: ComposeFields, spec: ServiceSpec) -> ServiceSpec:
+    """Write an empty entrypoint as ``[""]``, because an empty list in a spec selects the image's."""
+    if given.words("entrypoint") != ():
+        return spec
+    container = defaults.container(spec.task_template)
+    deployed = given.reading.sources.deployed.get(spec.name or "")
+    if not container.args or (deployed and not defaults.container(deployed.task_template).command):
+        advice = 'to remove it, write entrypoint: [""] and a command'
+        given.note("entrypoint", f"the image's entrypoint stays: {advice}")
+        return spec
+    template = replace(spec.task_template, container_spec=replace(container, command=("",)))
+    return replace(spec, task_template=template)
 
 
 def _resolve_own_name(given: ComposeFields, spec: ServiceSpec) -> ServiceSpec:

@@ -27,7 +27,8 @@ services:
   host-map: {image: a, extra_hosts: {z: 192.0.2.1, b: 192.0.2.2, m: 192.0.2.3}}
   ports: {image: a, ports: ["9000:1", "998-1001:98-101/udp", 70, "90-91:80", {target: 5, published: 55}]}
   env: {image: a, environment: {A: 1, A1: 2.5, A_B: "", UNSET_HERE: }, env_file: a.env, labels: [a, b=]}
-  command: {image: a, command: 'sh -c "echo \$$HOME"', entrypoint: "", init: false, user: "0"}
+  command: {image: a, command: 'sh -c "echo \$$HOME"', init: false, user: "0"}
+  entrypoint: {image: a, entrypoint: ""}
   restart: {image: a, restart: on-failure, stop_grace_period: 1m30s}
   always: {image: a, restart: always, cap_add: [net_admin, CHOWN], cap_drop: [ALL], dns: 192.0.2.1}
   policy: {image: a, deploy: {restart_policy: {delay: 3s}, resources: {limits: {cpus: "0.3", memory: 1.5G}}}}

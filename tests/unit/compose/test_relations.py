@@ -107,7 +107,6 @@ def test_built_image_stays_built():
         ({"volumes": ["/var/lib/mysql", "/app/node_modules"]}, "write db-mysql:/var/lib/mysql"),
         ({"volumes": ["data:/data:ro"], "scale": 2}, "[node.hostname == HOST] in db"),
         ({"volumes": ["data:/data"]}, "volume-affinity: require} in db"),
-        ({"entrypoint": []}, "write the command as entrypoint:"),
         ({"healthcheck": {"test": "curl http://db"}, "scale": 2}, "write localhost"),
     ],
 )
@@ -144,3 +143,14 @@ def test_deployed_service_gains_no_name_that_would_replace_its_tasks():
     assert "aliases: [pg]" in str(project.warnings[0])
     first = read(**services)
     assert read(first, **services).spec == first.spec
+
+
+@pytest.mark.parametrize("empty", [[], ""])
+def test_empty_entrypoint_removes_the_images_unless_the_service_runs_with_it(empty):
+    db = {"entrypoint": empty, "command": "serve"}
+    for project in (read(db=db), read(read(db=db), db=db)):
+        container = get_template(project).container_spec
+        assert (container.command, container.args, project.notes) == (("",), ("serve",), ())
+    for project in (read(read(db={}), db=db), read(db={"entrypoint": empty})):
+        assert get_template(project).container_spec.command is None
+        assert 'write entrypoint: [""]' in project.notes[0].text

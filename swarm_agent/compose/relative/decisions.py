@@ -5,7 +5,7 @@
 3. A path that a node has stays a bind mount.
 4. A folder that is a volume stays one while a service may write to it, whatever the client has there.
 5. The client's files travel as configs.
-6. A folder without files, or with a database, becomes a volume, unless its data may be on a node.
+6. A folder with no files, only logs or a database becomes a volume, unless its data may be on a node.
 
 Rules 5 and 6 refuse a new path if the stack has written to it in another checkout.
 """
@@ -36,7 +36,12 @@ _REFUSALS = {
     "database file": "is a database, and would be read-only: keep it in a named volume, "
     "or add :ro to deploy this copy",
 }
-_STATES = {"missing": "does not exist", "database": "holds local data", "data": "was deployed as data before"}
+_STATES = {
+    "missing": "does not exist",
+    "logs": "has only logs",
+    "database": "has local data",
+    "data": "was deployed as data before",
+}
 
 
 class PathOnNodes(NamedTuple):

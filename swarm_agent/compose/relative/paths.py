@@ -43,7 +43,16 @@ class LocalPath(msgspec.Struct, frozen=True, rename="pascal"):
     """What the client has at a path. Omitted has the reason for each file or folder that it held back."""
 
     kind: Literal[
-        "files", "missing", "empty", "folders", "data", "database", "database file", "too large", "error"
+        "files",
+        "missing",
+        "empty",
+        "folders",
+        "logs",
+        "data",
+        "database",
+        "database file",
+        "too large",
+        "error",
     ]
     entries: tuple[ArchiveEntry, ...] = ()
     omitted: dict[str, str] = {}

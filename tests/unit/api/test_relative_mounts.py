@@ -277,3 +277,17 @@ def test_unsuitable_files_are_refused(run):
         assert not len(shop.home.backend.store.services)
 
     run(story)
+
+
+@pytest.mark.parametrize(
+    ("other", "mode", "is_data"),
+    [("old/error.log.2.gz", "rw", True), (".gitkeep", "ro", False), ("app.log.conf", "rw", False)],
+)
+def test_writable_folder_with_only_logs_becomes_a_volume(run, other, mode, is_data):
+    async def story(shop):
+        shop.put("logs/access.log")
+        shop.put(f"logs/{other}")
+        assert ("./logs has only logs" in await shop.mount(f"./logs:/logs:{mode}")) == is_data
+        assert shop.sources == ["shop_dir.logs"] * is_data
+
+    run(story)

@@ -31,6 +31,7 @@ _DATABASE_MARKER = re.compile(
 )
 _DATABASE_FILE = re.compile(r".*\.(rdb|aof|duckdb|mv\.db|sqlite3?|(db|sqlite3?)-(wal|shm|journal))")
 _DATABASE_HEADER = re.compile(rb"SQLite format 3\0|REDIS00[0-9]{2}|.{16}\xed\xda\x0c\xed", re.DOTALL)  # bbolt
+_LOG = re.compile(r".*\.log([.-][0-9-]+)?(\.gz)?")
 _PROGRAM = re.compile(r"Dockerfile|Gemfile|package\.json|.*compose.*\.ya?ml|.*\.(py|php|rb|js|ts|go|sh|html)")
 
 
@@ -50,7 +51,7 @@ def read_mounts(needed: Json) -> Json:
         found[path] = {"Kind": kind, "Entries": entries, "Omitted": scan.omitted}
         if kind == "files":
             room = room[0] - scan.size, room[1] - len(entries)
-        elif kind in ("data", "database"):
+        elif kind in ("data", "database", "logs"):
             data.add(Path(path))
     return found
 
@@ -86,14 +87,15 @@ class _Scan:
         return "too large" if kind == "files" and is_large else kind
 
     def _classify_folder(self) -> str:
-        has_files = len(self._listed) > self._max_entries or any(
-            not stat.S_ISDIR(status.st_mode) and path.name not in _PLACEHOLDERS
-            for path, status in self._listed.items()
-        )
+        names = {path.name for path, status in self._listed.items() if not stat.S_ISDIR(status.st_mode)}
+        names.difference_update(_PLACEHOLDERS)
+        has_files = len(self._listed) > self._max_entries or bool(names)
         if not has_files and not self.omitted:
             return "empty" if sum(stat.S_ISDIR(s.st_mode) for s in self._listed.values()) == 1 else "folders"
         if self._query["IsData"]:
             return "data"
+        if self._query["Writable"] and names and not self.omitted and all(map(_LOG.fullmatch, names)):
+            return "logs"
         if {"database", "unreadable"}.isdisjoint(self.omitted.values()):
             return "files"
         is_program = any(_PROGRAM.fullmatch(path.name) for path in self._listed if path.parent == self._root)

@@ -8,6 +8,7 @@ import pytest
 
 from tests.lib.sim_cluster import simulation
 from tests.sim.test_sim_large_stack import without_threads  # noqa: F401
+from tests.sim.test_sim_volume_safety import reject_containers
 
 slow = pytest.mark.slow
 DATA = "/srv/shop/db"
@@ -338,5 +339,27 @@ def test_task_goes_to_its_device():
         assert devices == [{"PathOnHost": STICK, "PathInContainer": "/dev/stick", "CgroupPermissions": "rw"}]
         c["m2"].paths.clear()
         assert not (await deploy(c, db=db))["Changes"]
+
+    play(story)
+
+
+def test_deployment_resumes_an_update_that_was_rejected_before_the_loss_was_reported():
+    async def story(c):
+        c["m3"].paths.add(DATA)
+        await deploy(c, db=DB)
+        await locate(c)
+        repair, changed = reject_containers(c["m3"].engine), DB | {"environment": ["A=1"]}
+        await deploy(c, db=changed)
+        await wait_for_update(c, "paused")
+        c["m3"].paths.clear()
+        await asyncio.sleep(20)
+        assert not (await deploy(c, db=changed))["Changes"]
+        repair()
+        c["m3"].paths.add(DATA)
+        await asyncio.sleep(60)
+        assert (await deploy(c, db=changed))["Changes"]
+        await asyncio.sleep(30)
+        assert "paused" not in str(c.service("shop_db").update_status)
+        assert c.running("shop_db")[0].revision_id == c.service("shop_db").revision_id
 
     play(story)

@@ -15,6 +15,8 @@ from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.objects.volumes import list_mounts
 from swarm_agent.store import View
 
+_PATH_ERRORS = ("bind source path does not exist", "its disk is not mounted")  # of the engine and the agent
+
 
 def lacks_volume(view: View, service: Service) -> bool:
     """Whether a volume that a slot needs is lost, missing or held, or a host path is unavailable."""
@@ -52,8 +54,19 @@ def waits_for_volume(view: View, service: Service, task: Task) -> bool:
 def may_resume(view: View, service: Service) -> bool:
     """Whether a deployment resumes a paused update. Earlier releases did not record the cause of a pause."""
     status = service.update_status
+    if _was_rejected_for_path(view, service):
+        return not lacks_volume(view, service)
     if status is None or not list_mounts(service.spec.task_template):
         return False
     names = (name for user in managed.list_slots(view, service) for name in user.mounts)
     unrecorded = dependencies.is_unplaceable(service) and any(map(view.volumes.get, names))
     return (status.awaits_volume or unrecorded) and not lacks_volume(view, service)
+
+
+def _was_rejected_for_path(view: View, service: Service) -> bool:
+    """Whether the update is paused by a task whose host path vanished before its node had reported that."""
+    status = service.update_status
+    if status is None or status.state != "paused":
+        return False
+    errors = (task.status.err for task in view.tasks.by("service", service.id) if task.id in status.message)
+    return any(text in error for error in errors for text in _PATH_ERRORS)

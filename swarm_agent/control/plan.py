@@ -13,6 +13,7 @@ import msgspec
 from swarm_agent.control.allocator import allocate_network, allocate_service
 from swarm_agent.control.memory import Memory
 from swarm_agent.control.orchestrator.service import reconcile_service
+from swarm_agent.control.scheduler.feasibility import local_volumes
 from swarm_agent.control.scheduler.scheduler import place
 from swarm_agent.control.scheduler.volume_affinity import find_uncreated
 from swarm_agent.control.tasks import live
@@ -21,7 +22,7 @@ from swarm_agent.control.volumes.planning import VolumePlanner
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.options import PREFIX
 from swarm_agent.objects.spec.specs import UpdateConfig
-from swarm_agent.objects.stored.records import Network, Reason, Revision, Service, Task, TaskStatus
+from swarm_agent.objects.stored.records import Network, Reason, Revision, Service, Stack, Task, TaskStatus
 from swarm_agent.store import Store
 
 ROUNDS = 40  # at most; a service settles in far fewer
@@ -46,9 +47,10 @@ def forecast(
     services: Sequence[tuple[Service, Revision]],
     networks: Iterable[Network] = (),
     removed: Iterable[Service] = (),
+    stacks: Iterable[Stack] = (),
 ) -> dict[str, tuple[PlanStep, ...]]:
-    """Compare each slot of ``services`` (as they would be stored) before and after; by service id. ``networks``: new ones that they use. ``memory`` is unchanged
-    when this returns."""
+    """Compare each slot of ``services`` (as they would be stored) before and after; by service id. ``networks``, ``stacks``: those that they use.
+    ``memory`` is unchanged when this returns."""
     p = Transaction(store, memory, now, new_id, most=EVERYTHING)
     try:
         for gone in removed:  # their ports and reservations become free
@@ -57,6 +59,12 @@ def forecast(
         for network in networks:
             p.put(network)
             allocate_network(p, network)
+        for stack in stacks:
+            p.put(stack)
+        for service, revision in services:  # the node of a shared volume must suit its later users too
+            if p.view.services.get(service.id) is None and local_volumes(revision):
+                p.put(revision)
+                p.put(service)
         return {service.id: _forecast(p, service, revision) for service, revision in services}
     finally:
         p.finish()

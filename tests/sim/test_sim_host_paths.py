@@ -363,3 +363,15 @@ def test_deployment_resumes_an_update_that_was_rejected_before_the_loss_was_repo
         assert c.running("shop_db")[0].revision_id == c.service("shop_db").revision_id
 
     play(story)
+
+
+def test_first_plan_shows_the_common_node_of_a_shared_volume():
+    async def story(c):
+        user = {"volumes": ["data:/data"]}
+        for name in c.hosts:
+            plan = await deploy(c, "plan", a=user, b=user, db=user | pin(name))
+            placements = [one["Placement"] for one in plan["Changes"] if one["Kind"] == "service"]
+            assert placements == [placements[-1]] * 3
+            assert name in str(placements[-1])
+
+    play(story)

@@ -95,6 +95,7 @@ def forecast_placements(backend: Leader, draft: StackDraft) -> dict[str, Json]:
         draft.services,
         draft.networks,
         draft.removed,
+        [stack for stack in draft.view.stacks.all() if backend.store.stacks.get(stack.id) is None],
     )
     return {
         id_: {

@@ -314,8 +314,6 @@ class StackDraft:
         if not self._service(restored.spec, restored.registry_auth, restored.versions):
             return
         service, revision = self.services[-1]
-        if there is not None and (present := self.view.revisions.get(there.revision_id)) is not None:
-            self.changes[-1]["Changes"] += _list_version_changes(present, revision)
         if service.job is not None:
             return
         if there is not None:  # its rollback_config applies, and a failure cannot undo the rollback
@@ -367,6 +365,8 @@ class StackDraft:
                 NewRevision=revision.id != there.revision_id,
                 Changes=[msgspec.to_builtins(change) for change in fields],
             )
+            if versions is not None and (present := view.revisions.get(there.revision_id)) is not None:
+                self.changes[-1]["Changes"] += _list_version_changes(present, revision)
         if view.revisions.get(revision.id) is None:
             view.put(revision)
         view.put(service)

@@ -113,6 +113,7 @@ def test_change_updates_and_rollback_restores(run, size):
             assert ((await shop.provide())["/conf"] / "a").read_bytes() == data
         assert "exit" not in await shop.ctl("rollback", "shop", "--to", "1", "-d", "-y")
         assert ((await shop.provide())["/conf"] / "a").read_bytes() == b"old"
+        assert "shop_conf-" in await shop.ctl("plan", "shop")
 
     run(story)
 

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.control.scheduler.feasibility import options_of
+from swarm_agent.control.scheduler.feasibility import options_of, state_of
 from swarm_agent.control.tasks import invalid_node, live
 from swarm_agent.control.volumes import claims, managed
 from swarm_agent.objects.commands import CreateOneOff
@@ -30,6 +30,7 @@ from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import classify_mount
 from swarm_agent.store import View
 
+_ON_NODE = "node.id=="
 KEPT_LABELS = (
     specs.STACK_LABEL,
     specs.IMAGE_LABEL,
@@ -78,6 +79,16 @@ def derive_job(view: View, source: Service, command: CreateOneOff, id_: str) -> 
         for name in sorted(busy)
     ]
     return OneOffDraft(spec, bool(written - busy), warnings)
+
+
+def describe_wait(view: View, task: Task) -> str:
+    """Name the unavailable node that a task is tied to, if any. The scheduler only blames a constraint."""
+    job = None if task.node_id else view.services.get(task.service_id)
+    for constraint in defaults.constraints(job.spec.task_template) if job else ():
+        node = view.nodes.get(constraint.removeprefix(_ON_NODE))
+        if node is not None and (state := state_of(node)):
+            return f"the task must run on node {node.description.hostname}, which is {state}"
+    return ""
 
 
 def _choose_slot(view: View, source: Service, wanted: int) -> Task:
@@ -175,7 +186,7 @@ def _set_command(container: specs.ContainerSpec, command: CreateOneOff) -> specs
 def _derive_template(template: specs.TaskTemplate, node_id: str) -> specs.TaskTemplate:
     placement, resources = template.placement or specs.Placement(), template.resources
     if node_id:
-        placement = replace(placement, constraints=(*(placement.constraints or ()), f"node.id=={node_id}"))
+        placement = replace(placement, constraints=(*(placement.constraints or ()), _ON_NODE + node_id))
     if resources is not None and resources.reservations is not None:  # the data's node may have no room
         reserved = replace(resources.reservations, nano_cpus=None, memory_bytes=None)
         resources = replace(resources, reservations=reserved)

@@ -331,3 +331,16 @@ def test_task_attracts_no_traffic():
         assert (len(client.task.networks), *client.container["Healthcheck"]["Test"]) == (1, "NONE")
 
     policies.play(story)
+
+
+def test_refusal_names_the_node_or_the_next_step():
+    async def story(cluster):
+        await paths.deploy(cluster, db={"volumes": ["data:/data"], "restart": "no"} | paths.pin("m2"))
+        await paths.locate(cluster)
+        await cluster.set_node("m2", Availability="pause")
+        status = await (await Client(cluster).create("shop_db")).wait("pending")
+        assert status["Error"] == "the task must run on node m2, which is paused"
+        with pytest.raises(ApiError, match="docker service update --force shop_db"):
+            await cluster.api("POST", "/swarm-agent/services/shop_db/run")
+
+    paths.play(story)

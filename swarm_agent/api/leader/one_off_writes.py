@@ -13,7 +13,7 @@ from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.writes import get_author
 from swarm_agent.api.resolve import resolve
-from swarm_agent.control.one_off_jobs import derive_job
+from swarm_agent.control.one_off_jobs import derive_job, describe_wait
 from swarm_agent.control.tasks import invalid_node, live
 from swarm_agent.control.volumes.claims import sketch_task
 from swarm_agent.http.server import Response, json_response
@@ -96,7 +96,7 @@ def _describe(view: View, task: Task) -> OneOffView:
         error = status.err.removeprefix(f"task: non-zero exit ({code})").removeprefix(": ")
         return OneOffView(state.word, ended=True, exit_code=code, error=error)
     if live(task) and not state.terminal:
-        return OneOffView(state.word, error=status.err)
+        return OneOffView(state.word, error=describe_wait(view, task) or status.err)
     cause = invalid_node(view.nodes.get(task.node_id)) if task.node_id else ""
     cause = cause or status.err or "its node or one of its volumes is no longer available to it"
     return OneOffView(state.word, ended=True, error=cause)

@@ -95,8 +95,11 @@ async def run(backend: Leader, command: RunJob) -> Response:
     await backend.read_barrier()
     service = resolve(backend.store, Service, command.service)
     if not defaults.is_job(service.spec):
+        advice = "only jobs can be run again"
+        if defaults.restart(service.spec.task_template).condition != "any":
+            advice = f"run it again with docker service update --force {service.spec.name}"
         raise InvalidSpec(
-            f"service {service.spec.name} is not a job; only jobs can be run again. "
+            f"service {service.spec.name} is not a job; {advice}. "
             f"For a one-off task, add a command: swarmctl run {service.spec.name} -- COMMAND"
         )
     check_changeable(service)

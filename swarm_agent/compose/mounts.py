@@ -93,7 +93,8 @@ def _named(item: ComposeFields, given: ComposeFields | None, names: StackNames, 
         given.finish()
     declared = names.declared["volumes"].get(mount.source or "")
     if declared is None:
-        item.error("source", f"there is no {mount.source} in the section volumes: of the file")
+        advice = f"declare it there or, for a path, write ./{mount.source}"
+        item.error("source", f"there is no {mount.source} in the section volumes: of the file; {advice}")
         return mount
     options = VolumeOptions(no_copy=no_copy, subpath=subpath)
     if not declared.external:

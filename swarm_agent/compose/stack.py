@@ -69,9 +69,8 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
     given = project.text("name")
     name = name or given or ""
     if not _NAME.fullmatch(name):
-        project.error(
-            "name", "the stack needs a name of letters, digits, - and _" if name else "name the stack"
-        )
+        detail = " of letters, digits, - and _" if name else ": add one to the command, or write name: NAME"
+        project.error("name", f"the stack needs a name{detail}")
     _ = "version" in project  # means nothing any more
     project.ignore(models="run the model as a service")
     names = read_names(name, project)

@@ -292,3 +292,12 @@ def test_writable_folder_with_only_logs_becomes_a_volume(run, other, mode, is_da
         assert shop.sources == ["shop_dir.logs"] * is_data
 
     run(story)
+
+
+def test_errors_for_common_habits_name_the_next_step(run):
+    async def story(shop):
+        assert "for a path, write ./data/db" in await shop.mount("data/db:/data")
+        await shop.mount()
+        assert "add one to the command, or write name:" in await shop.ctl("plan")
+
+    run(story)

@@ -98,7 +98,7 @@ defaults
 frontend http
 {http_binds}
 {common_rules}
-    acl ended_tls var(txn.front),field(4,|) -m str -i https wss
+    acl ended_tls var(txn.front),field(5,|) -m str -i https wss
     acl known_host var(txn.host) -M -m str -f {directory}/{hosts}
     acl known_host var(txn.host),regsub(^[a-z0-9_-]+,*) -M -m str -f {directory}/{hosts}
     http-request {not_found} unless known_host
@@ -113,7 +113,7 @@ frontend https
 """
 
 # Both ports respond to challenges, because a CA follows the redirect of a CDN or load balancer.
-# txn.front has the last three addresses that a trusted front reports, and the scheme.
+# txn.front has the last three addresses that a trusted front reports, the number of all, and the scheme.
 _COMMON_RULES = """\
     tcp-request connection expect-proxy layer4 if {{ src -M -f {directory}/{proxy_fronts} }}
     http-request set-var(txn.host) req.fhdr(host),field(1,:),rtrim(.),lower
@@ -126,8 +126,10 @@ lf-string "%[path,field(4,/)].%[var(txn.thumbprint)]" if challenge has_account
     acl trusted src -M -f {directory}/{header_fronts}
     # A client's quotation mark would hide the address that the front has appended.
     http-request replace-header x-forwarded-for '^.*"(.*)$' '\\1' if trusted
+    http-request replace-header x-forwarded-for '^(.*, *)?[[]([0-9a-fA-F:.]+)][:0-9]*$' '\\1\\2' if trusted
     http-request set-var-fmt(txn.front) "%[req.hdr_ip(x-forwarded-for,-1)]|%[req.hdr_ip(x-forwarded-for,-2)]|\
-%[req.hdr_ip(x-forwarded-for,-3)]|%[req.hdr(x-forwarded-proto,-1)]" if trusted"""
+%[req.hdr_ip(x-forwarded-for,-3)]|%[req.hdr_cnt(x-forwarded-for)]|\
+%[req.hdr(x-forwarded-proto,-1)]" if trusted"""
 
 # "allow" ends the rules, so a plain route pays for none after the first.
 _ROUTE_RULES = """\
@@ -156,10 +158,11 @@ _ROUTE_RULES = """\
     http-request set-header X-Forwarded-For %[src] if fronted
     http-request set-header X-Real-IP %[src] if fronted
     http-request set-header X-Forwarded-Port 443 if fronted
-    http-request {to_https} if {{ var(txn.front),field(4,|) -m str -i http }}
+    http-request {to_https} if {{ var(txn.front),field(5,|) -m str -i http }}
     http-request allow if plain
 
     http-request set-var(txn.address) src,hex
+    http-request set-var(txn.chain) var(txn.front) if fronted trusted
     http-request lua.route
     http-request allow if {{ var(txn.admitted) -m found }}
     http-request redirect code 308 location https://%[var(txn.redirect)]%[pathq] if {{ {status} 308 }}

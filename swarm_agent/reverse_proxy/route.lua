@@ -73,7 +73,17 @@ end
 local BITS = {}
 for n = 0, 15 do BITS[("%X"):format(n)] = (n >> 3) .. (n >> 2 & 1) .. (n >> 1 & 1) .. (n & 1) end
 
+-- txn.chain is set if the client's address is a front's. An entry that was not read then hides the real one.
+local function is_client_unknown(txn)
+  local chain = txn:get_var("txn.chain")
+  if not chain then return false end
+  local addresses, entries = chain:match("^([^|]*|[^|]*|[^|]*)|(%d+)")
+  local _, read = addresses:gsub("[%x:.]+", "")
+  return read < tonumber(entries)
+end
+
 local function is_allowed(txn, list)
+  if is_client_unknown(txn) then return false end
   local bits = txn:get_var("txn.address"):gsub("^00000000000000000000FFFF", ""):gsub(".", BITS)
   return routes:lookup(":allow:" .. list .. ":" .. #bits .. "/" .. bits) ~= nil
 end

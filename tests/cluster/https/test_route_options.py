@@ -177,6 +177,9 @@ def test_client_is_the_last_address_that_is_not_a_front(host, tasks):
         ("c000:201::", "c000:201::", 403),  # it begins with the bits of 192.0.2.1
         ("::ffff:192.0.2.1", "::ffff:192.0.2.1", 200),
         ("192.0.2.1:4711", "192.0.2.1", 200),
+        ("192.0.2.200, [2001:db8::1]:4711", "2001:db8::1", 200),
+        ("[2001:db8::1]", "2001:db8::1", 200),
+        ("[2001:db8::1], 192.0.2.200", "192.0.2.200", 403),
         ("192.0.2.1, unknown", FRONT, 403),
         ("192.0.2.1, unknown, 10.0.0.1", "10.0.0.1", 403),
         ('", 192.0.2.200', "192.0.2.200", 403),
@@ -191,6 +194,20 @@ def test_client_is_the_last_address_that_is_not_a_front(host, tasks):
     assert curl(host, "/", source=FRONT, scheme="http")[0] == 308
     serve(host, *routes)
     assert curl(host, "/", *FORGED, source=FRONT)[1]["x-forwarded-for"] == FRONT
+
+
+def test_unknown_client_does_not_pass_for_an_allowed_front(host, tasks):
+    fronts = (FRONT, "10.0.0.0/8")
+    serve(host, route(tasks[0], allow=(*fronts, CLIENT)), headers=fronts)
+    for chain, status in (
+        ("", 200),  # the front's own request
+        ("10.0.0.1", 200),
+        (f"unknown, {CLIENT}", 200),
+        ("unknown", 403),
+        ("unknown, 10.0.0.1", 403),
+        ("192.0.2.1, 10.0.0.3, 10.0.0.2, 10.0.0.1", 403),
+    ):
+        assert curl(host, "/", f"-HX-Forwarded-For: {chain}", source=FRONT)[0] == status, chain
 
 
 @pytest.mark.parametrize("version", ["send-proxy", "send-proxy-v2"])

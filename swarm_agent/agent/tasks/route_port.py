@@ -3,13 +3,16 @@
 1. Only a connection to the address that the proxy uses counts, because a socket can exist and refuse it.
 2. A program that listens only on its address in an overlay, as one that binds ``$HOSTNAME`` does, gets the
    proxy's connections forwarded to that address. One that listens only on loopback does not.
-3. A wait that lasts is reported, with the sockets that the program has.
+3. With the protocol ``h2c`` or ``https``, the port must also respond to the start of that protocol.
+4. A wait that lasts is reported, with the sockets that the program has.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+import contextlib
+import ssl
+from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 
 from swarm_agent.agent.checks.port_report import Connect, connect
@@ -17,6 +20,7 @@ from swarm_agent.network.dns.resolvconf import ENGINE_RESOLVER
 from swarm_agent.network.kernel.bound_sockets import BoundSocket, ReadSockets, read_sockets
 from swarm_agent.network.kernel.port_forward import ForwardPort, forward_port
 from swarm_agent.objects.stored.records import NOT_LISTENING, Task
+from swarm_agent.system import slowness
 from swarm_agent.system.backoff import generate_backoff
 from swarm_agent.system.waiting import wait_for_event
 
@@ -24,6 +28,11 @@ MAX_NAMED = 8
 POLL_S = (0.05, 1.0)
 REPORT_AFTER_S = 2.0
 REPORT_EVERY_S = 10.0  # each report is a write to the store
+GREETING_S = 3.0
+
+_H2_SETTINGS = b"\4"
+_H2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes(3) + _H2_SETTINGS + bytes(5)
+_TLS_ALERT, _TLS_HANDSHAKE = b"\x15", b"\x16"
 
 
 class PortAccess(NamedTuple):
@@ -52,11 +61,35 @@ def find_overlay_listener(task: Task, port: int, bound: Iterable[BoundSocket]) -
     return min(own.intersection(listening), default="")
 
 
+def _build_client_hello() -> bytes:
+    context, outgoing = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), ssl.MemoryBIO()
+    context.check_hostname = False
+    with contextlib.suppress(ssl.SSLWantReadError):
+        context.wrap_bio(ssl.MemoryBIO(), outgoing).do_handshake()
+    return outgoing.read()
+
+
+async def _serves_protocol(address: str, port: int, protocol: str) -> bool:
+    """A TLS server may refuse or close the connection, because the greeting names no host."""
+    try:
+        async with slowness.timeout(GREETING_S):
+            reader, writer = await asyncio.open_connection(address, port)
+            with contextlib.closing(writer):
+                writer.write(_H2_PREFACE if protocol == "h2c" else _build_client_hello())
+                start = await reader.readexactly(4)
+    except (asyncio.IncompleteReadError, ConnectionResetError):
+        return protocol == "https"
+    except OSError:
+        return False
+    return start.endswith(_H2_SETTINGS) if protocol == "h2c" else start[:1] in (_TLS_ALERT, _TLS_HANDSHAKE)
+
+
 class RoutePort:
-    def __init__(self, access: PortAccess, task: Task, ports: Iterable[int]) -> None:
+    def __init__(self, access: PortAccess, task: Task, protocols: Mapping[int, str]) -> None:
+        self._protocols = protocols  # by port
         self._access = access
         self._task = task
-        self.port, *self._remaining = ports  # ``port`` is the one that is awaited
+        self.port, *self._remaining = protocols  # ``port`` is the one that is awaited
         self.is_open = False
         self._delays = generate_backoff(*POLL_S)
         self._forwarded_to = ""
@@ -82,6 +115,14 @@ class RoutePort:
         return obstacle
 
     async def _probe(self, pid: int) -> str:
+        if obstacle := await self._connect(pid):
+            return obstacle
+        protocol = self._protocols[self.port]
+        if protocol == "http" or await _serves_protocol(self._task.node_address, self.port, protocol):
+            return ""
+        return f"it listens, but does not serve {protocol}, which the route's label protocol names"
+
+    async def _connect(self, pid: int) -> str:
         address = self._task.node_address
         if not (error := await self._access.connect(address, self.port)):
             return ""

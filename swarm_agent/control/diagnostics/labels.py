@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from swarm_agent.control.diagnostics.findings import Finding, finding
+from swarm_agent.objects.labels.http_routes import split_label
 from swarm_agent.objects.labels.options import PREFIX, SERVICE_LABELS, SOCKET_LABEL, SWARM_LABELS
 from swarm_agent.objects.labels.volume_options import TARGET_PREFIX
 from swarm_agent.objects.spec import defaults
@@ -39,6 +40,9 @@ def _identify(label: str) -> tuple[str, str] | None:
         for family, kind in _FAMILIES.items():
             if (PREFIX + key).startswith(family):
                 return PREFIX + key, kind
+        route, unnamed = split_label(PREFIX + key)
+        if route and unnamed in _OWNERS:
+            return PREFIX + key, "service"
         keys = {known[len(PREFIX) :]: known for known in _OWNERS}
         for close in difflib.get_close_matches(key.lower(), keys, n=1, cutoff=_SIMILAR):
             return keys[close], _OWNERS[keys[close]]

@@ -204,3 +204,14 @@ def test_old_tasks_keep_their_port_unless_it_is_now_restricted(given, ports):
     service = Service(id="s", spec=spec, previous_spec=before)
     found = [select_listener(service, route, old) for route in options(spec.labels).routes]
     assert [one and one[0] for one in found] == ports
+
+
+def test_label_of_a_named_route_is_reported_only_where_it_has_no_effect(tmp_path):
+    async def story(home):
+        spec = routed("web", **API, **{"api.protocol": "h2c", "api.certificate": "private"})
+        spec["TaskTemplate"]["ContainerSpec"]["Labels"] = {"swarm-agent.http.api.auth": "secret:a"}
+        _, created = await home.ask("POST", "/services/create", spec)
+        (found,) = (one for one in created["Warnings"] if "has no effect" in one)
+        assert "containers of service web; set swarm-agent.http.api.auth on the service" in found
+
+    play(tmp_path, story)

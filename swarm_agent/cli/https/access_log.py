@@ -57,6 +57,8 @@ def _find_service(path: str, name: str) -> str:
             by_host.setdefault(one, []).append(route)
     routes = by_host.get(host) or by_host.get(to_wildcard(host), [])
     matches = [route for route in routes if f"/{prefix}/".startswith(route["Path"].rstrip("/") + "/")]
+    if not prefix and len({route["Service"] for route in routes}) == 1:
+        matches = routes
     if not matches:
         raise Failed(f"no route serves {name!r}: swarmctl route ls lists the routes")
     return str(max(matches, key=lambda route: len(route["Path"]))["Service"])

@@ -35,6 +35,7 @@ def test_records_are_sorted_and_stay_text(tmp_path, capsys):
             "shop.test/apis": web,
             "https://shop.test/api/x": api,
             "Bücher.test.": await create(home, routed("books", "bücher.test")),
+            "v1.test": await create(home, routed("v1", "v1.test", path="/v1")),
             "--unrouted": "-",
         }.items():
             output = await swarmctl(home, capsys, "route", "logs", name, "--json", "--errors", "-n5")

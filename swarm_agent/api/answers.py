@@ -53,6 +53,7 @@ class JobStartedView(ApiAnswer, frozen=True, kw_only=True):
 
 class NumberedView(ApiAnswer, frozen=True, kw_only=True):
     number: int
+    warnings: tuple[str, ...] = ()
 
 
 class ContentVersionView(ApiAnswer, frozen=True, kw_only=True):

@@ -61,6 +61,7 @@ class AcmeChangedView(_Json, frozen=True):
 
 class FrontsChangedView(_Json, frozen=True):
     changes: list[str]
+    warnings: list[str]
 
 
 class RouteTrafficView(_Json, frozen=True):

@@ -21,6 +21,8 @@ def set_version(path: str, arguments: argparse.Namespace) -> None:
         raise Failed(f"cannot read {arguments.file}: {err.strerror}") from err
     body = {"Data": base64.b64encode(data).decode()}
     answer = call(path, "POST", _versions(arguments), body)
+    for warning in answer.get("Warnings", ()):
+        print(f"warning: {warning}", file=sys.stderr)
     print(f"{arguments.name}: version {answer['Number']}")
 
 

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterator
+from ipaddress import ip_address, ip_network
 
-from swarm_agent.control.route_secrets import list_password_errors
+from swarm_agent.control.route_secrets import list_password_errors, protects_route
 from swarm_agent.objects import features, ports
+from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.objects.labels import encryption
 from swarm_agent.objects.labels.http_routes import (
@@ -24,7 +27,7 @@ from swarm_agent.objects.labels.http_routes import (
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import NodeSpec
-from swarm_agent.objects.stored.certificate_records import ISSUERS_ID, CertificateIssuers
+from swarm_agent.objects.stored.certificate_records import ISSUERS_ID, CertificateIssuers, TrustedFronts
 from swarm_agent.objects.stored.records import Node, Service
 from swarm_agent.policy.lookup import describe_outsider
 from swarm_agent.store import View
@@ -110,6 +113,8 @@ def list_warnings(view: View, service: Service) -> list[str]:
         for route in routes
         if (url := find_bypass(route, routes))
     )
+    if any(route.is_restricted for route in routes):
+        warnings += _list_disconnected(view)
     warnings += _list_untrusted(view, service)
     networks = (view.networks.get(one.target or "") for one in service.spec.task_template.networks or ())
     encrypted = [one.spec.name for one in networks if one and encryption.of_network(one, view.cluster)]
@@ -119,6 +124,37 @@ def list_warnings(view: View, service: Service) -> list[str]:
             f"{encrypted[0]} is encrypted: set swarm_encrypt_networks, or encrypt the ingress network"
         )
     return warnings
+
+
+def list_version_warnings(view: View, secret_id: str) -> list[str]:
+    """Return the warnings about a new version of a secret."""
+    return _list_disconnected(view) if protects_route(view, secret_id) else []
+
+
+def list_front_warnings(view: View, fronts: TrustedFronts) -> list[str]:
+    warnings, own = _list_disconnected(view), []
+    subnets = [ip_network(subnet) for subnet in fronts.proxy_protocol]
+    for node in view.nodes.all():
+        with contextlib.suppress(ValueError):  # it has reported no address yet
+            address = ip_address(node.status.addr)
+            if any(address in subnet for subnet in subnets):
+                own.append(_name(node))
+    if own:
+        warnings.append(
+            f"the list of fronts with the PROXY protocol includes {min(own)}, so ordinary requests from that "
+            "host and its tasks fail: list only the balancer's addresses"
+        )
+    return warnings
+
+
+def _list_disconnected(view: View) -> list[str]:
+    """Warn of proxy hosts that miss a change of who has access. HAProxy serves without the agent."""
+    return sorted(
+        f"proxy host {_name(node)} is down, restarting or slow, and may keep serving with its earlier "
+        "passwords, allow lists and trusted fronts: bring its agent back, or stop swarm-agent-proxy there"
+        for node in view.nodes.all()
+        if is_proxy(node.spec.labels) and (node.status.state != NodeState.READY or node.status.pause)
+    )
 
 
 def _list_untrusted(view: View, service: Service) -> Iterator[str]:

@@ -50,9 +50,13 @@ def is_password_file(view: View, service: Service, secret_id: str) -> bool:
     return any(secret is not None and secret.id == secret_id for secret in found)
 
 
+def protects_route(view: View, secret_id: str) -> bool:
+    return any(is_password_file(view, one, secret_id) for one in view.services.by("http-host", ANY_HOST))
+
+
 def check_new_version(view: View, secret_id: str, data: bytes) -> None:
     """Raise InvalidSpec if the data would replace a route's password file with an invalid one."""
-    if any(is_password_file(view, one, secret_id) for one in view.services.by("http-host", ANY_HOST)):
+    if protects_route(view, secret_id):
         try:
             htpasswd.parse_users(data)
         except ValueError as err:

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from swarm_agent.api.backend import Leader
 from swarm_agent.api.certificate_views import AcmeChangedView, FrontsChangedView
+from swarm_agent.control.http_admission import list_front_warnings
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects.commands import ConfigureAcme, ConfigureFronts, RenewCertificate
 from swarm_agent.objects.errors import FailedPrecondition, NotFound
@@ -48,7 +49,7 @@ async def configure_fronts(backend: Leader, command: ConfigureFronts) -> Respons
         ]
         group = Group(stored.id, (Put(replace(stored, fronts=new if after else None), stored.version),))
         if not changes or (await backend.propose((group,))).accepted[0]:
-            return json_response(FrontsChangedView(changes))
+            return json_response(FrontsChangedView(changes, list_front_warnings(backend.store, new)))
 
 
 def _describe_fronts(fronts: TrustedFronts) -> set[str]:

@@ -9,7 +9,7 @@ import msgspec
 from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.writes import must_be_free, write_spec, write_until
 from swarm_agent.api.resolve import content_of, resolve
-from swarm_agent.control import route_secrets, takeover_guard
+from swarm_agent.control import http_admission, route_secrets, takeover_guard
 from swarm_agent.control.references import references, versions
 from swarm_agent.control.volumes.backups import list_secrets
 from swarm_agent.control.volumes.state_backups import find_secret_user
@@ -95,7 +95,8 @@ class SecretWrites:
             return [Put(changed, owner.version), Put(version_of(id_, number, command.data), 0)]
 
         await write_until(backend, f"{self._word}/{id_}", decide)
-        return json_response({"Number": number}, 201)
+        warnings = http_admission.list_version_warnings(backend.store, id_)
+        return json_response({"Number": number, **({"Warnings": warnings} if warnings else {})}, 201)
 
 
 def removal(view: View, owner: Secret | Config) -> list[Put | Delete]:

@@ -12,7 +12,7 @@ from swarm_agent.api.leader import network_writes, registry_auth, service_rows
 from swarm_agent.api.leader.secret_writes import version_of
 from swarm_agent.api.leader.writes import check_policies, get_author
 from swarm_agent.api.resolve import content_of
-from swarm_agent.control import route_secrets
+from swarm_agent.control import http_admission, route_secrets
 from swarm_agent.control.deployments import databases, failures, history, restoration, stack_warnings, texts
 from swarm_agent.control.deployments.restoration import RestoredService, StackRestoration
 from swarm_agent.control.diagnostics import volumes
@@ -277,6 +277,7 @@ class StackDraft:
         number = there.number
         if content_of(self._backend.store, there) != data:
             route_secrets.check_new_version(self.view, there.id, data)
+            self.warnings += http_admission.list_version_warnings(self.view, there.id)
             number += 1
             self.view.put(version_of(there.id, number, data))
             self._note("update", word, spec.name, Version=number)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import sys
 from typing import Any
 
 from swarm_agent.cli.client import add_command, call
@@ -61,7 +62,8 @@ def configure_fronts(path: str, arguments: argparse.Namespace) -> None:
     target = "/swarm-agent/trusted-fronts"
     given = {"Headers": arguments.headers, "ProxyProtocol": arguments.proxy_protocol}
     if body := {key: text.replace(",", " ").split() for key, text in given.items() if text is not None}:
-        call(path, "POST", target, body)
+        for warning in call(path, "POST", target, body).get("Warnings", ()):
+            print(f"warning: {warning}", file=sys.stderr)
     fronts = call(path, "GET", target)
     if arguments.json:
         print(json.dumps(fronts, indent=2))

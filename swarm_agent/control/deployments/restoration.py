@@ -10,6 +10,7 @@ The first rule that applies to a service decides:
    volume labels, because other ones could delete copies or backups.
 
 Its secrets and configs return to the versions that it used, unless they were rotated outside a deployment.
+Those of its routes do not: a route has no version of its own, and an old one would readmit removed users.
 """
 
 from __future__ import annotations
@@ -27,10 +28,12 @@ from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.references import Reference, references, versions
 from swarm_agent.control.replica_count import keep_live_count
 from swarm_agent.control.revisions import canonical
+from swarm_agent.control.route_secrets import find_secret
 from swarm_agent.control.tasks import at_work
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import FailedPrecondition, NotFound
 from swarm_agent.objects.labels import volume_options
+from swarm_agent.objects.labels.http_routes import list_secrets
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.diff import service_diff
@@ -146,6 +149,7 @@ def plan_return(view: View, stack: Stack, target: Deployment) -> StackRestoratio
             and specs_differ(now.spec, restored.spec)
         ):
             warnings.append(f"service {name} was changed since its last deployment, and loses that change")
+    warnings += _describe_route_secrets(view, stack, plan, later)
     return plan._replace(warnings=warnings + plan.warnings)
 
 
@@ -160,7 +164,28 @@ def plan_undo(view: View, stack: Stack) -> StackRestoration:
         else:
             wanted[name] = state
     plan = _plan(view, stack, wanted)
+    warnings += _describe_route_secrets(view, stack, plan, [deployment])
     return plan._replace(warnings=warnings + plan.warnings)
+
+
+def _describe_route_secrets(
+    view: View, stack: Stack, plan: StackRestoration, undone: Iterable[Deployment]
+) -> list[str]:
+    """Return a warning for each password file or certificate that an undone deployment has changed."""
+    changed = {ref.owner for one in undone for ref in one.contents}
+    services = {one.spec.name: one for one in history.list_services(view, stack.id)}
+    services |= {one.spec.name: Service(id="", spec=one.spec) for one in plan.restored}
+    secrets = (
+        find_secret(view, service, name)
+        for service in services.values()
+        if service.spec.name not in plan.removed
+        for name in list_secrets(service.spec.labels, "auth", "certificate").values()
+    )
+    kept = {one.spec.name or "": one.number for one in secrets if one and one.id in changed}
+    return [
+        f"routes keep version {number} of secret {name}: to undo that too, deploy its earlier content"
+        for name, number in sorted(kept.items())
+    ]
 
 
 def was_changed_since(deployment: Deployment, name: str, service: Service | None) -> bool:

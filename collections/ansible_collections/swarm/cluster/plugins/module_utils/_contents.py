@@ -97,6 +97,8 @@ class ContentModule:
         if data is None or current["Digest"] == digest(data):
             return current["Number"], [], {}, {}
         answer = self.client.change("POST", path, body={"Data": base64.b64encode(data).decode()})
+        for warning in answer.get("Warnings", ()):
+            self.module.warn(warning)
         before, after = self.shown(row["Spec"].get("Data"), current["Number"]), self.shown(base64.b64encode(data), answer["Number"])
         return answer["Number"], ["Data"], before, after
 

@@ -433,13 +433,17 @@ def configure_notifications(client, params):
     return client.change("POST", "/swarm-agent/notifications", body=body)["Changes"]
 
 
-def configure_fronts(client, params):
+def configure_fronts(module, client):
     """Return the changes."""
+    params = module.params
     body = {"Headers": params["trusted_fronts"], "ProxyProtocol": params["trusted_fronts_proxy_protocol"]}
     body = {key: ranges for key, ranges in body.items() if ranges is not None}
     if not body or not reach_level(client, FRONTS_LEVEL, "trusted fronts", any(body.values())):
         return []
-    return client.change("POST", "/swarm-agent/trusted-fronts", body=body)["Changes"]
+    response = client.change("POST", "/swarm-agent/trusted-fronts", body=body)
+    for warning in response.get("Warnings", ()):
+        module.warn(warning)
+    return response["Changes"]
 
 
 def apply(module):
@@ -450,7 +454,7 @@ def apply(module):
         return _client.undisturbed(lambda: settle(module, client, {"changed": False, "changes": [], "settings": client.get("/swarm")["Spec"]}))
     rotated = [option for option in ROTATE if module.params[option]]
     declared = configure_notifications(client, module.params) + declare_policies(module, client)
-    declared += configure_acme(client, module.params["acme"]) + configure_fronts(client, module.params)
+    declared += configure_acme(client, module.params["acme"]) + configure_fronts(module, client)
 
     def step():
         swarm = client.get("/swarm")

@@ -15,6 +15,7 @@ from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.units import format_bytes
 
 _TARGET = "/swarm-agent/volumes"
+_BACKING_UP = "has an operation in progress (backup)"
 POLL_S = 0.2
 RECONNECT_S = 30.0
 _STEPS = {
@@ -55,9 +56,19 @@ def run_operation(
 ) -> FinishedOperation | None:
     """Start an operation and show its progress. Returns None unless it ran to its end; raises Failed."""
     name = arguments.volume
-    started = call(
-        path, "POST", f"{_TARGET}/{quote(name, safe='')}/{verb}", {**body, "DryRun": arguments.dry_run}
-    )
+    target, body = f"{_TARGET}/{quote(name, safe='')}", {**body, "DryRun": arguments.dry_run}
+    try:
+        started = call(path, "POST", f"{target}/{verb}", body)
+    except Failed as err:
+        # A restore must not wait: the latest backup would then have the data that it is meant to replace.
+        if verb != "backup" or arguments.dry_run or arguments.detach or _BACKING_UP not in str(err):
+            raise
+        if running := call(path, "GET", target)["Operation"]:
+            if not running["Automatic"]:
+                raise
+            print(f"{name}: waiting for the scheduled backup", file=sys.stderr)
+            _follow(path, running["ID"])
+        started = call(path, "POST", f"{target}/{verb}", body)
     if not started["Changed"]:
         print(f"{name}: already on {started['Node']}" if verb == "move" else f"{name}: nothing to {verb}")
         return None

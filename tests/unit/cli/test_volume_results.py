@@ -134,3 +134,28 @@ def test_drained_node_is_not_empty_while_its_volume_moves(tmp_path, capsys):
         assert (await swarmctl(home, capsys, "drain", "host2", "--wait")).endswith("host2 is empty\n")
 
     play(tmp_path, scenario)
+
+
+def test_backup_on_request_follows_an_automatic_backup(tmp_path, capsys, monkeypatch):
+    follow, followed = client._follow, []
+
+    async def scenario(home):
+        def finish():
+            volume = store_backup(home.backend.store.volumes.get("shop_data"))
+            home.backend.put(operations.finish(volume, volume.operation, home.backend.now()))
+
+        def finish_and_follow(path, id_):
+            followed.append(id_)
+            loop.call_soon_threadsafe(finish)
+            return follow(path, id_)
+
+        loop = asyncio.get_running_loop()
+        monkeypatch.setattr(client, "_follow", finish_and_follow)
+        await prepare(home, "data")
+        await swarmctl(home, capsys, "volume", "backup", "--detach", "shop_data")
+        volume = home.backend.store.volumes.get("shop_data")
+        home.backend.put(operations.update(volume, replace(volume.operation, automatic=True)))
+        assert "backup complete" in await swarmctl(home, capsys, "volume", "backup", "shop_data")
+        assert len(set(followed)) == 2
+
+    play(tmp_path, scenario)

@@ -87,8 +87,19 @@ def _default_files() -> list[str]:
         if Path(name).exists():
             stem, _, suffix = name.partition(".")
             override = f"{OVERRIDES[stem]}.{suffix}"
-            return [name, *([override] if Path(override).exists() else [])]
+            if Path(override).exists():
+                return [name, override]
+            _warn_of_unread_overrides(name, override)
+            return [name]
     raise Failed(f"there is none of {', '.join(DEFAULT_FILES)} here: name a file with -c")
+
+
+def _warn_of_unread_overrides(name: str, expected: str) -> None:
+    """docker compose accepts any spelling. Reading such a file would change stacks that run without it."""
+    for other in (f"{stem}.{suffix}" for stem in OVERRIDES.values() for suffix in ("yml", "yaml")):
+        if Path(other).exists():
+            advice = f"rename it to {expected}, or pass -c {name} to leave it out"
+            print(f"warning: {other} is not read, unlike by docker compose: {advice}", file=sys.stderr)
 
 
 def _standard_input() -> Path:

@@ -24,8 +24,10 @@ CONTEXT = "context://"
 OUTCOME_UNKNOWN = "The request may have arrived: check whether it took effect before you repeat it."
 UNKNOWN_ROUTE = (
     "this server does not know the command: upgrade swarm-agent there, or connect to a host that runs it"
+    " with -H ssh://USER@HOST or DOCKER_HOST"
 )
 _SSH_FAILED = 255  # any other exit code is the remote command's
+_NOT_FOUND = 127
 _EXIT_WAIT_S = 1.0
 _UNAVAILABLE = (502, 503, 504)
 # Like Docker's, some of these errors have the status 500.
@@ -79,11 +81,18 @@ class ApiConnection(http.client.HTTPConnection):
     def describe_failure(self, err: OSError | http.client.HTTPException) -> str:
         """Return the message for a failed request. If ssh itself failed, it has printed the cause."""
         subject = f"cannot reach swarm-agent at {self._path}"
+        advice = "Is it running (systemctl status swarm-agent)?"
         if self._tunnel is not None and self._path.startswith(SSH):
             with contextlib.suppress(subprocess.TimeoutExpired):
                 if self._tunnel.wait(_EXIT_WAIT_S) == _SSH_FAILED:
                     return f"{subject}: ssh failed. Check the address, and that the host accepts your key"
-        return f"{subject}: {str(err) or 'no answer'}. Is it running (systemctl status swarm-agent)?"
+                if self._tunnel.returncode == _NOT_FOUND:
+                    return f"{subject}: the host has no docker command. Run the playbook swarm.cluster.site"
+                if urlsplit(self._path).username != "root":
+                    advice += ' After "permission denied", add the user to the group docker.'
+        elif isinstance(err, FileNotFoundError):
+            advice += " For another host, use -H ssh://USER@HOST or DOCKER_HOST."
+        return f"{subject}: {str(err) or 'no answer'}. {advice}"
 
 
 def _over_ssh(url: str, remote_socket: str = "") -> tuple[socket.socket, subprocess.Popen[bytes]]:

@@ -283,6 +283,7 @@ def rebalance(path: str, arguments: argparse.Namespace) -> None:
             # The flag lasts until the moved tasks run. What else is wrong with a service is not the moves' fault.
             lambda: [
                 {**service, "State": "rebalancing" if service["Rebalancing"] else "converged"}
+                | ({"Message": ""} if service["State"] == "rolled back" else {})
                 for service in progress(path, names)
             ],
             done=f"{', '.join(names)}: nothing is left to move",

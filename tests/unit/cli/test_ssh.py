@@ -52,7 +52,10 @@ def test_calls_go_through_ssh(
     assert "cannot reach swarm-agent at ssh://nobody" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize(("code", "advice"), [(255, "ssh failed. Check"), (1, "Is it running")])
+@pytest.mark.parametrize(
+    ("code", "advice"),
+    [(255, "ssh failed. Check"), (1, "Is it running"), (1, "the group docker"), (127, "Run the playbook")],
+)
 def test_advice_depends_on_whether_ssh_itself_failed(tmp_path, monkeypatch, capsys, code, advice):
     (tmp_path / "ssh").write_text(f"#!/bin/sh\nexit {code}\n")
     (tmp_path / "ssh").chmod(0o755)
@@ -60,7 +63,7 @@ def test_advice_depends_on_whether_ssh_itself_failed(tmp_path, monkeypatch, caps
     with pytest.raises(SystemExit):
         cli.main(["--host", "ssh://swarm@manager.test", "why", "web"])
     error = capsys.readouterr().err
-    assert (advice in error, "systemctl" in error) == (True, code != 255)
+    assert (advice in error, "systemctl" in error) == (True, code == 1)
 
 
 @pytest.mark.parametrize(("url", "said"), [("tcp://x", "only hosts like"), ("ssh://", "is not like"), ("ssh://a:b@c", "is not like"), ("ssh://a:99999", "Port")])  # fmt: skip

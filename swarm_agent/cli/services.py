@@ -271,7 +271,7 @@ def rebalance(path: str, arguments: argparse.Namespace) -> None:
     if arguments.json:
         print(json.dumps(answer, indent=2))
         return
-    word = "moves" if answer["Applied"] else "would move"
+    word = "moves" if arguments.apply else "would move"
     print(f"{word} {len(answer['Moves'])} of {answer['Tasks']}")
     for move in answer["Moves"]:
         print(f"  {move['Service']}.{move['Slot']}  {move['From']} -> {move['To']}  {move['Why']}")

@@ -244,9 +244,7 @@ class MountResolver:
         self._rewriter.use_volume(path)
         self._data.append(path)
         is_new = path.volume not in self._deployed.volumes
-        text = (
-            f"{_STATES.get(found.kind, 'has no files')}, so it holds the stack's data in volume {path.volume}"
-        )
+        text = f"{_STATES.get(found.kind, 'has no files')}, so its data is kept in volume {path.volume}"
         if found.kind == "data":
             text += "; its local files are sent only if all its mounts have :ro"
         self._notes.append(path.remark(text))

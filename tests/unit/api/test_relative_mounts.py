@@ -159,7 +159,7 @@ def test_data_folder_becomes_a_volume(run, names):
         for name in names.split():
             shop.put(f"data/{name}")
         output = await shop.mount("./data:/data")
-        assert "holds the stack's data in volume shop_dir.data" in output
+        assert "its data is kept in volume shop_dir.data" in output
         assert ("the volume starts empty" in output) == (names not in ("", ".gitkeep"))
         assert (shop.sources, len(shop.home.backend.store.configs)) == (["shop_dir.data"], 0)
 

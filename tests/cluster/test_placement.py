@@ -124,7 +124,8 @@ def scheduled_jobs(lab, cleanup):
             lab, f"tick-{overlap}", "--mode=replicated-job", QUIET, "--label=swarm-agent.schedule=* * * * *",
             f"--label=swarm-agent.schedule.overlap={overlap}",
         )  # fmt: skip
-        lab[2].ctl("run", f"tick-{overlap}")
+        # At a full minute, a scheduled run may be active already, and "forbid" then refuses this one.
+        lab[2].ctl("run", f"tick-{overlap}", check=overlap != "forbid")
         count(lab, f"tick-{overlap}", 1)
 
 

@@ -276,7 +276,8 @@ FAULTS = (
     Fault(
         "inodes_exhausted",
         ENGINE_26,
-        "mkdir /var/lib/docker/filler; cd /var/lib/docker/filler; seq 9000 | xargs touch 2>/dev/null || true",
+        "mkdir /var/lib/docker/filler; cd /var/lib/docker/filler; "
+        "seq $(stat -fc %c .) | xargs touch 2>/dev/null || true",
         "rm -rf /var/lib/docker/filler",
         conditions=ENGINE_DISK,
         alert=Alert("ENGINE_DISK_FULL", "inodes"),

@@ -46,7 +46,7 @@ mknod /dev/loop-control c 10 237
 for number in $(seq 0 127); do mknod /dev/loop$number b 7 $number; done
 for name in docker containerd swarm-agent; do
     disk=/root/$name.img
-    [ -e $disk ] || mkfs.ext4 -q -m 0 -N 8192 -J size=4 -E assume_storage_prezeroed=1 $disk 4G
+    [ -e $disk ] || mkfs.ext4 -q -m 0 -N INODES -J size=4 -E assume_storage_prezeroed=1 $disk 4G
     mkdir -p /var/lib/$name
     mount -o loop,nobarrier,errors=remount-ro $disk /var/lib/$name
 done
@@ -98,9 +98,8 @@ class FaultLab:
     def install(self):
         hosts = self.hosts
         hosts.up(list(KINDS), kinds={number: Kind.parse(kind) for number, kind in KINDS.items()})
-        pair = "".join((hosts.ca.parent / f"{name}.pem").read_text() for name in ("registry", "registry-key"))
         for number in KINDS:
-            self.run(number, f"{DISKS}\necho {shlex.quote(pair)} >/root/registry.pem")
+            self.prepare_host(number)
         inventory = hosts.write_inventory(MANAGERS, [n for n in KINDS if n not in MANAGERS])
         (inventory.parent / "host_vars").mkdir(exist_ok=True)
         pool = {"swarm_agent_volumes": True, "swarm_agent_volume_pool_size": "1G"}
@@ -110,6 +109,13 @@ class FaultLab:
         self.call("POST", "/networks/create", {"Name": "app", "Driver": "overlay"})
         for number in reversed(MANAGERS):
             self._shorten_notification_delays(number)
+
+    def prepare_host(self, number, inodes=8192):
+        """Give a new host the disks and the certificate that faults need."""
+        folder = self.hosts.ca.parent
+        pair = "".join((folder / f"{name}.pem").read_text() for name in ("registry", "registry-key"))
+        disks = DISKS.replace("INODES", str(inodes))
+        self.run(number, f"{disks}\necho {shlex.quote(pair)} >/root/registry.pem")
 
     def _shorten_notification_delays(self, number):
         for module, constants in SHORT_DELAYS.items():

@@ -57,18 +57,19 @@ def _set_up_servers(hosts, name_server):
     config.write_text(config.read_text().replace(f"{hosts.prefix}-*", f"{hosts.prefix}-* *.example.com"))
 
 
-def _set_up_laptop(home, hosts, pebble):
-    """The laptop builds on the machine's engine, which gets the base image beforehand."""
-    snapshot_repository(home / "origin")
-    (home / "root.pem").write_text(pebble.fetch_root())
-    (home / "base.tar").write_bytes(notes.build()[1].archive(f"{REGISTRY}/python:3.11-slim"))
-    variables = {
-        "swarm_acme_directory": pebble.directory,
-        "swarm_acme_ca_cert": pebble.ca_cert,
+def build_lab_variables(hosts, acme_directory, acme_ca_cert):
+    """Return the inventory variables that lead to the lab's CA, registry and SSH keys."""
+    return {
+        "swarm_acme_directory": acme_directory,
+        "swarm_acme_ca_cert": acme_ca_cert,
         "swarm_engine_registries": [{"name": REGISTRY, "ca": str(hosts.ca)}],
         "ansible_ssh_common_args": f"-F {hosts.directory}/ssh/config",  # also for sftp
     }
-    (home / "lab.json").write_text(json.dumps(variables))
+
+
+def open_terminal(home, hosts):
+    """Return the laptop's shell. It builds on the machine's engine, which gets the base image beforehand."""
+    (home / "base.tar").write_bytes(notes.build()[1].archive(f"{REGISTRY}/python:3.11-slim"))
     terminal = Terminal(home)
     terminal.run(f"""
         export REPO=~/origin IMAGE_PREFIX={REGISTRY}/ PATH={hosts.directory}/bin:$PATH
@@ -79,10 +80,17 @@ def _set_up_laptop(home, hosts, pebble):
     return terminal
 
 
+def _set_up_laptop(home, hosts, pebble):
+    snapshot_repository(home / "origin")
+    (home / "root.pem").write_text(pebble.fetch_root())
+    (home / "lab.json").write_text(json.dumps(build_lab_variables(hosts, pebble.directory, pebble.ca_cert)))
+    return open_terminal(home, hosts)
+
+
 @contextlib.contextmanager
-def _serve_bucket(folder, address):
-    (folder / "backups").mkdir(parents=True)
-    listener = f"{address}:{find_free_port(address)}"
+def serve_bucket(folder, address, port=0):
+    (folder / "backups").mkdir(parents=True, exist_ok=True)
+    listener = f"{address}:{port or find_free_port(address)}"
     options = ["--quiet", "--no-cleanup", f"--addr={listener}", "--auth-key=YOUR_KEY,YOUR_SECRET"]
     with subprocess.Popen([releases.fetch_rclone(), "serve", "s3", *options, folder]) as server:
         try:
@@ -109,7 +117,7 @@ def create_world(folder):
         pebble = stack.enter_context(Pebble(folder, gateway, dns_port=53))
         ntfy = stack.enter_context(QuietServer((gateway, 0), receive))
         addresses = {
-            "https://s3.example.com": stack.enter_context(_serve_bucket(folder / "s3", gateway)),
+            "https://s3.example.com": stack.enter_context(serve_bucket(folder / "s3", gateway)),
             "ntfys://ntfy.example.com": f"ntfy://{gateway}:{ntfy.server_port}",
         }
         world = World(hosts, _set_up_laptop(folder / "home", hosts, pebble), pebble, addresses, messages)

@@ -135,6 +135,32 @@ def test_upload_to_a_follower_runs_on_a_new_worker_after_that_follower_is_lost()
     play(story)
 
 
+def test_manager_that_is_still_copying_an_image_fetches_it_once(monkeypatch):
+    read, fetched = RemoteSource.read, []
+    monkeypatch.setattr(RemoteSource, "read", lambda self, one: fetched.append(one.digest) or read(self, one))
+
+    async def story(cluster):
+        cluster["m3"].image_delay_s = 0.2
+        await cluster.create("web", image=await push(cluster["m1"], NAME, FIRST), **on_node("m3"))
+        await cluster.until_running("web", 1)
+        await until_held(cluster, FIRST, ("m1", "m2", "m3"))
+        assert cluster["m3"].engine.loopback.received[digest_of(BASE)] == BASE
+        assert fetched.count(digest_of(BASE)) == 2  # by m2 and m3
+
+    play(story, workers=0)
+
+
+@pytest.mark.parametrize(("name", "value"), [("image_space", 0), ("image_delay_s", 1e6)])
+def test_manager_that_cannot_store_an_image_still_runs_it(name, value):
+    async def story(cluster):
+        setattr(cluster["m3"], name, value)
+        await cluster.create("web", image=await push(cluster["m1"], NAME, FIRST), **on_node("m3"))
+        await cluster.until_running("web", 1, 5 if name == "image_space" else 20)
+        assert len(cluster.tasks("web")) == 1
+
+    play(story, workers=0)
+
+
 def test_tags_partial_indexes_and_pre_start_images_run_with_one_manager():
     async def story(cluster):
         index = MadeImage(make_layer(3)).wrap_in_index(MadeImage(make_layer(4), architecture="arm64"))

@@ -2,6 +2,7 @@
 
 import json
 import os
+import sys
 from pathlib import Path
 
 from tests.lib.saved_images import digest, list_members, make_config, make_tar
@@ -15,8 +16,13 @@ class FakeDocker:
     def __init__(self, folder):
         self.folder = folder
         (folder / "docker").symlink_to(Path(__file__).with_name("fake_docker.sh"))
-        self.environment = {"PATH": f"{folder}:{os.environ['PATH']}", "FAKE_DOCKER": str(folder)}
-        self.write(help="--load --secret", calls="", contexts="")
+        self.environment = {
+            "PATH": f"{folder}:{os.environ['PATH']}",
+            "DOCKER_CONFIG": str(folder),
+            "FAKE_DOCKER": str(folder),
+            "FAKE_PYTHON": sys.executable,
+        }
+        self.write(help="--load --secret", calls="", contexts="", info_current="20.10.24 inactive")
         self.produce()
 
     def write(self, **files):
@@ -28,7 +34,7 @@ class FakeDocker:
         archive = list_members("oci", {"swarm.internal/shop/web:build-0": [(config, [layer])]})
         (self.folder / "archive").write_bytes(make_tar(archive))
         shown = {"Os": "linux", "Architecture": architecture, "RootFS": {"Layers": [digest(layer)]}}
-        self.write(inspect=json.dumps([{**shown, "Config": {"Hostname": "", "Cmd": None, **settings}}]))
+        self.write(inspect=json.dumps({**shown, "Config": {"Hostname": "", "Cmd": None, **settings}}))
 
     def calls(self, verb):
         lines = (self.folder / "calls").read_text().splitlines()

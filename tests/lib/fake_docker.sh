@@ -3,7 +3,7 @@
 engine=${DOCKER_HOST:-${DOCKER_CONTEXT:-current}}
 echo "$*" >>"$FAKE_DOCKER/calls"
 case $1 in
-info) cat "$FAKE_DOCKER/info.${engine##*/}" ;;
+system) exec "$FAKE_PYTHON" -IS "$(dirname "$(readlink "$0")")/fake_dial_stdio.py" "$FAKE_DOCKER" "${engine##*/}" ;;
 context) cat "$FAKE_DOCKER/contexts" ;;
 build)
     if [ "$2" = --help ]; then exec cat "$FAKE_DOCKER/help"; fi
@@ -11,6 +11,5 @@ build)
     cat >"$FAKE_DOCKER/stdin"
     case $* in *broken*) echo "step 2 failed" >&2 && exit 1 ;; esac
     ;;
-inspect) cat "$FAKE_DOCKER/inspect" ;;
 save) cat "$FAKE_DOCKER/archive" ;;
 esac

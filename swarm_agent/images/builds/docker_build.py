@@ -5,7 +5,10 @@ from __future__ import annotations
 import csv
 import functools
 import io
+import json
+import re
 from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import IO
 
 from swarm_agent.images.builds.engine import UserEngine
@@ -36,6 +39,7 @@ _FLAGS = {
 }
 _OTHER_FIELDS = ("Context", "DockerfileInline", "SecretFiles", "SecretVariables")
 _NEED_BUILDKIT = ("SecretFiles", "SecretVariables", "Ssh")
+_BUILDKIT_IS_DEFAULT = 23  # from this release of the engine on
 
 
 class ImageBuilder:
@@ -54,6 +58,12 @@ class ImageBuilder:
         done = self._engine.run(["build", "--help"], variables={"DOCKER_BUILDKIT": "1"})
         return done.stdout if b"--secret" in done.stdout else b""
 
+    def _has_plain_builder(self) -> bool:
+        """Whether ``docker build`` prefers BuildKit, and leaves its image in the engine, without options."""
+        release = re.match(r"\d+", self._engine.info.get("ServerVersion", ""))
+        is_recent = release is not None and int(release[0]) >= _BUILDKIT_IS_DEFAULT
+        return is_recent and not _selects_builder(self._engine.environment)
+
     def build(self, service: str, options: Json, platform: str, tags: Sequence[str]) -> None:
         """Raises ImageError."""
         if unknown := options.keys() - {*_FLAGS, *_OTHER_FIELDS}:
@@ -61,11 +71,13 @@ class ImageBuilder:
         # Attestations hold the time of the build, and are not uploaded.
         variables = {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1"}
         words = ["build", f"--platform={platform}", *(f"--tag={tag}" for tag in tags), *_list_flags(options)]
-        if self._buildkit_help:
-            variables["DOCKER_BUILDKIT"] = "1"  # not the default before Docker 23
+        needs_buildkit = any(options.get(field) for field in _NEED_BUILDKIT)
+        # Reading the help takes half as long as an unchanged build.
+        if (needs_buildkit or not self._has_plain_builder()) and self._buildkit_help:
+            variables["DOCKER_BUILDKIT"] = "1"
             if b"--load" in self._buildkit_help:  # a builder in a container would keep the image to itself
                 words.append("--load")
-        elif any(options.get(field) for field in _NEED_BUILDKIT):
+        elif needs_buildkit:
             raise ImageError(
                 f"cannot build {service}: secrets and ssh need BuildKit; install Docker's buildx"
             )
@@ -89,6 +101,18 @@ class ImageBuilder:
                 f"the build of {service} for {platform} failed with exit code {done.returncode}; "
                 "nothing was changed in the swarm"
             )
+
+
+def _selects_builder(environment: Mapping[str, str]) -> bool:
+    """Whether ``docker build`` may use a builder other than the engine's own."""
+    try:
+        folder = environment.get("DOCKER_CONFIG") or Path(environment.get("HOME") or Path.home(), ".docker")
+        aliases = json.loads(Path(folder, "config.json").read_bytes()).get("aliases")
+    except FileNotFoundError:
+        aliases = None
+    except (OSError, ValueError, AttributeError, RuntimeError):
+        return True
+    return bool(aliases or environment.get("BUILDX_BUILDER"))
 
 
 def _list_flags(options: Json) -> Iterator[str]:

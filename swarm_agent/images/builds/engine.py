@@ -1,4 +1,4 @@
-"""Chooses the user's engine, and runs the ``docker`` command against it.
+"""Chooses the user's engine, and runs the ``docker`` command and API calls against it.
 
 ``DOCKER_HOST`` or the current context often names the swarm, which must not be loaded with builds. Unless
 the user names an engine, the first of these that responds is taken:
@@ -12,13 +12,15 @@ the user names an engine, the first of these that responds is taken:
 from __future__ import annotations
 
 import contextlib
-import json
+import functools
 import os
 import subprocess
+import weakref
 from collections.abc import Iterator, Mapping, Sequence
 from typing import IO
 
 from swarm_agent.images.builds.blobs import FileRange
+from swarm_agent.images.builds.engine_api import EngineApi
 from swarm_agent.images.builds.errors import ImageError
 from swarm_agent.objects.json_types import Json
 
@@ -33,6 +35,8 @@ class UserEngine:
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         self.environment = dict(environment)
+        self._api = EngineApi(self.environment)
+        weakref.finalize(self, self._api.close)
 
     def run(
         self,
@@ -59,12 +63,24 @@ class UserEngine:
         except (OSError, ValueError) as err:
             raise ImageError(f"cannot run the docker command, which builds and saves images: {err}") from err
 
-    def read(self, *words: str, timeout_s: float = TIMEOUT_S) -> str:
-        return _check(words[0], self.run(words, timeout_s)).decode(errors="replace")
+    def read(self, *words: str) -> str:
+        return _check(words[0], self.run(words)).decode(errors="replace")
 
-    def inspect(self, image: str) -> Json:
-        found: Json = json.loads(self.read("inspect", "--type=image", "--", image))[0]
-        return found
+    def call(self, verb: str, method: str, target: str, timeout_s: float = TIMEOUT_S) -> Json:
+        """``verb``: the equivalent command, for errors."""
+        return self._api.call(verb, method, target, timeout_s)
+
+    @functools.cached_property
+    def info(self) -> Json:
+        return self.call("info", "GET", "/info")
+
+    def inspect(self, tag: str) -> Json:
+        return self.call("inspect", "GET", f"/images/{tag}/json")
+
+    def untag(self, tag: str) -> None:
+        """Remove a temporary name. A failure only leaves that name behind, and is ignored."""
+        with contextlib.suppress(ImageError):
+            self.call("rmi", "DELETE", f"/images/{tag}?noprune=1")
 
     def save(self, images: Sequence[str], file: IO[bytes]) -> FileRange:
         _check("save", self.run(["save", "--", *images], SAVE_TIMEOUT_S, stdout=file))
@@ -72,11 +88,7 @@ class UserEngine:
 
     def is_in_swarm(self) -> bool:
         """Raises ImageError if the engine does not respond."""
-        done = self.run(["info", "--format", "{{.OSType}} {{.Swarm.LocalNodeState}}"])
-        words = _check("info", done).split()
-        if not words:  # some releases of the command exit with 0 then
-            raise ImageError(done.stderr.decode(errors="replace").strip() or "docker info: no response")
-        return words[1:] not in ([], [b"inactive"])
+        return (self.info.get("Swarm") or {}).get("LocalNodeState") not in (None, "", "inactive")
 
 
 def _check(verb: str, done: subprocess.CompletedProcess[bytes]) -> bytes:

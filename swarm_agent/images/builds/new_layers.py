@@ -8,6 +8,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 from collections.abc import Collection, Mapping
 from typing import Final
@@ -27,8 +28,11 @@ PUSH_TIMEOUT_S: Final = 600.0
 
 
 def is_worthwhile(inspected: Json, held: Mapping[str, int]) -> bool:
-    """``held``: the sizes of the layers that the swarm has. A push is slower for each byte it reads."""
-    return bool(sum(held.values()) >= max(MIN_SKIPPED_BYTES, inspected.get("Size", 0) / 2))
+    """Return whether a push is faster than a save. ``held``: the sizes of the layers that the swarm has."""
+    size: int = inspected.get("Size", 0)
+    if "Descriptor" in inspected:  # the containerd store has its layers compressed already
+        return max(size, sum(held.values())) >= MIN_SKIPPED_BYTES
+    return sum(held.values()) >= max(MIN_SKIPPED_BYTES, size / 2)
 
 
 def read_new_layers(
@@ -37,14 +41,15 @@ def read_new_layers(
     """Return the image, whose ``held`` layers may have no data. Raises ImageError."""
     try:
         with receive_pushes(scratch) as receiver:
-            engine.run(["pull", "--", receiver.name], PROBE_TIMEOUT_S)
+            with contextlib.suppress(ImageError):
+                engine.call("pull", "POST", f"/images/create?fromImage={receiver.name}", PROBE_TIMEOUT_S)
             if not receiver.is_reached:
                 raise ImageError("the engine cannot reach this machine's loopback interface")
             try:
-                engine.read("tag", "--", tag, receiver.name)
+                engine.call("tag", "POST", f"/images/{tag}/tag?repo={receiver.name}")
                 return _receive(engine, receiver, inspected, held)
             finally:
-                engine.run(["rmi", "--no-prune", "--", receiver.name])
+                engine.untag(receiver.name)
     except OSError as err:
         raise ImageError(f"cannot receive a push: {err}") from err
     except (LookupError, TypeError, ValueError, AttributeError) as err:
@@ -55,12 +60,12 @@ def _receive(
     engine: UserEngine, receiver: PushReceiver, inspected: Json, held: Collection[str]
 ) -> SavedImage:
     receiver.wanted = {inspected["Id"]}  # the configuration's digest in the classic store
-    engine.read("push", "--", receiver.name, timeout_s=PUSH_TIMEOUT_S)
+    _push(engine, receiver)
     config_digest, layers = _read_manifest(receiver, inspected)
     receiver.wanted = {config_digest, *(digest for diff_id, digest in layers if diff_id not in held)}
     if receiver.wanted - receiver.blobs.keys():
         receiver.manifests.clear()
-        engine.read("push", "--", receiver.name, timeout_s=PUSH_TIMEOUT_S)
+        _push(engine, receiver)
         config_digest, layers = _read_manifest(receiver, inspected)  # a layer may be compressed differently
     data = receiver.blobs[config_digest].read(0, MAX_DOCUMENT_BYTES)
     config = json.loads(data)
@@ -73,6 +78,11 @@ def _receive(
         data,
         tuple((diff_id, None if diff_id in held else receiver.blobs[digest]) for diff_id, digest in layers),
     )
+
+
+def _push(engine: UserEngine, receiver: PushReceiver) -> None:
+    repository, _, tag = receiver.name.rpartition(":")
+    engine.call("push", "POST", f"/images/{repository}/push?tag={tag}", PUSH_TIMEOUT_S)
 
 
 def _read_manifest(receiver: PushReceiver, inspected: Json) -> tuple[str, list[tuple[str, str]]]:

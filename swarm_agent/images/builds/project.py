@@ -4,13 +4,12 @@
 2. Services with equal ``build:`` sections share one build.
 3. If an image has the layers and settings of the one that bears its name in the swarm, that one stays. New
    timestamps therefore restart nothing, and the image is not even saved.
-4. If the swarm has most of an image, only its new layers are read. Otherwise, or if that fails, it is saved.
+4. Where it is faster, the engine pushes only the new layers. Otherwise, or if that fails, the image is saved.
 5. A dry run builds and computes the digests, but uploads nothing.
 """
 
 from __future__ import annotations
 
-import contextlib
 import json
 import secrets
 from collections.abc import Iterable, Mapping
@@ -86,9 +85,8 @@ class ProjectBuilder:
             if changed:
                 digests |= self._upload(changed, dry_run=dry_run)
         finally:
-            if self._tags:
-                with contextlib.suppress(ImageError):
-                    self._engine.run(["rmi", "--no-prune", "--", *self._tags])
+            for tag in self._tags:
+                self._engine.untag(tag)
         for spec in project["Spec"]["Services"]:
             if spec["Name"] in digests:
                 spec["TaskTemplate"]["ContainerSpec"]["Image"] += f"@{digests[spec['Name']]}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple, Protocol
 
 from swarm_agent.images.builds.archive import SavedImage
@@ -14,6 +15,7 @@ from swarm_agent.images.builds.names import is_compatible
 from swarm_agent.images.builds.store_client import ImageStoreClient
 
 RETRY_DELAYS_S = (0.0, 1.0, 2.0, 4.0, 8.0)  # between attempts that make no progress
+DECOMPRESSION_THREADS = 4
 _DONE = -1  # as an offset; one that equals the size still needs a request, which verifies the blob
 _TRANSIENT = (0, 409, 502, 503, 504)  # 409: another offset is due, or a blob was lost before the commit
 
@@ -77,9 +79,13 @@ class Uploader:
         unsized = [digest for digest, data in layers.items() if data is None or data.is_compressed()]
         sizes = self._store.find_sizes(unsized) if unsized else {}
         sources: dict[str, FileRange | bytes | None] = dict(layers)
-        for digest, data in layers.items():
-            if digest not in sizes:
-                sizes[digest] = self._open_layer(name, digest, data).size
+        lacking = [digest for digest in layers if digest not in sizes]
+        threads = ThreadPoolExecutor(DECOMPRESSION_THREADS)
+        try:
+            opened = threads.map(lambda digest: self._open_layer(name, digest, layers[digest]), lacking)
+            sizes |= {digest: data.size for digest, data in zip(lacking, opened, strict=True)}
+        finally:
+            threads.shutdown(wait=False, cancel_futures=True)  # Ctrl-C must not wait for a large layer
         manifests = {
             image.platform: write_manifest(image.config, [(each, sizes[each]) for each, _ in image.layers])
             for image in images

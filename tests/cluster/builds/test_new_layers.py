@@ -36,6 +36,10 @@ class Laptop(UserEngine):
         self.verbs.append(words[0])
         return super().run(words, *more, **options)
 
+    def call(self, verb, *more):
+        self.verbs.append(verb)
+        return super().call(verb, *more)
+
     def deploy_remotely(self, line, *, dry_run=False):
         """Return the image with its digest. This thread's loopback interface is not the engine's."""
         (self.folder / "line").write_text(line)
@@ -73,7 +77,7 @@ def laptop(request, tmp_path_factory):
         if release == "20.10":
             found.environment["PATH"] = os.defpath
         found.deploy("first")
-        assert "push" not in found.verbs
+        assert ("push" in found.verbs, "save" in found.verbs) == (bool(store), not store)
         found.deploy("second")  # the classic store compresses each layer once
         yield found
 

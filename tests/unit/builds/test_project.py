@@ -66,7 +66,7 @@ def test_unchanged_build_keeps_its_digest_without_a_save(user):
     user.produce(created="2")
     assert user.deploy() == first
     assert not user.calls("save")
-    assert user.calls("rmi") == ["rmi --no-prune -- swarm.internal/shop/web:build-0"]
+    assert user.calls("DELETE") == ["DELETE /images/swarm.internal/shop/web:build-0?noprune=1"]
 
 
 @pytest.mark.parametrize(
@@ -162,6 +162,23 @@ def test_inline_dockerfile_and_legacy_builder(user):
     assert (user.folder / "stdin").read_text() == "FROM a"
     with pytest.raises(ImageError, match="secrets and ssh need BuildKit"):
         user.deploy(FULL)
+
+
+@pytest.mark.parametrize(
+    ("config", "variables", "loads"),
+    [
+        ("{}", {}, False),
+        ("{}", {"BUILDX_BUILDER": "mine"}, True),
+        ('{"aliases": {"builder": "buildx"}}', {}, True),
+        ("not JSON", {}, True),
+    ],
+)
+def test_recent_engine_needs_options_only_for_another_builder(user, config, variables, loads):
+    user.write(info_current="28.5.2 inactive", config_json=config)
+    user.environment |= variables
+    user.deploy()
+    assert ("--load" in user.calls("build")[0]) == loads
+    assert ("--help" in (user.folder / "calls").read_text()) == loads
 
 
 def test_build_secrets_stay_with_the_client():
@@ -265,7 +282,7 @@ def test_platform_of_no_node_is_rejected():
 )
 def test_choice_of_the_engine(user, states, chosen, has_remark):
     user.write(contexts="default unix:///a\nremote ssh://other\ndesktop unix:///b\n")
-    user.write(**{f"info_{name}": f"linux {state}" for name, state in states.items()})
+    user.write(**{f"info_{name}": f"28.5.2 {state}" for name, state in states.items()})
     engine, remark = choose_engine(None, {**user.environment, "DOCKER_HOST": "ssh://manager"})
     assert engine.environment.get("DOCKER_HOST", engine.environment.get("DOCKER_CONTEXT")) == chosen
     assert bool(remark) == has_remark
@@ -277,7 +294,8 @@ def test_named_engine_replaces_the_current_one(user):
 
 
 def test_missing_engine_is_reported(user):
-    with pytest.raises(ImageError, match="no Docker Engine responds"):
+    (user.folder / "info.current").unlink()
+    with pytest.raises(ImageError, match=r"no Docker Engine responds.*cannot connect to current"):
         choose_engine(None, user.environment)
     with pytest.raises(ImageError, match="cannot run the docker command"):
         choose_engine(None, {"PATH": str(user.folder / "absent")})

@@ -22,7 +22,6 @@ LARGE = make_tar({"text": b"some text\n" * 100_000})
 def docker(tmp_path, monkeypatch):
     (tmp_path / "docker").mkdir()
     fake = FakeDocker(tmp_path / "docker")
-    fake.write(info_current="linux inactive")
     for name in ("DOCKER_HOST", "DOCKER_CONTEXT"):
         monkeypatch.delenv(name, raising=False)
     for name, value in fake.environment.items():

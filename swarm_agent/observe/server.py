@@ -94,8 +94,7 @@ class ObserveServer:
                 self.worst_lag_s = max(self.worst_lag_s, lag)
                 if lag > LAG_EVERY_S:
                     self.stalls += 1
-                    place = sampler.stack and f" in {sampler.stack}"
-                    log.warning("the event loop was blocked for %.0f ms%s", lag * 1000, place)
+                    log.warning("%s", sampler.describe_stall(lag))
 
     async def _serve(self, sock: socket.socket, visitor: Visitor) -> None:
         reader, writer = await open_streams(sock)

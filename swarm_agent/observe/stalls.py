@@ -1,6 +1,7 @@
 """Samples the stack of an event loop whose timer is late, to show which callback blocks it.
 
 A thread sleeps on a kernel timer that the loop keeps postponing, so it never wakes on a healthy node.
+A loop that waited for a CPU has an arbitrary stack, so that case is reported separately.
 """
 
 from __future__ import annotations
@@ -10,10 +11,12 @@ import os
 import sys
 import threading
 import traceback
+from pathlib import Path
 
 from swarm_agent.system import syscalls
 
 _MAX_FRAMES = 12
+_SCHEDULER_STATISTICS = Path("/proc/thread-self/schedstat")
 
 
 class StackSampler:
@@ -23,13 +26,22 @@ class StackSampler:
         self.stack = ""
         self._watched = threading.get_ident()
         self._timer = syscalls.timerfd_create()
+        self._waited_s = 0.0
         self._is_closed = False
         self._thread = threading.Thread(target=self._run, name="stack sampler", daemon=True)
         self._thread.start()
 
     def set_deadline(self, seconds: float) -> None:
         self.stack = ""
+        self._waited_s = _read_cpu_wait()
         syscalls.timerfd_set(self._timer, seconds)
+
+    def describe_stall(self, lag_s: float) -> str:
+        """Return why the thread has missed the last deadline, for the log."""
+        text = f"the event loop was blocked for {lag_s * 1000:.0f} ms"
+        if _read_cpu_wait() - self._waited_s > lag_s / 2:
+            return f"{text}, mostly waiting for a CPU"
+        return f"{text} in {self.stack}" if self.stack else text
 
     def close(self) -> None:
         self._is_closed = True
@@ -40,6 +52,14 @@ class StackSampler:
     def _run(self) -> None:
         while os.read(self._timer, 8) and not self._is_closed:
             self.stack = _format_stack(self._watched)
+
+
+def _read_cpu_wait() -> float:
+    """Return the seconds that this thread has been runnable without a CPU; 0 if the kernel omits them."""
+    try:
+        return int(_SCHEDULER_STATISTICS.read_bytes().split()[1]) / 1e9
+    except OSError:
+        return 0.0
 
 
 def _format_stack(thread_id: int) -> str:

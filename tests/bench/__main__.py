@@ -48,6 +48,7 @@ from tests.bench import (
 from tests.bench.report import render
 from tests.bench.sections import sections
 from tests.bench.subjects import Docker, Ours, Subject, cpu_seconds, floor, pss_mb, timed
+from tests.cluster.cpu_groups import prioritize_agents
 from tests.cluster.network.lab import ROOT, until
 from tests.cluster.swarm_lab import IMAGE, swarm_lab
 
@@ -157,6 +158,12 @@ def worker_loss(subject: Subject) -> float:
     return took
 
 
+def lose_worker_after_starts(subject: Subject) -> float:
+    """Like ``worker_loss``. Agents that were delayed by the starts would have longer timeouts."""
+    replicas_50(subject, "overlay")
+    return worker_loss(subject)
+
+
 def rolling_update(subject: Subject, order: str) -> float:
     via = subject.leader()
     config = {"Parallelism": 1, "Order": order, "Monitor": 1_000_000_000}
@@ -218,7 +225,7 @@ def spread(work: Callable[[], float], runs: int) -> dict[str, float]:
 
 def measure(kind: type[Subject], runs: int, folder: Path) -> dict[str, object]:
     out: dict[str, object] = {}
-    with swarm_lab(folder, measured=True) as lab:
+    with swarm_lab(folder, measured=True) as lab, prioritize_agents(lab):
         subject = kind(lab)
         subject.prepare()
         if kind is Ours:
@@ -227,15 +234,17 @@ def measure(kind: type[Subject], runs: int, folder: Path) -> dict[str, object]:
                 say(f"  engine's floor, {mode} network: {out[f'floor_{mode}']}")
         subject.form()
         steps: list[tuple[str, Callable[[], float]]] = [
+            ("worker_loss", lambda: worker_loss(subject)),
             ("replicas_50_host", lambda: replicas_50(subject, "host")),
             ("replicas_50_overlay", lambda: replicas_50(subject, "overlay")),
             ("creates_per_s_1", lambda: creates(subject, 1)),
             ("creates_per_s_16", lambda: creates(subject, 16)),
             ("update_10_stop_first", lambda: rolling_update(subject, "stop-first")),
             ("update_10_start_first", lambda: rolling_update(subject, "start-first")),
-            ("worker_loss", lambda: worker_loss(subject)),
             ("failover", lambda: failover(subject)),
         ]
+        if kind is Ours:
+            steps.insert(-1, ("worker_loss_after_starts", lambda: lose_worker_after_starts(subject)))
         out["footprint"] = footprint(subject)
         say(f"  {subject.name}: footprint {out['footprint']}")
         for name, step in steps:

@@ -15,13 +15,13 @@ cores of different speeds. Raft, the scheduler and other components have [their 
 ## Three hosts
 
 `./run bench`, on {machine}.
-Three managers in namespaces, each with its own engine, and no registry. Median of {runs} runs, with the range.
+Three managers in namespaces, each with its own engine, and no registry. The agents have the CPU weight of their unit.
+Median of {runs} runs, with the range.
 
 - **50 replicas**: from the create request until all run. The *floor* starts plain containers, 8 at a time per engine.
 - **leader process killed**: from kill -9 to the next acknowledged write. This resets connections, so it is detected
   sooner than a [silent host](#a-silent-host).
-- **worker loss**: from cutting a host's link until all six tasks run on the others. It takes 3.5 s longer if
-  the preceding starts have [doubled the timeouts](troubleshooting.md#slow-hosts), which lasts for two minutes.
+- **worker loss**: from cutting a host's link until all six tasks run on the others.
 - **rolling update**: ten replicas, one at a time, no delay, monitor 1 s, until all ten run the new image.
 - **creates**: services without replicas created per second through the leader's API, by one client and by sixteen.
   A run lasts under a second, and these rows vary by a third between invocations.
@@ -62,7 +62,11 @@ def render(results: dict[str, Any]) -> str:
     ):
         a, b = ours[key], ours[bottom]
         lines.append(f"| {text} | {_cell(b)} | {_cell(a)} | {a['median'] / b['median']:.2f} |")
+    quiet, busy = ours["worker_loss"], ours["worker_loss_after_starts"]
     lines += [
+        "",
+        f"Just after 50 replicas were started and removed, a worker loss takes {_cell(busy)} s.",
+        f"That is {busy['median'] / quiet['median']:.2f} times the figure above, which is from a quiet swarm.",
         "",
         "| footprint | swarm-agent, without its engine | Docker Engine in swarm mode |",
         "|---|---|---|",

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
+from tests.cluster.cpu_groups import move
 from tests.cluster.network.daemon_side import engine_request
 from tests.cluster.network.lab import ROOT, Host, Space, _wire, build_image, run, side_by_side, until
 
@@ -29,6 +30,7 @@ class SwarmHost(Host):
     """A host whose daemon is the product."""
 
     agent: subprocess.Popen[str] | None = None
+    agent_group: Path | None = None  # its cgroup
     checked = False  # with Python's own checks (-X dev), which cost a fifth of the agent's time
     log_level = "debug"
     settings = ""  # lines of the configuration, at every start
@@ -58,6 +60,8 @@ class SwarmHost(Host):
             sys.executable, *(["-X", "dev"] if self.checked else []), "-P", "-m", module or self.module, "--config", str(config),
             log="agent.log", env={**os.environ, "PYTHONPATH": str(self.source)},
         )  # fmt: skip
+        if self.agent_group is not None:
+            move([self.agent.pid], self.agent_group)
         # netd answers other calls in the agent's place
         until(lambda: self.call_api("GET", "/info")[0] == 200, f"agent of host {self.number}", timeout_s)
 

@@ -2,20 +2,19 @@
 
 import contextlib
 import json
-import os
 import re
 import signal
 from pathlib import Path
 
 import pytest
 
+from tests.cluster.cpu_groups import IS_UNIFIED, create_group, move
 from tests.cluster.network.lab import until
 from tests.cluster.swarm_lab import IMAGE, swarm_lab
 
 # These hosts leave most of the CPU free, so they run beside the other load tests, which take turns.
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.slow, pytest.mark.xdist_group("throttled")]
 
-CGROUPS = Path("/sys/fs/cgroup")
 QUOTA_US, PERIOD_US = 10_000, 100_000
 PORT = 8090
 REPLICAS = 9
@@ -30,16 +29,8 @@ def list_descendants(pid):
                 yield from list_descendants(child)
 
 
-def move(pids, group):
-    for pid in pids:
-        with contextlib.suppress(ProcessLookupError):
-            (group / "cgroup.procs").write_text(str(pid))
-
-
 @contextlib.contextmanager
 def limit_cpu(host):
-    unified = (CGROUPS / "cgroup.controllers").exists()
-    group = (CGROUPS if unified else CGROUPS / "cpu") / f"swarm-slow-{os.getpid()}-{host.number}"
     spawn = host.spawn
 
     def spawn_limited(*command, **options):
@@ -47,14 +38,8 @@ def limit_cpu(host):
         move([process.pid], group)
         return process
 
-    def remove():
-        move((group / "cgroup.procs").read_text().split(), group.parent)
-        group.rmdir()
-        return True
-
-    group.mkdir()
-    try:
-        if unified:
+    with create_group(f"slow-{host.number}") as group:
+        if IS_UNIFIED:
             (group / "cpu.max").write_text(f"{QUOTA_US} {PERIOD_US}")
         else:
             (group / "cpu.cfs_period_us").write_text(str(PERIOD_US))
@@ -62,11 +47,11 @@ def limit_cpu(host):
         for process in (host.agent, host.netd, host.engine):
             move(list_descendants(process.pid), group)
         host.spawn = spawn_limited
-        yield
+        try:
+            yield
+        finally:
+            host.spawn = spawn
         assert re.search(r"nr_throttled [1-9]", (group / "cpu.stat").read_text())
-    finally:
-        host.spawn = spawn
-        until(remove, "the removal of the cgroup")
 
 
 def read_term(host):

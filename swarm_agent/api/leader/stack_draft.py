@@ -15,7 +15,7 @@ from swarm_agent.api.resolve import content_of
 from swarm_agent.control import http_admission, route_secrets
 from swarm_agent.control.deployments import databases, failures, history, restoration, stack_warnings, texts
 from swarm_agent.control.deployments.restoration import RestoredService, StackRestoration
-from swarm_agent.control.diagnostics import volumes
+from swarm_agent.control.diagnostics import labels, volumes
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.orchestrator import dependencies, update_volumes
 from swarm_agent.control.orchestrator.dependencies import is_paused_at_gate
@@ -30,6 +30,7 @@ from swarm_agent.objects.errors import (
     UserError,
 )
 from swarm_agent.objects.json_types import Json
+from swarm_agent.objects.labels.http_routes import HOSTS_LABEL
 from swarm_agent.objects.labels.options import PREFIX
 from swarm_agent.objects.spec import contents, defaults, driver_options, stack_checks
 from swarm_agent.objects.spec.diff import service_diff
@@ -58,6 +59,15 @@ from swarm_agent.store import PendingView, Put, View
 
 MAX_FORECASTS = 100  # of updates in one change; each may visit all tasks of a full node or network
 MAX_UNSTAGED_BYTES = (4 << 20) - (16 << 10)  # one log entry, less its header and the rows that guard it
+
+
+def _check_route_kept(before: Service, after: Service) -> None:
+    """Refuse to take a site offline because of a label that was meant to keep its route."""
+    if HOSTS_LABEL in before.spec.labels and (label := labels.find_ineffective(after, HOSTS_LABEL)):
+        raise UserError(
+            f"service {after.spec.name} would lose its route, because the label {label} has no effect where "
+            f"it is: write {HOSTS_LABEL} in deploy.labels, or remove the label"
+        )
 
 
 class StackDraft:
@@ -114,6 +124,7 @@ class StackDraft:
         self.warnings += databases.list_warnings(self.view, spec)
         for service, _ in self.services:
             if (before := store.services.get(service.id)) is not None:
+                _check_route_kept(before, service)
                 self.warnings += stack_warnings.list_interruptions(before, service)
         self._warn()
         noted = {(change["Kind"], change["Name"]) for change in self.changes}

@@ -76,6 +76,14 @@ def find_in_service(service: Service) -> Iterator[Finding]:
         yield from _find(misplaced, "volume", f"volume {mount.source or mount.target}", name)
 
 
+def find_ineffective(service: Service, wanted: str) -> str:
+    """Return the misspelt or misplaced label that stands for the absent label ``wanted``, or ""."""
+    if wanted in service.spec.labels:
+        return ""
+    given = {*service.spec.labels, *(defaults.container(service.spec.task_template).labels or ())}
+    return min((label for label in given if _identify(label) == (wanted, "service")), default="")
+
+
 def find_in_other_objects(view: View) -> Iterator[Finding]:
     if view.cluster is not None:
         yield from _find(view.cluster.spec.labels, "swarm", "the swarm")

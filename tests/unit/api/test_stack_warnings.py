@@ -117,6 +117,27 @@ def test_interrupting_update_is_noted(shop, more, is_noted):  # noqa: F811
     shop(story)
 
 
+@pytest.mark.parametrize(
+    "typo",
+    [
+        {"deploy": {"labels": {key.replace("-", "_"): value for key, value in ROUTE.items()}}},
+        {"labels": ROUTE},
+    ],
+    ids=["misspelt", "misplaced"],
+)
+def test_ineffective_label_does_not_remove_a_route(shop, typo):  # noqa: F811
+    async def story(s):
+        mistaken = json.dumps({"services": {"web": {"image": "a", **typo}}})
+        for text, is_refused in ((mistaken, False), (with_deploy(labels=ROUTE), False), (mistaken, True)):
+            s.write("compose.yaml", text)
+            output = await s.ctl("deploy", "shop", "-d")
+            assert ("shop_web would lose its route" in output, "exit 2" in output) == (is_refused, is_refused)
+        s.write("compose.yaml", WEB)
+        assert "service shop_web updated" in await s.ctl("deploy", "shop", "-d")
+
+    shop(story)
+
+
 def test_output_names_the_files_that_were_read(shop, monkeypatch, capsys):  # noqa: F811
     async def story(s):
         monkeypatch.chdir(s.folder)

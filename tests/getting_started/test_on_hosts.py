@@ -45,9 +45,12 @@ def count_web_servers(world, number):
 def test_page_leads_from_one_bare_server_to_three(tmp_path):
     headings = re.findall(r"^## (.*)", PAGE.read_text(), re.MULTILINE)
 
-    def follow(heading):
+    def follow(heading, failing=""):
         assert heading == headings.pop(0)
-        return world.run("".join(extract_commands(PAGE, heading)))
+        commands = "".join(extract_commands(PAGE, heading))
+        if failing:
+            commands = re.sub(f"(?m)^{failing}.*", r"if \g<0>; then exit 1; fi", commands)
+        return world.run(commands)
 
     with create_world(tmp_path) as world:
         follow("Install the tools")
@@ -60,7 +63,9 @@ def test_page_leads_from_one_bare_server_to_three(tmp_path):
 
         with expect_no_failed_request(world):
             assert follow("Deploy a change").endswith(SITE)
-            assert "No such file or directory: 'title.txt'" in follow("Roll back a bad release")
+            output = follow("Roll back a bad release", failing="swarmctl stack deploy")
+            assert "No such file or directory: 'title.txt'" in output
+            assert "rolled back" in output
             follow("Back up")
         output = follow("Restore")
         assert "- a mistake" in output

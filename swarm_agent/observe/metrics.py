@@ -125,10 +125,10 @@ TASK_OOM_KILLS = _counter("swarm_task_oom_kills_total", "Processes of the task k
 
 # Proxy hosts, for the requests through this host. The label is service, and for a task also task_id.
 ROUTE_REQUESTS = _counter("swarm_route_requests_total", "HTTPS requests for the service")
-ROUTE_ERRORS = _counter("swarm_route_errors_total", "Those that ended with a status of 500 or more")
+ROUTE_ERRORS = _counter("swarm_route_errors_total", "HTTPS requests with a status of 500 or more")
 ROUTE_LATENCY = _gauge("swarm_route_latency_seconds", "Mean time of recent requests until the response began")
 ROUTE_TASK_REQUESTS = _counter("swarm_route_task_requests_total", "HTTPS requests sent to the task")
-ROUTE_TASK_ERRORS = _counter("swarm_route_task_errors_total", "Those with a status of 500 or more, or none")
+ROUTE_TASK_ERRORS = _counter("swarm_route_task_errors_total", "Task requests with a 5xx status, or none")
 ROUTE_TASK_LATENCY = _gauge("swarm_route_task_latency_seconds", "Mean time until the task's response began")
 
 # Every manager: its own view of what is replicated.

@@ -194,7 +194,7 @@ OPTIONS = {
         "Places tasks on nodes that have these sources of their bind mounts. A path's comma is `%2C`."),
     "host-paths.create": ServiceLabel("created_paths", LabelValue(host_paths.parse_paths, "`/srv/db`"),
         _HOST_PATHS, LabelRule.HOST_PATHS,
-        "Does the same, and [creates a directory once](../services.md#host-directories-and-devices)."),
+        "Like `host-paths.require`, but [creates a directory](../services.md#host-directories-and-devices)."),
     "devices": ServiceLabel("devices", LabelValue(host_paths.parse_devices, "`/dev/dri, /dev/sdb:/dev/x:r`"),
         _HOST_PATHS, LabelRefusal("a restricted stack gets no devices"),
         "Maps these devices, and places tasks on nodes that have them. A change replaces the tasks."),

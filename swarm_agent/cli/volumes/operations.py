@@ -66,7 +66,7 @@ def run_operation(
         if running := call(path, "GET", target)["Operation"]:
             if not running["Automatic"]:
                 raise
-            print(f"{name}: waiting for the scheduled backup", file=sys.stderr)
+            print(f"{name}: waiting for an automatic backup to end", file=sys.stderr)
             _follow(path, running["ID"])
         started = call(path, "POST", f"{target}/{verb}", body)
     if not started["Changed"]:

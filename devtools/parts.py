@@ -242,6 +242,15 @@ _FAULTS = (
         aliases=("saturated", "half an hour saturated", "ordinary-work", "screen", "an hour on a screen"),
         covers=_LOOP + _FINDINGS + _DASHBOARD + _daemon("raft/ dispatcher/"),
     ),
+    Part(
+        "operations",
+        "optional",
+        200,
+        f"{HOSTS} restic",
+        f"{UNPACK} pebble, tests.getting_started.world",
+        timeout=14400,
+        covers="tests/operations/ tests/faults/catalogue.py examples/notes/ swarm_agent/ " + _ROLES,
+    ),
 )
 _RELEASES = (
     Part(

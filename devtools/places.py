@@ -9,6 +9,7 @@ PLACES = {
     "tests/browser/test_pictures.py": "browser-long",
     "tests/getting_started/test_on_hosts.py": "getting-started",
     "tests/install/": "platforms",
+    "tests/operations/": "operations",
     "tests/vm/": "vm",
     "tests/load/": "load",
     "tests/load/test_office_screen.py": "browser-long",

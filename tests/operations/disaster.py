@@ -1,0 +1,50 @@
+"""The loss of all hosts, and the recovery from the bucket."""
+
+import time
+
+from tests.operations import health
+from tests.operations.on_data import back_up_state, check_newest_backup
+from tests.operations.on_hosts import PLAYBOOK
+from tests.operations.on_services import check_revoked_key
+
+STATE_DELAY_S = 300  # the bucket has every change after this time
+_RESTORE = (
+    f"{PLAYBOOK}.restore -e cluster_backup_target=offsite -e cluster_force=true "
+    "-e cluster_backup_password_file=$PWD/state.password -e cluster_backup_env_file=$PWD/s3.env"
+)
+
+
+def _wait_for_state_backup(user):
+    """Wait as long as the manual allows, unless a backup is newer than the last step."""
+    changed_at = user.state.changed_at
+    user.note("wait until the bucket must have the last change")
+    while time.time() < changed_at + STATE_DELAY_S and user.probes.find_newest_state().at < changed_at:
+        time.sleep(10)
+
+
+def _lose_hosts(user):
+    if user.option == "announced":
+        back_up_state(user)
+    else:
+        _wait_for_state_backup(user)
+    return user.state.managers[0]
+
+
+def disaster(user):
+    lab, state = user.lab, user.state
+    user.remember_host(lambda: _lose_hosts(user))  # a repeated step has no swarm to wait for
+    user.disturb(state.hosts, stops_database=True, is_planned=False)
+    user.scene.avoided.clear()
+    user.note("lose all hosts, and rent new ones with their names")
+    for number in state.hosts:
+        lab.destroy(number)
+    state.reports.clear()  # the restored swarm may not know what was open
+    snapshot, stored = check_newest_backup(lab)
+    state.loss_since = min(state.loss_since, snapshot.at)
+    lab.rent(state.hosts)
+    user.begin(_RESTORE)
+    user.claim(health.compare_processes(lab) + health.compare_nodes(lab))
+    missing = set(stored) - set(user.probes.read_rows(state.hosts))
+    user.claim([f"{len(missing)} rows of the backup are missing"] if missing else [])
+    user.type("docker --context ci service ls")
+    check_revoked_key(user)

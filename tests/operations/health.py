@@ -1,0 +1,100 @@
+"""Compares the swarm with what the commands have declared."""
+
+import json
+import time
+
+from devtools.hosts.shell import Failure
+from tests.operations.verdicts import Report
+
+SETTLE_S = 300
+
+
+def wait_until_empty(what, list_problems, timeout_s=SETTLE_S):
+    """Raises Failure with the last problems. A Failure or OSError of ``list_problems`` is one."""
+    deadline = time.monotonic() + timeout_s
+    while True:
+        try:
+            problems = list_problems()
+        except (Failure, OSError) as error:
+            problems = [str(error)]
+        if not problems:
+            return
+        if time.monotonic() > deadline:
+            raise Failure(f"waited {timeout_s} s in vain for {what}: {'; '.join(problems)}")
+        time.sleep(1)
+
+
+def ask(lab, command, *, via=None, codes=(0,)):
+    """Return the output of a command that changes nothing."""
+    name = lab.hosts.name(via or lab.state.managers[0])
+    result = lab.laptop.run(f"export DOCKER_HOST=ssh://root@{name}; {command}")
+    if result.code not in codes:
+        raise Failure(f"`{command}` on {name} exited with {result.code}: {result.output[-500:]}")
+    return result.output
+
+
+def parse_findings(output):
+    """Return the critical findings and warnings of ``swarmctl doctor --json``."""
+    return [
+        Report(time.time(), one["Code"], f"{one['Node']} {one['What']}", one["Severity"] == "critical")
+        for one in json.loads(output[output.index("{") :])["Findings"]
+        if one["Severity"] != "info"
+    ]
+
+
+def list_findings(lab):
+    return parse_findings(ask(lab, "swarmctl doctor --json", codes=(0, 3)))
+
+
+def compare_nodes(lab, via=None):
+    state, template = lab.state, "{{.Hostname}} {{.Status}} {{.Availability}} {{.ManagerStatus}}"
+    output = ask(lab, f"docker node ls --format '{template}'", via=via).replace("Leader", "Reachable")
+    found = sorted(map(str.strip, output.splitlines()))
+    wanted = [f"{lab.hosts.name(n)} Ready Active{' Reachable' * (n in state.managers)}" for n in state.hosts]
+    return [] if found == wanted else [f"the nodes are {found}"]
+
+
+def compare_pages(lab, titles=None):
+    """Each proxy host serves one of the titles."""
+    titles = titles or lab.state.expected.titles
+    served = {lab.hosts.name(number): lab.clients.read_title(number) for number in lab.clients.proxies}
+    return [f"{name} serves {title!r}" for name, title in served.items() if title not in titles]
+
+
+def compare_processes(lab):
+    expected, found = lab.state.expected, lab.probes.list_processes(lab.state.hosts)
+    web = [one for one in found if one.service == "web"]
+    titles, tokens = {one.title for one in web}, {one.token for one in web}
+    others = sorted(one.service for one in found if one not in web)
+    checks = {
+        f"{len(web)} web servers run, not {expected.replicas}": len(web) in expected.replicas,
+        f"they have the titles {titles}, not {expected.titles}": len(titles) == 1
+        and titles <= expected.titles,
+        f"they have the tokens {tokens}, not {expected.token!r}": tokens == {expected.token},
+        f"beside them run {others}": others == ["db", "worker"],
+    }
+    return [problem for problem, holds in checks.items() if not holds]
+
+
+def list_critical_findings(lab):
+    return [f"the doctor reports {one.code} {one.text}" for one in list_findings(lab) if one.is_critical]
+
+
+def wait_for_database(lab):
+    wait_until_empty(
+        "the database", lambda: [] if lab.probes.query(lab.state.hosts, "select 1") else ["silent"]
+    )
+
+
+def settle(lab):
+    """Wait for the declared site on a healthy swarm, and note which of two concurrent commands has won."""
+
+    def list_problems():
+        problems = compare_processes(lab) or compare_pages(lab) or compare_nodes(lab)
+        if not (problems := problems or list_critical_findings(lab)):
+            web[:] = lab.probes.list_processes(lab.state.hosts, "web")
+        return problems or compare_processes(lab)
+
+    web = []
+    wait_until_empty("the declared site", list_problems)
+    lab.state.expected.titles, lab.state.expected.replicas = {web[0].title}, {len(web)}

@@ -1,0 +1,141 @@
+"""Operations on the database's volume and on the backups."""
+
+import re
+import time
+
+from devtools.hosts.shell import Failure
+from tests.faults.alerts import Alert
+from tests.operations import health, verdicts
+from tests.operations.on_hosts import wait_for_notification
+from tests.operations.user import VOLUME_BUSY
+
+KEYS = "printf 'AWS_ACCESS_KEY_ID=%s\\nAWS_SECRET_ACCESS_KEY=%s\\n' YOUR_KEY"
+_PRUNE = "swarmctl volume prune --force notes_data"
+_UNITS_S = {"h": 3600, "m": 60, "s": 1}
+
+
+def check_newest_backup(lab):
+    """Start a database from it, which must have the rows from before. Returns the backup and its rows."""
+    state, snapshot = lab.state, lab.probes.find_newest_backup()
+    rows = lab.probes.read_backed_up_rows(snapshot)
+    if violations := verdicts.judge_rows(dict(state.acknowledged), rows, state.given_up, snapshot.at):
+        raise Failure(f"in the backup {snapshot.id[:8]}, {'; '.join(violations)}")
+    lab.log(f"    the backup {snapshot.id[:8]} restores with {len(rows)} rows")
+    return snapshot, rows
+
+
+def backup(user):
+    start = time.time()
+    user.effects.append(VOLUME_BUSY)
+    user.begin("swarmctl volume backup notes_data")
+    snapshot, _ = check_newest_backup(user.lab)
+    user.claim([] if snapshot.at >= int(start) else ["the bucket has no new backup of the volume"])
+    if user.state.model.is_upgraded:
+        back_up_state(user)
+
+
+def back_up_state(user):
+    start = time.time()
+    user.type("swarmctl backup")
+    snapshot = user.probes.find_newest_state()
+    user.claim([] if snapshot.at >= int(start) else ["the bucket has no new backup of the state"])
+    user.probes.read_state_backup(snapshot)
+
+
+def refused_backup(user):
+    """The bucket refuses wrong keys, and the backup succeeds once they are corrected."""
+    user.wait_for_volume()
+    user.scene.has_begun.set()
+    try:
+        user.type(f"{KEYS} WRONG | swarmctl secret set s3.env")
+        user.fail("swarmctl volume backup notes_data", "credentials|signature")
+    finally:
+        user.type("swarmctl secret set s3.env s3.env")
+    backup(user)
+
+
+def rotate_password(user):
+    name = f"{user.option}.password"
+    user.effects.append(VOLUME_BUSY)
+    user.type(f"cp {name} old.password; openssl rand -hex 32 >{name}")
+    user.begin(f"swarmctl secret set {name} {name}")
+    if user.option == "state":
+        back_up_state(user)
+        return
+    user.type("swarmctl volume rekey notes_data --remove-old")
+    check_newest_backup(user.lab)
+    try:
+        user.probes.find_newest_backup(password_file="old.password")
+    except Failure as error:
+        if "wrong password" not in str(error):
+            raise
+    else:
+        user.claim(["the old password still opens the repository"])
+
+
+def restore(user):
+    user.wait_for_volume()
+    before = user.probes.read_rows(user.state.hosts)
+    snapshot, stored = check_newest_backup(user.lab)
+    user.state.loss_since = min(user.state.loss_since, snapshot.at)
+    user.disturb(stops_database=True)
+    user.effects.append(VOLUME_BUSY)
+    user.begin("swarmctl volume restore notes_data")
+    _wait_for_released_database(user)
+    present = user.probes.read_rows(user.state.hosts)
+    if violations := verdicts.judge_restored_rows(before, stored, present):
+        # A scheduled backup may have come first.
+        stored = user.probes.read_backed_up_rows(newer := user.probes.find_newest_backup())
+        user.claim(violations if newer == snapshot else verdicts.judge_restored_rows(before, stored, present))
+    user.type(_PRUNE)
+
+
+def _wait_for_released_database(user):
+    """The release reports a restore or a failover before the database has started."""
+    if not user.state.model.is_upgraded:
+        health.wait_for_database(user.lab)
+
+
+def _claim_owner(user, is_right):
+    owner = user.probes.find_database(user.state.hosts).host
+    user.claim([] if is_right(owner) else [f"the database runs on host {owner}"])
+
+
+def move(user):
+    owner = user.probes.find_database(user.state.hosts).host
+    target = user.choose_host([number for number in user.state.hosts if number != owner])
+    user.disturb(stops_database=True)
+    user.effects.append(VOLUME_BUSY)
+    user.begin(f"swarmctl volume move notes_data {user.lab.hosts.name(target)}")
+    _claim_owner(user, lambda number: number == target)
+    user.type("swarmctl volume prune notes_data")
+
+
+def failover(user):
+    """The database's host loses power, and returns after its standby has taken over."""
+
+    def list_problems():
+        listed = user.ask("swarmctl volume ls")
+        return [] if re.search(r"standby.* behind", listed) else [listed]
+
+    health.wait_until_empty("a standby with a snapshot", list_problems)
+    lab, owner = user.lab, user.probes.find_database(user.state.hosts).host
+    user.disturb([owner], stops_database=True, is_planned=False)
+    user.note(f"cut the power of {lab.hosts.name(owner)}")
+    start = time.time()
+    lab.hosts.kill(owner)
+    try:
+        wait_for_notification(user, owner, Alert("NODE_DOWN", "heartbeat"), start)
+        command = "swarmctl volume failover notes_data --force"
+        loss = re.search(r"--accept-loss (\w+)", user.fail(command, r"may lack \w+ of writes"))[1]
+        seconds = sum(int(count) * _UNITS_S[unit] for count, unit in re.findall(r"(\d+)([hms])", loss))
+        user.state.loss_since = min(user.state.loss_since, start - seconds)
+        lab.save()
+        user.type(f"{command} --accept-loss {loss}")
+        _wait_for_released_database(user)
+        _claim_owner(user, lambda number: number != owner)
+    finally:
+        user.note(f"start {lab.hosts.name(owner)}")
+        lab.hosts.start(owner)
+    health.settle(lab)
+    user.type(_PRUNE)

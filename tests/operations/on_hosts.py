@@ -1,0 +1,201 @@
+"""Operations on hosts: the playbooks, and the faults of the catalogue."""
+
+import contextlib
+import threading
+import time
+
+from devtools import released
+from devtools.hosts.hosts import ROOT
+from devtools.hosts.shell import Failure, run
+from tests.faults.alerts import Alert
+from tests.operations import health, verdicts
+from tests.operations.on_services import issue_key
+from tests.operations.plan import FAULTS
+from tests.operations.user import AGENT_RESTARTED, VOLUME_BUSY
+
+PLAYBOOK = "ansible-playbook swarm.cluster"
+UNREPORTED_FAULT_S = 20  # how long a fault lasts that causes no notification
+_ROOT_CERTIFICATE = "/var/lib/swarm-agent/certificates/swarm-root-ca.crt"
+_RUNNING_VERSION = "cut -d/ -f4 /proc/$(systemctl show --value -p MainPID swarm-agent)/cmdline"
+
+
+def resolve_commit(name):
+    return run(["git", "-C", ROOT, "rev-parse", "--short=12", name or "HEAD"]).stdout.strip()
+
+
+def switch_checkout(user, commit):
+    user.type(f"ln -sfn {released.check_out(commit)} ~/swarm-agent")
+
+
+@contextlib.contextmanager
+def _keeping_processes(user):
+    """Agents may restart, but no task does."""
+    service = "db" if user.partner and user.partner.operation.kind != "doctor" else None
+    before = user.probes.list_processes(user.state.hosts, service)
+    user.effects.append(AGENT_RESTARTED)
+    yield
+    replaced = set(before) - set(user.probes.list_processes(user.state.hosts))
+    user.claim([f"it replaced {replaced}"] if replaced else [])
+
+
+def site(user):
+    with _keeping_processes(user):
+        user.begin(f"{PLAYBOOK}.site")
+
+
+def upgrade(user):
+    switch_checkout(user, resolve_commit(user.state.commit))
+    with _keeping_processes(user):
+        user.begin(f"{PLAYBOOK}.upgrade -e cluster_engine=false")
+    wanted = user.ask("swarmctl --version").split()[-1]
+    running = {user.lab.machines.run(number, _RUNNING_VERSION).strip() for number in user.state.hosts}
+    user.claim([f"a host runs {version}" for version in running if not version.startswith(wanted)])
+    user.state.levels = {}  # another release has its own
+
+
+def rotate_ca(user):
+    def read_roots():
+        return {user.probes.read_file(number, _ROOT_CERTIFICATE) for number in user.state.hosts}
+
+    old = min(read_roots())
+    with _keeping_processes(user):
+        user.begin(f"{PLAYBOOK}.rotate_ca")
+    health.wait_until_empty(
+        "the hosts to drop the old root", lambda: ["a host trusts it" for one in read_roots() if old in one]
+    )
+
+
+def _claim_empty(user, number):
+    found = user.probes.list_processes([number])
+    user.claim([f"host {number} still runs {[one.service for one in found]}"] if found else [])
+
+
+def drain(user):
+    number = user.remember_host(lambda: user.choose_host(user.state.hosts))
+    command = f"{PLAYBOOK}.drain --limit {user.lab.hosts.name(number)}"
+    if user.has_database(number):
+        user.disturb(stops_database=True)
+        user.effects.append(VOLUME_BUSY)
+    user.effects.append(user.lab.hosts.name(number))
+    try:
+        user.begin(command)
+        _claim_empty(user, number)
+    finally:
+        user.type(f"{command} -e cluster_availability=active")
+
+
+@contextlib.contextmanager
+def _supplying_power(lab, number):
+    """A host that reboots is a container that has ended."""
+    over = threading.Event()
+
+    def watch():
+        while not over.wait(1):
+            if not lab.is_on(number):
+                lab.hosts.start(number)
+
+    watcher = threading.Thread(target=watch, daemon=True)
+    watcher.start()
+    try:
+        yield
+    finally:
+        over.set()
+        watcher.join()
+
+
+def reboot(user):
+    lab, number = user.lab, user.remember_host(lambda: user.choose_host(user.state.hosts))
+    init = lab.machines.find_init(number)
+    user.disturb([number], stops_database=user.has_database(number))
+    with _supplying_power(lab, number):
+        user.begin(f"{PLAYBOOK}.reboot --limit {lab.hosts.name(number)}")
+    user.claim(["the host has not rebooted"] if lab.machines.find_init(number) == init else [])
+    user.claim(health.compare_nodes(lab))
+
+
+def add_host(user):
+    lab, state = user.lab, user.state
+    number = user.remember_host(lambda: min({1, 2, 3, 4, 5} - set(state.hosts)))
+    group = state.managers if user.option == "manager" else state.workers
+    user.note(f"rent {lab.hosts.name(number)}")
+    lab.rent([number])
+    user.scene.avoided.add(number)
+    group[:] = sorted({*group, number})
+    user.type(lab.format_inventory_command())
+    user.begin(f"{PLAYBOOK}.site --limit {lab.hosts.name(number)}")
+    user.claim(health.compare_nodes(lab, user.manager))
+    lab.point_domain(state.managers)
+
+
+def remove_host(user):
+    """The host leaves DNS first. Three managers remain."""
+    lab, state = user.lab, user.state
+    number = user.remember_host(lambda: user.choose_host(state.workers or state.managers))
+    name, remaining = lab.hosts.name(number), [other for other in state.managers if other != number]
+    user.note(f"remove {name} from DNS")
+    lab.point_domain(remaining)
+    user.disturb([number], stops_database=user.has_database(number))
+    user.effects.append(VOLUME_BUSY)
+    if number in state.hosts:
+        user.begin(f"{PLAYBOOK}.reset --limit {name}")
+        _claim_empty(user, number)
+    state.managers, state.workers = remaining, []
+    user.type(lab.format_inventory_command())
+    user.claim(health.compare_nodes(lab))
+    user.note(f"give up {name}")
+    lab.destroy(number)
+    if state.revoked_host == number:
+        state.revoked_host = 0
+    if state.deployer_host == number:
+        issue_key(user)
+
+
+def wait_for_notification(user, number, alert, since):
+    name, reports = user.lab.hosts.name(number), user.state.reports
+    health.wait_until_empty(
+        "the notification", lambda: verdicts.judge_notification(list(reports), since, name, alert)
+    )
+
+
+def _apply(user, number, step, **variables):
+    if callable(step):
+        user.note(f"{step.__name__} {user.lab.hosts.name(number)}")
+        step(user.lab.machines, number)
+    elif step:
+        user.note(f"on {user.lab.hosts.name(number)}: {'; '.join(step.strip().splitlines())}")
+        user.lab.machines.run(number, step, **variables)
+
+
+def repair_fault(user):
+    number, name = user.state.repair
+    _apply(user, number, FAULTS[name].repair)
+    user.state.repair = None
+
+
+def fault(user):
+    """As in the catalogue's test, a web server dies too, so that the host has to start a task."""
+    entry, servers = FAULTS[user.option], user.probes.list_processes(user.state.hosts, "web")
+    number = user.choose_host({one.host for one in servers})
+    pid = next(one.pid for one in servers if one.host == number)
+    user.disturb(
+        [number],
+        stops_database=user.has_database(number),
+        is_planned=entry.graceful,
+        can_be_down=entry.down is not False or entry.name == "manager_stopped",
+    )
+    user.state.repair, start = (number, entry.name), time.time()
+    user.lab.save()
+    try:
+        _apply(user, number, entry.inject, WEB_PID=pid, RELAY_PID=pid)
+        if not entry.graceful:
+            _apply(user, number, "kill -KILL $WEB_PID || true", WEB_PID=pid)
+        user.scene.has_begun.set()
+        if alert := entry.alert or (entry.down and Alert("NODE_DOWN", "heartbeat")):
+            wait_for_notification(user, number, alert, start)
+        else:
+            time.sleep(UNREPORTED_FAULT_S)
+    except Failure:
+        user.lab.save_journals(f"{len(user.state.done) + 1}-during")
+        raise
+    finally:
+        repair_fault(user)

@@ -1,0 +1,205 @@
+"""Draws the steps of a run from a seed, and converts them to and from words. Pure.
+
+A step is ``OPERATION`` or ``OPERATION+OPERATION``, which run at the same time. An operation is
+``[^]KIND[:OPTION][@RANK]``. With ``^``, its command gets Ctrl-C and is typed again. The rank chooses among
+the hosts that exist then, so that a list stays valid without some of its steps; 0 is the database's host.
+
+1. A run starts on the latest release, and is upgraded within its first ``UPGRADE_WITHIN`` steps.
+2. Until then, it uses no command that the release lacks and nothing that the release is known to get wrong.
+3. A run that stays on the release draws those known faults too.
+4. All hosts are lost once, after the upgrade.
+5. A rollback needs a successful deployment as the stack's last change.
+6. The swarm has three hosts, or four.
+"""
+
+import random
+import re
+from typing import NamedTuple
+
+from tests.faults import catalogue
+
+UPGRADE_WITHIN = 10
+RANKS = 12  # a multiple of every number of hosts
+PAIR_SHARE, INTERRUPTED_SHARE = 0.3, 0.15
+# These need a host that serves no route, or the containerd image store.
+_UNSUITABLE = ("address_changed", "fixed_address_lost", "host_cloned", "containerd_disk_full")
+FAULTS = {one.name: one for one in catalogue.FAULTS + catalogue.ALERT_ONLY if one.name not in _UNSUITABLE}
+
+
+class Kind(NamedTuple):
+    weight: int
+    options: tuple[str, ...] = ("",)
+    is_light: bool = False  # can be the second of a pair
+    is_interruptible: bool = False
+
+
+KINDS = {
+    "deploy": Kind(6, ("", "", "ci"), is_light=True, is_interruptible=True),
+    "redeploy": Kind(2, is_light=True),
+    "bad_deploy": Kind(3, ("manual", "automatic")),
+    "rollback": Kind(6),
+    "scale": Kind(3, ("2", "4", "5"), is_light=True),
+    "one_off": Kind(2, is_light=True),
+    "job": Kind(2, ("now", "scheduled"), is_light=True),
+    "doctor": Kind(1, is_light=True),
+    "rotate_secret": Kind(2, is_light=True),
+    "rotate_password": Kind(3, ("volumes", "state")),
+    "renew_certificate": Kind(2, is_light=True),
+    "rotate_ca": Kind(2, is_interruptible=True),
+    "revoke": Kind(2),
+    "backup": Kind(3, is_light=True, is_interruptible=True),
+    "refused_backup": Kind(1),
+    "restore": Kind(3),
+    "move": Kind(3, is_interruptible=True),
+    "failover": Kind(2),
+    "drain": Kind(3, is_interruptible=True),
+    "reboot": Kind(2, is_interruptible=True),
+    "add_host": Kind(3, ("manager", "worker"), is_interruptible=True),
+    "remove_host": Kind(3),
+    "site": Kind(2, is_interruptible=True),
+    "fault": Kind(10, tuple(FAULTS)),
+    "upgrade": Kind(0, is_interruptible=True),
+    "disaster": Kind(0, ("sudden", "announced"), is_interruptible=True),
+}
+_MISSING_IN_RELEASE = ("one_off", "rotate_password:state", "disaster:announced")
+_FAULTY_IN_RELEASE = ("bad_deploy", "rollback", "refused_backup", "fault:engine_crash_loop")
+# Their checks assume that nothing else changes the stack, the bucket's keys or the laptop's tools.
+_ONLY_WITH_DOCTOR = ("bad_deploy", "rollback", "refused_backup", "upgrade")
+_DEPLOYMENTS = ("deploy", "redeploy", "bad_deploy", "rollback")
+_WORD = re.compile(r"(\^?)(\w+)(?::(\w+))?(?:@(\d+))?")
+
+
+class Operation(NamedTuple):
+    kind: str
+    option: str = ""
+    rank: int = 0
+    is_interrupted: bool = False
+
+    def __str__(self):
+        option, rank = f":{self.option}" * bool(self.option), f"@{self.rank}" * bool(self.rank)
+        return f"{'^' * self.is_interrupted}{self.kind}{option}{rank}"
+
+    def is_among(self, names):
+        return self.kind in names or f"{self.kind}:{self.option}" in names
+
+
+class Model(NamedTuple):
+    """What decides which steps are possible."""
+
+    is_upgraded: bool = False
+    stays_on_release: bool = False
+    hosts: int = 3
+    can_roll_back: bool = False
+
+    @property
+    def avoids_known_faults(self):
+        return not (self.is_upgraded or self.stays_on_release)
+
+
+def format_step(step):
+    return "+".join(map(str, step))
+
+
+def parse_step(word):
+    """Raises ValueError."""
+    step = []
+    for part in word.split("+"):
+        found = _WORD.fullmatch(part)
+        if not found or found[2] not in KINDS:
+            raise ValueError(f"{part!r} is not an operation: use one of {', '.join(KINDS)}")
+        kind, option = KINDS[found[2]], found[3] or ""
+        if option not in kind.options:
+            raise ValueError(f"{part!r} needs one of the options {sorted(set(kind.options))}")
+        if found[1] and not kind.is_interruptible:
+            raise ValueError(f"{found[2]} cannot be interrupted")
+        step.append(Operation(found[2], option, int(found[4] or 0), bool(found[1])))
+    if len(step) > 2 or (step[1:] and not can_overlap(*step)):
+        raise ValueError(f"the operations of {word!r} cannot run at the same time")
+    return tuple(step)
+
+
+def can_overlap(first, second):
+    if first.kind in ("disaster", "failover") or second.is_interrupted or not KINDS[second.kind].is_light:
+        return False
+    if second.option == "ci" and first.kind in ("fault", "reboot", "remove_host", "revoke"):
+        return False  # the deployer has one key, and the address of one manager
+    if first.kind in _ONLY_WITH_DOCTOR:
+        return second.kind == "doctor"
+    if second.kind == "backup" and first.kind in ("restore", "rotate_password"):
+        return False  # the newest backup or its password would be ambiguous
+    return first.kind != second.kind or first.kind in ("deploy", "backup")
+
+
+def find_obstacle(model, step):
+    """Return why the step is impossible, or an empty string."""
+    for operation in step:
+        if not model.is_upgraded and operation.is_among(_MISSING_IN_RELEASE):
+            return f"the release has no {operation}"
+        if operation.kind == "rollback" and not model.can_roll_back:
+            return "rollback needs a deploy before it"
+        if operation.kind == "add_host" and model.hosts == 4:
+            return "the swarm already has four hosts"
+        if operation.kind == "remove_host" and model.hosts == 3:
+            return "remove_host needs add_host before it"
+        if operation.kind == "upgrade" and model.stays_on_release:
+            return "this run stays on the release"
+    return ""
+
+
+def advance(model, step):
+    """Return the model after the step."""
+    kinds = [operation.kind for operation in step]
+    if deployments := [one for one in step if one.kind in _DEPLOYMENTS]:
+        # Otherwise the history may have an entry more or less.
+        is_plain = len(step) == 1 and deployments[0].kind == "deploy" and not deployments[0].is_interrupted
+        model = model._replace(can_roll_back=is_plain)
+    return model._replace(
+        is_upgraded=model.is_upgraded or "upgrade" in kinds,
+        hosts=model.hosts + kinds.count("add_host") - kinds.count("remove_host"),
+    )
+
+
+def _draw_operation(rng, name=None):
+    name = name or rng.choices(list(KINDS), [kind.weight for kind in KINDS.values()])[0]
+    return Operation(name, rng.choice(KINDS[name].options), rng.randrange(RANKS))
+
+
+def _draw_step(rng, model, name):
+    is_paired, is_interrupted = rng.random() < PAIR_SHARE, rng.random() < INTERRUPTED_SHARE
+    while True:
+        first = _draw_operation(rng, name)
+        if model.avoids_known_faults and not name:
+            if not first.is_among(_FAULTY_IN_RELEASE) and not find_obstacle(model, (first,)):
+                return (first,)
+            continue
+        first = first._replace(is_interrupted=is_interrupted and KINDS[first.kind].is_interruptible)
+        partners = [one for one in KINDS if can_overlap(first, Operation(one))]
+        if is_paired and partners and not model.avoids_known_faults:
+            second = _draw_operation(rng, rng.choice(partners))
+            step = (first, second) if can_overlap(first, second) else (first,)
+        else:
+            step = (first,)
+        if not find_obstacle(model, step):
+            return step
+
+
+def draw_steps(seed, count, model):
+    rng, fixed, steps = random.Random(seed), {}, []
+    upgrade = rng.randrange(min(UPGRADE_WITHIN, (count + 1) // 2)) if model.avoids_known_faults else -1
+    if upgrade + 1 < count:
+        fixed[rng.randrange(upgrade + 1, count)] = "disaster"
+    fixed[upgrade] = "upgrade"
+    for position in range(count):
+        steps.append(_draw_step(rng, model, fixed.get(position)))
+        model = advance(model, steps[-1])
+    return steps
+
+
+def parse_steps(words, model):
+    """Return the steps of a list that is possible from the model. Raises ValueError."""
+    steps = [parse_step(word) for word in words.split()]
+    for step in steps:
+        if obstacle := find_obstacle(model, step):
+            raise ValueError(f"{format_step(step)}: {obstacle}")
+        model = advance(model, step)
+    return steps

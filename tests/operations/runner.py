@@ -1,0 +1,214 @@
+"""Runs the remaining steps under load, and applies the checks after each."""
+
+import contextlib
+import threading
+import time
+
+from devtools.hosts.shell import Failure
+from tests.operations import disaster, health, installation, on_data, on_hosts, on_services, plan, verdicts
+from tests.operations.outside import choose_ports
+from tests.operations.state import RunState
+from tests.operations.user import Scene, User
+
+_MODULES = (on_services, on_data, on_hosts, disaster)
+OPERATIONS = {kind: next(getattr(m, kind) for m in _MODULES if hasattr(m, kind)) for kind in plan.KINDS}
+STARTS = {
+    "release": plan.Model(),
+    "release-only": plan.Model(stays_on_release=True),
+    "head": plan.Model(is_upgraded=True),
+}
+RESOLUTION_S = 420
+
+
+def create_run(lab, start="release", commit=""):
+    lab.create(RunState(start, commit, STARTS[start], choose_ports()))
+
+
+def plan_steps(lab, *, seed=None, count=0, words=""):
+    """Replace the remaining steps. Raises ValueError."""
+    state = lab.state
+    steps = (
+        plan.parse_steps(words, state.model) if seed is None else plan.draw_steps(seed, count, state.model)
+    )
+    state.seeds += [] if seed is None else [seed]
+    remaining = list(map(plan.format_step, steps))
+    if remaining[:1] != state.remaining[:1]:
+        state.chosen = {}
+    state.remaining, state.is_finished = remaining, False
+    lab.save()
+
+
+def describe_failure(state):
+    steps = " ".join(state.done + state.remaining[: state.is_in_step])
+    return "\n".join(
+        [
+            *state.commands,
+            "",
+            *state.violations,
+            "",
+            f"Seeds: {state.seeds}. To run these steps again, or fewer:",
+            f"python -m tests.operations run --new {state.start} --steps '{steps}'",
+        ]
+    )
+
+
+class Runner:
+    def __init__(self, lab):
+        self._lab, self._state = lab, lab.state
+        self._judged_at = lab.state.changed_at  # notifications until then are judged
+
+    def run(self, minutes):
+        """Start no step after ``minutes``. Violations go to the state."""
+        lab, state, deadline = self._lab, self._state, time.monotonic() + 60 * minutes
+        with lab.open(), contextlib.ExitStack() as stack:
+            try:
+                self._start()
+                stack.enter_context(lab.clients.run(lambda: lab.probes.list_processes(state.hosts, "db")))
+                if not state.is_in_step:
+                    self._check()
+                while state.remaining and time.monotonic() < deadline:
+                    self._run_step(plan.parse_step(state.remaining[0]))
+                if not state.remaining:
+                    self._finish()
+            except Failure as error:
+                self._report([f"{error}\nThe run cannot go on."])
+
+    def _create_user(self, operation=None, scene=None):
+        return User(self._lab, operation or plan.Operation("site"), scene or Scene())
+
+    def _report(self, violations):
+        state = self._state
+        step = f"step {len(state.done) + 1}, {state.remaining[0]}" if state.is_in_step else "between steps"
+        for violation in violations:
+            state.violations.append(f"{step}: {violation}")
+            self._lab.log(f"VIOLATION in {state.violations[-1]}")
+        if violations:
+            self._lab.save_journals(str(len(state.done) + 1))
+
+    def _start(self):
+        """Switch the hosts on, and finish the installation or the repair that an interruption has left."""
+        lab, state, user = self._lab, self._state, self._create_user()
+        user.disturb(state.hosts, stops_database=True, is_planned=False)
+        user.scene.avoided.clear()
+        lab.rent(state.hosts)
+        lab.point_domain(state.managers)
+        if state.repair:
+            # A reboot has undone some faults, whose scripts then fail.
+            with contextlib.suppress(Failure):
+                on_hosts.repair_fault(user)
+            state.repair = None
+        if installation.has_swarm(state) and "disaster" not in state.chosen:
+            health.wait_until_empty("a leader", lambda: not user.ask("docker node ls -q") and ["no nodes"])
+        installation.install(user)
+        if state.is_in_step and not state.chosen:
+            health.wait_until_empty("the nodes", lambda: health.compare_nodes(lab))
+            health.wait_for_database(lab)
+
+    def _run_step(self, step):
+        lab, state, scene = self._lab, self._state, Scene()
+        state.is_in_step = True
+        state.commands.append(f"## {len(state.done) + 1}: {state.remaining[0]}")
+        lab.log(f"step {len(state.done) + 1} of {len(state.done + state.remaining)}: {state.remaining[0]}")
+        lab.save()
+        first, *others = (self._create_user(operation, scene) for operation in step)
+        threads = [threading.Thread(target=self._overlap, args=(other,), daemon=True) for other in others]
+        for other, thread in zip(others, threads, strict=True):
+            first.partner, other.partner, other.is_second = other, first, True
+            thread.start()
+        try:
+            self._operate(first)
+            for thread in threads:
+                thread.join()
+        finally:
+            scene.is_abandoned = True
+        self._check()
+        state.done.append(state.remaining.pop(0))
+        state.model, state.is_in_step, state.chosen = plan.advance(state.model, step), False, {}
+        lab.save()
+
+    def _overlap(self, user):
+        user.scene.has_begun.wait()
+        user.partner.is_done.wait(1 + user.operation.rank)
+        try:
+            self._operate(user)
+        except Exception as error:  # noqa: BLE001 - a thread's exception would not fail the run
+            self._report([f"{user.operation} raised {error!r}"])
+
+    def _operate(self, user):
+        try:
+            OPERATIONS[user.operation.kind](user)
+        except (Failure, OSError) as error:
+            if not user.scene.is_abandoned:
+                self._report([str(error)])
+        finally:
+            for event in (user.scene.has_begun, user.is_idle, user.is_done):
+                event.set()
+
+    def _check(self):
+        lab, state = self._lab, self._state
+        state.changed_at = time.time()
+        health.settle(lab)
+        settled = time.time()
+        state.disturbances = [one._replace(end=min(one.end, settled)) for one in state.disturbances]
+
+        def list_missing_writes():
+            return [] if max(state.acknowledged.copy().values(), default=0) > settled else ["none arrives"]
+
+        health.wait_until_empty("an acknowledged row", list_missing_writes, 60)
+        acknowledged = state.acknowledged.copy()
+        present = lab.probes.read_rows(state.hosts)
+        requests, reports = lab.clients.take_requests(), state.reports[:]
+        new_reports = [one for one in reports if one.at > self._judged_at]
+        self._judged_at = max((one.at for one in new_reports), default=self._judged_at)
+        self._report(
+            verdicts.judge_rows(acknowledged, present, state.given_up, state.loss_since)
+            + verdicts.judge_writers(lab.clients.take_sightings())
+            + verdicts.judge_requests(requests, state.disturbances)
+            + verdicts.judge_critical_reports(new_reports, state.disturbances)
+        )
+        lost = verdicts.list_lost_rows(acknowledged, present, state.given_up)
+        state.given_up |= lost
+        state.loss_since = verdicts.NEVER
+        failed = sum(bool(one.error) for one in requests)
+        rows = f"{len(lost)} of {len(acknowledged)} rows lost"
+        lab.log(f"    settled: {failed} of {len(requests)} requests failed, {rows}")
+        self._check_levels()
+        lab.save()
+
+    def _check_levels(self):
+        lab, state, levels = self._lab, self._state, {}
+
+        def list_excesses():
+            levels.update({lab.hosts.name(number): lab.probes.measure(number) for number in state.hosts})
+            state.levels = state.levels or dict(levels)
+            return verdicts.judge_levels(state.levels, levels)
+
+        try:
+            health.wait_until_empty("the resources to return to their level", list_excesses, 120)
+        except Failure as error:
+            self._report([str(error)])
+            state.levels = dict(levels)  # so that it is reported once
+        highest = {name: max(one[name] for one in levels.values()) for name in verdicts.LEVELS if levels}
+        lab.log(f"    levels: {highest}")
+
+    def _finish(self):
+        lab, state = self._lab, self._state
+        last_fault = max(one.end for one in state.disturbances)
+
+        def list_open_problems():
+            now = time.time()
+            return verdicts.judge_resolutions(
+                state.reports[:], now, last_fault
+            ) or verdicts.judge_resolutions(health.list_findings(lab), now, last_fault)
+
+        for check in (
+            lambda: health.wait_until_empty("the end of all problems", list_open_problems, RESOLUTION_S),
+            lambda: on_data.check_newest_backup(lab),
+            lambda: lab.probes.read_state_backup(lab.probes.find_newest_state()),
+        ):
+            try:
+                check()
+            except Failure as error:
+                self._report([str(error)])
+        self._check()
+        state.is_finished = True

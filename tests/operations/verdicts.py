@@ -1,0 +1,235 @@
+"""Judges what was observed from outside the product. Pure: each ``judge_`` function returns violations.
+
+Times are seconds since the epoch. The hosts share the machine's clock.
+"""
+
+import re
+import time
+from collections import Counter
+from typing import NamedTuple
+
+NEVER = 1e11  # JSON has no infinity
+MESSAGE_DELAY_S = 120  # a finding is reported within this time
+FLAPPING_S = 1800 + MESSAGE_DELAY_S
+RECENT_S = 3600 + MESSAGE_DELAY_S
+_ABOUT_THE_LAST_HOUR = ("UPDATE_ROLLED_BACK", "DEPLOYMENT_FAILED", "OOM_KILLED")
+_DATABASE_AWAY = ("VOLUME_UNAVAILABLE", "ROUTE_FAILING")
+_DAMAGE = ("MANAGERS_DIFFER", "VOLUME_BACKUP_DAMAGED", "STATE_BACKUP_DAMAGED")  # no operation causes any
+_HOST = re.compile(r"\b[a-z][\w-]*-\d+\b")
+
+
+class Request(NamedTuple):
+    start: float
+    end: float
+    host: str
+    row: int  # 0: it does not need the database
+    error: str = ""
+
+
+class Disturbance(NamedTuple):
+    """A period in which the test itself has impaired something."""
+
+    start: float
+    end: float = NEVER
+    hosts: tuple[str, ...] = ()  # off or faulty
+    stops_database: bool = False
+    is_planned: bool = True  # only the requests that need those hosts or the database may fail
+    can_be_down: bool = True  # false if their agents stay connected
+
+    def overlaps(self, start, end):
+        return self.start <= end and start <= self.end
+
+
+class Report(NamedTuple):
+    """One problem in a notification, or in the output of ``swarmctl doctor``."""
+
+    at: float
+    code: str
+    text: str
+    is_critical: bool = False
+    is_resolution: bool = False
+    is_flapping: bool = False
+
+    @property
+    def hosts(self):
+        return frozenset(_HOST.findall(self.text))
+
+
+class Level(NamedTuple):
+    """A measure may grow to ``factor`` times its first value, plus ``slack``."""
+
+    factor: float
+    slack: int
+
+
+# The highest value among the hosts. The slack covers one host that leads and runs every task.
+LEVELS = {
+    "memory_mib": Level(1.5, 0),
+    "open_files": Level(1, 40),
+    "containers": Level(1, 45),  # nine slots, each with a history of five tasks
+    "rules": Level(1, 20),
+    "mounts": Level(1, 30),
+    "state_mib": Level(1, 150),  # the Raft log between two snapshots
+    "engine_mib": Level(1.5, 100),
+    "pool_mib": Level(2, 200),  # PostgreSQL's write-ahead log
+}
+
+
+def _format_time(at):
+    return time.strftime("%T", time.gmtime(at))
+
+
+def _format_numbers(numbers):
+    return f"{len(numbers)} rows from {min(numbers)} to {max(numbers)}"
+
+
+# Commands
+
+
+def judge_error(output, causes):
+    """``causes``: regular expressions for what was really in the command's way."""
+    if any(re.search(cause, " ".join(output.split()), re.IGNORECASE) for cause in causes):
+        return []
+    return [f"its error names {f'none of {list(causes)}' if causes else 'a cause, but there was none'}"]
+
+
+# Rows
+
+
+def list_lost_rows(acknowledged, present, given_up):
+    return acknowledged.keys() - set(present) - set(given_up)
+
+
+def judge_rows(acknowledged, present, given_up, loss_since=NEVER):
+    """``acknowledged``: times by row. ``loss_since``: where the stated loss of a restore or failover begins.
+
+    ``given_up``: the rows of earlier losses.
+    """
+    lost = [row for row in list_lost_rows(acknowledged, present, given_up) if acknowledged[row] < loss_since]
+    twice = [row for row, count in Counter(present).items() if count > 1]
+    violations = [f"{_format_numbers(twice)} were written twice"] if twice else []
+    if lost:
+        first = _format_time(min(acknowledged[row] for row in lost))
+        stated = f", before the stated loss from {_format_time(loss_since)}" * (loss_since < NEVER)
+        violations.append(f"{_format_numbers(lost)} are lost, acknowledged from {first}{stated}")
+    return violations
+
+
+def judge_restored_rows(before, stored, present):
+    """Of the rows from before a restore, exactly those in the backup are present."""
+    missing, extra = set(stored) - set(present), set(before) & set(present) - set(stored)
+    return [
+        *([f"the restore lacks {_format_numbers(missing)} of the backup"] if missing else []),
+        *([f"the restore kept {_format_numbers(extra)} that the backup lacks"] if extra else []),
+    ]
+
+
+def judge_writers(sightings):
+    """``sightings``: times, each with the host of every running database."""
+    wrong = [(at, hosts) for at, hosts in sightings if len(hosts) > 1]
+    return [f"databases ran on {hosts} at {_format_time(at)}" for at, hosts in wrong[:1]]
+
+
+# Requests
+
+
+def _is_excused(request, disturbance):
+    needs_it = request.host in disturbance.hosts or (request.row and disturbance.stops_database)
+    return disturbance.overlaps(request.start, request.end) and (needs_it or not disturbance.is_planned)
+
+
+def judge_requests(requests, disturbances):
+    failed = [one for one in requests if one.error and not any(_is_excused(one, d) for d in disturbances)]
+    examples = (
+        f"{_format_time(one.start)} {'write' if one.row else 'ping'} to {one.host}: {one.error}"
+        for one in failed[:5]
+    )
+    return [f"{len(failed)} of {len(requests)} requests failed: {'; '.join(examples)}"] if failed else []
+
+
+# Notifications and findings
+
+
+def parse_message(at, kind, body, critical_codes):
+    """Return the problems of a webhook's message, without their consequences.
+
+    A message has only the severity of its first problem, so the others are judged by their codes.
+    """
+    if kind == "success":
+        lines = re.findall(r"^- ([A-Z_]{5,}) (.*)", body, re.MULTILINE)
+        return [Report(at, code, text, is_resolution=True) for code, text in lines]
+    reports = []
+    for paragraph in body.split("\n\n"):
+        if found := re.match(r"([A-Z_]{5,}) (.*)", paragraph):
+            is_critical = kind == "failure" and (not reports or found[1] in critical_codes)
+            reports.append(Report(at, *found.groups(), is_critical, is_flapping="is flapping" in paragraph))
+    return reports
+
+
+def list_open_problems(reports):
+    problems = {}
+    for report in reports:
+        if report.is_resolution:
+            problems.pop((report.code, report.hosts), None)
+        else:
+            problems[report.code, report.hosts] = report
+    return list(problems.values())
+
+
+def judge_notification(reports, since, host, alert):
+    """A fault that began at ``since`` has an open problem that names its host and its cause."""
+    codes = alert.codes.split()
+    found = [one for one in list_open_problems(reports) if one.code in codes and host in one.hosts]
+    if not found:
+        return [f"no notification has {' or '.join(codes)} for {host}"]
+    # A problem that is still open from an earlier fault gets no second message.
+    if not any(one.at < since or re.search(alert.words, one.text, re.IGNORECASE) for one in found):
+        return [f"the notification does not match {alert.words!r}: {found[0].text}"]
+    return []
+
+
+def _is_explained(report, disturbance, delay):
+    if report.code in _DAMAGE or not disturbance.overlaps(report.at - delay, report.at):
+        return False
+    if report.code in _DATABASE_AWAY and disturbance.stops_database:
+        return True
+    if report.code == "NODE_DOWN" and not disturbance.can_be_down:
+        return False
+    return bool(report.hosts & set(disturbance.hosts) if report.hosts else not disturbance.is_planned)
+
+
+def judge_critical_reports(reports, disturbances, delay=MESSAGE_DELAY_S):
+    """Each names a host that was impaired up to ``delay`` earlier, or a consequence of that."""
+    return [
+        f"false critical finding at {_format_time(one.at)}: {one.code} {one.text}"
+        for one in reports
+        if one.is_critical and not any(_is_explained(one, d, delay) for d in disturbances)
+    ]
+
+
+def judge_resolutions(reports, now, last_fault):
+    """In a healthy swarm, a problem is open only if its code or its message states that it stays longer."""
+
+    def may_stay(one):
+        if one.code in _ABOUT_THE_LAST_HOUR:
+            return now < one.at + RECENT_S
+        return one.is_flapping and now < max(one.at, last_fault) + FLAPPING_S
+
+    return [f"unresolved: {one.code} {one.text}" for one in list_open_problems(reports) if not may_stay(one)]
+
+
+# Resources
+
+
+def judge_levels(first, now):
+    """Both have the values of ``LEVELS`` by host."""
+    violations = []
+    for name, level in LEVELS.items():
+        start = max(values[name] for values in first.values())
+        limit = start * level.factor + level.slack
+        violations += [
+            f"{name} of {host} grew from {start} to {values[name]}, beyond {limit:g}"
+            for host, values in now.items()
+            if values[name] > limit
+        ]
+    return violations

@@ -34,7 +34,8 @@ def compare(item: dict[str, Any]) -> tuple[str, str] | None:
         empty = link is None and path.is_dir() and not any(path.iterdir())
         return (f"{path} is there, empty\n", "") if empty else None
     if state == "absent":
-        return (f"{path} is there\n", "") if os.path.lexists(path) else None
+        is_emptied = os.path.ismount(path) and not any(path.iterdir())
+        return (f"{path} is there\n", "") if os.path.lexists(path) and not is_emptied else None
     if state == "link":
         shown = f"link to {link}\n" if link is not None else (read(path) or "")
         return None if link == item["target"] else (shown, f"link to {item['target']}\n")

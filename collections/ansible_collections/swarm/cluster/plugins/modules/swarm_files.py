@@ -38,7 +38,7 @@ options:
         required: true
       state:
         description:
-          - V(absent) also removes directories, with all their contents.
+          - V(absent) also removes directories, with all their contents. A mount point is emptied.
           - V(not_empty) removes a directory if it is empty.
         type: str
         choices: [file, link, absent, not_empty]
@@ -74,12 +74,21 @@ paths:
   elements: str
 """
 
+import errno
 import os
 import shutil
 import tempfile
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _files
+
+
+def remove_directory(path):
+    try:
+        shutil.rmtree(path)
+    except OSError as error:
+        if error.errno != errno.EBUSY or os.listdir(path):  # a mount point can only be emptied
+            raise
 
 
 def put(item):
@@ -89,7 +98,7 @@ def put(item):
         return
     if state == "absent":
         if os.path.isdir(path) and not os.path.islink(path):
-            shutil.rmtree(path)
+            remove_directory(path)
         else:
             os.unlink(path)
         return

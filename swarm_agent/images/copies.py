@@ -60,7 +60,7 @@ class _Turn:
 
 
 class BlobCopies:
-    """Implements ``ImageSource`` for the manager's own node."""
+    """Implements ``ImageSource`` for the blobs that this manager has."""
 
     name = "this manager"
 

@@ -18,6 +18,7 @@ from swarm_agent.images.blobs import PIECE, BlobInventory, BlobStore
 from swarm_agent.images.copies import TRUST_S, BlobCopies, ImageContext, request_copy
 from swarm_agent.images.disk import STAGING, BlobDisk
 from swarm_agent.images.keeper import ImageKeeper
+from swarm_agent.images.local_source import LocalSource
 from swarm_agent.images.manifests import OciDescriptor, OciManifest
 from swarm_agent.images.sources import ImageSources, RemoteSource
 from swarm_agent.objects.errors import NotFound, PermissionDenied, SwarmError
@@ -80,6 +81,10 @@ class ImageService:
         tasks = list(self._tasks.values())
         await cancel_tasks(tasks)
         self.disk.close()
+
+    def create_source(self) -> LocalSource:
+        """Return this store as the source of one pull by its own node."""
+        return LocalSource(self.copies)
 
     # --- calls of other nodes ------------------------------------------------------------------------------
     def list_methods(self) -> list[Method]:

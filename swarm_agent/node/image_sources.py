@@ -15,7 +15,6 @@ from swarm_agent.agent.engine.pulled_images import PulledImages
 from swarm_agent.ca.ca import SERVER_NAME
 from swarm_agent.config import PULLED_IMAGES_FILE
 from swarm_agent.environment import Environment
-from swarm_agent.images.local_source import LocalSource
 from swarm_agent.images.relay import ImageRelay
 from swarm_agent.images.sources import ImageSource, RemoteSource
 from swarm_agent.node.context import NodeContext
@@ -94,4 +93,4 @@ def list_sources(
         RemoteSource(one.node_id, one.rpc_addr, functools.partial(connect, one.rpc_addr, one.node_id))
         for one in others[first:] + others[:first]
     ]
-    return [*([LocalSource(managing.manager.images.copies)] if managing.manager else []), *remote]
+    return [*([managing.manager.images.create_source()] if managing.manager else []), *remote]

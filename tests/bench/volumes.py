@@ -86,8 +86,9 @@ def read_peak_memory(lab):
     return max(int(re.search(r"VmHWM:\s+(\d+)", status)[1]) for status in statuses) / 1000
 
 
-def format_range(values, unit, digits=1):
-    return f"{median(values):.{digits}f} {unit} ({min(values):.{digits}f} to {max(values):.{digits}f})"
+def format_range(values, unit="", digits=1):
+    middle = f"{median(values):.{digits}f} {unit}".rstrip()
+    return f"{middle} ({min(values):.{digits}f} to {max(values):.{digits}f})"
 
 
 def measure_moves(lab, sshd, runs, size):
@@ -125,17 +126,29 @@ def run_pgbench(db):
     return float(re.search(r"tps = ([\d.]+)", output)[1])
 
 
+def compare_pgbench(plain, replicated, runs):
+    """Return the rates of both databases. They take turns at going first, so that drift favours neither."""
+    native, pooled = [], []
+    order = [(plain, native), (replicated, pooled)]
+    for _ in range(runs):
+        for db, rates in order:
+            rates.append(run_pgbench(db))
+        order.reverse()
+    return native, pooled
+
+
 def measure_database(lab, image, runs, size):
     db, plain = (
         create_database(lab, image, "replicated", LABELS, size),
         create_database(lab, image, "plain", {}, size),
     )
     db.wait_for_snapshot()
-    native, pooled = zip(*((run_pgbench(plain), run_pgbench(db)) for _ in range(runs)), strict=True)
+    native, pooled = compare_pgbench(plain, db, runs)
+    ratios = [ours / theirs for ours, theirs in zip(pooled, native, strict=True)]
     file_system = run("findmnt", "-no", "FSTYPE", "--target", str(lab[2].folder)).strip()
     yield f"pgbench, 4 clients, {size} MB, on {file_system}", format_range(native, "tps", 0), "", True
     yield "on btrfs in a loop file, after a snapshot", format_range(pooled, "tps", 0), "", True
-    yield "ratio", f"{median(pooled) / median(native):.2f}", "", True
+    yield "ratio within each run", format_range(ratios, digits=2), "", True
     lab[1].swarm("stack", "rm", plain.stack)
     with db.writing():
         db.wait_for_writes(db.find_host())

@@ -173,7 +173,7 @@ def issue_key(user):
 def check_revoked_key(user):
     """It stays refused, also by a restored swarm."""
     if user.state.revoked_host in user.state.managers:
-        user.fail("docker --context revoked service ls", "revoked")
+        user.fail("docker --context revoked service ls", "revoked", codes=(1,))
 
 
 def revoke(user):

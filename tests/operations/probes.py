@@ -68,6 +68,13 @@ def _is_init(folder):
     return re.search(r"^NSpid:.*\s1$", (folder / "status").read_text(), re.MULTILINE)
 
 
+def _parse_snapshot(listed):
+    """The swarm states the start of a backup as its time. restic's own time follows the dump."""
+    tags = dict(tag.partition("=")[::2] for tag in listed["tags"])
+    uploaded = datetime.datetime.fromisoformat(listed["time"]).timestamp()
+    return Snapshot(listed["id"], int(tags.get("started", 0)) / 1e9 or uploaded)
+
+
 class Probes:
     def __init__(self, machines, laptop, repository):
         self._machines, self._laptop, self._repository = machines, laptop, repository
@@ -122,10 +129,7 @@ class Probes:
         listed = json.loads(self._run_restic(name, password_file, f"snapshots --json {tag}"))
         if not listed:
             raise Failure(f"the repository {name} has no backup")
-        found = [
-            Snapshot(one["id"], datetime.datetime.fromisoformat(one["time"]).timestamp()) for one in listed
-        ]
-        return max(found, key=lambda one: one.at)
+        return max(map(_parse_snapshot, listed), key=lambda one: one.at)
 
     def find_newest_state(self):
         return self.find_newest_backup("_swarm", "state.password")

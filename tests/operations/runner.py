@@ -25,7 +25,7 @@ def create_run(lab, start="release", commit=""):
 
 
 def plan_steps(lab, *, seed=None, count=0, words=""):
-    """Replace the remaining steps. Raises ValueError."""
+    """Replace the remaining steps, and forget the violations of earlier ones. Raises ValueError."""
     state = lab.state
     steps = (
         plan.parse_steps(words, state.model) if seed is None else plan.draw_steps(seed, count, state.model)
@@ -34,7 +34,7 @@ def plan_steps(lab, *, seed=None, count=0, words=""):
     remaining = list(map(plan.format_step, steps))
     if remaining[:1] != state.remaining[:1]:
         state.chosen = {}
-    state.remaining, state.is_finished = remaining, False
+    state.remaining, state.is_finished, state.violations = remaining, False, []
     lab.save()
 
 
@@ -98,7 +98,8 @@ class Runner:
                 on_hosts.repair_fault(user)
             state.repair = None
         if installation.has_swarm(state) and "disaster" not in state.chosen:
-            health.wait_until_empty("a leader", lambda: not user.ask("docker node ls -q") and ["no nodes"])
+            user.scene.avoided.update(state.chosen.values())  # it may have left, or not joined yet
+            health.wait_until_empty("a leader", lambda: [] if user.ask("docker node ls -q") else ["no nodes"])
         installation.install(user)
         if state.is_in_step and not state.chosen:
             health.wait_until_empty("the nodes", lambda: health.compare_nodes(lab))

@@ -123,7 +123,7 @@ class User:
                 self.wait_for_volume()
         return self.type(command)
 
-    def fail(self, command, cause, *, codes=(1,)):
+    def fail(self, command, cause, *, codes=(2,)):
         """Type a command that must fail, and name the cause."""
         result = self.attempt(command)
         self.require(command, result, [f"expected one of {codes}"] * (result.code not in codes))

@@ -73,7 +73,7 @@ class ImageBuilder:
         words = ["build", f"--platform={platform}", *(f"--tag={tag}" for tag in tags), *_list_flags(options)]
         needs_buildkit = any(options.get(field) for field in _NEED_BUILDKIT)
         # Reading the help takes half as long as an unchanged build.
-        if (needs_buildkit or not self._has_plain_builder()) and self._buildkit_help:
+        if (not self._has_plain_builder() or needs_buildkit) and self._buildkit_help:
             variables["DOCKER_BUILDKIT"] = "1"
             if b"--load" in self._buildkit_help:  # a builder in a container would keep the image to itself
                 words.append("--load")

@@ -26,6 +26,7 @@ from swarm_agent.objects.json_types import Json
 
 TIMEOUT_S = 30.0
 SAVE_TIMEOUT_S = 3600.0
+UNTAG_TIMEOUT_S = 5.0  # the deployment, or the exit after Ctrl-C, waits for it
 _ENDPOINT_VARIABLES = ("DOCKER_HOST", "DOCKER_CONTEXT")
 _TLS_VARIABLES = ("DOCKER_TLS", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH")
 
@@ -78,9 +79,7 @@ class UserEngine:
         return self.call("inspect", "GET", f"/images/{tag}/json")
 
     def untag(self, tag: str) -> None:
-        """Remove a temporary name. A failure only leaves that name behind, and is ignored."""
-        with contextlib.suppress(ImageError):
-            self.call("rmi", "DELETE", f"/images/{tag}?noprune=1")
+        self.call("rmi", "DELETE", f"/images/{tag}?noprune=1", UNTAG_TIMEOUT_S)
 
     def save(self, images: Sequence[str], file: IO[bytes]) -> FileRange:
         _check("save", self.run(["save", "--", *images], SAVE_TIMEOUT_S, stdout=file))
@@ -98,7 +97,7 @@ def _check(verb: str, done: subprocess.CompletedProcess[bytes]) -> bytes:
 
 
 def choose_engine(named: str | None, environment: Mapping[str, str]) -> tuple[UserEngine, str]:
-    """Return the engine, and a remark for the user if it is in a swarm. ``named``: a context or a URL."""
+    """Return the engine, and a remark if the user may not expect it. ``named``: a context or a URL."""
     if named:
         return _select(named, environment), ""
     current = UserEngine(environment)
@@ -107,7 +106,7 @@ def choose_engine(named: str | None, environment: Mapping[str, str]) -> tuple[Us
     for engine in _list_candidates(current):
         try:
             if not engine.is_in_swarm():
-                return engine, ""
+                return engine, "" if in_swarm or failure is None else f"using another engine: {failure}"
             in_swarm.append(engine)
         except ImageError as err:
             failure = failure or err

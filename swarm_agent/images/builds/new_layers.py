@@ -49,7 +49,8 @@ def read_new_layers(
                 engine.call("tag", "POST", f"/images/{tag}/tag?repo={receiver.name}")
                 return _receive(engine, receiver, inspected, held)
             finally:
-                engine.untag(receiver.name)
+                with contextlib.suppress(ImageError):
+                    engine.untag(receiver.name)
     except OSError as err:
         raise ImageError(f"cannot receive a push: {err}") from err
     except (LookupError, TypeError, ValueError, AttributeError) as err:

@@ -85,11 +85,18 @@ class ProjectBuilder:
             if changed:
                 digests |= self._upload(changed, dry_run=dry_run)
         finally:
-            for tag in self._tags:
-                self._engine.untag(tag)
+            self._remove_tags()
         for spec in project["Spec"]["Services"]:
             if spec["Name"] in digests:
                 spec["TaskTemplate"]["ContainerSpec"]["Image"] += f"@{digests[spec['Name']]}"
+
+    def _remove_tags(self) -> None:
+        try:
+            while self._tags:
+                self._engine.untag(self._tags[0])
+                del self._tags[0]
+        except ImageError as err:
+            self._progress.note(f"{err}; remove the temporary names with: docker rmi {' '.join(self._tags)}")
 
     def _build(self, build: Json, platform: str) -> _Built:
         key = json.dumps([build["Options"], platform], sort_keys=True)
@@ -97,9 +104,9 @@ class ProjectBuilder:
             service, repository = build["Service"], build["Image"].rpartition(":")[0]
             self._progress.note(f"building {service} for {platform}")
             tag = f"{repository}:build-{secrets.token_hex(8)}"
-            self._tags.append(tag)
             lasting = f"{repository}:{platform.replace('/', '-')}"  # keeps the layers for the next build
             self._builder.build(service, build["Options"], platform, (tag, lasting))
+            self._tags.append(tag)
             image = self._engine.inspect(tag)
             actual = format_platform(image["Os"], image["Architecture"])
             if not is_compatible(actual, platform):

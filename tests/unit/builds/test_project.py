@@ -41,7 +41,7 @@ def list_images(project):
 class Workstation(FakeDocker):
     def __init__(self, folder):
         super().__init__(folder)
-        self.store = MemoryStore()
+        self.store, self.progress = MemoryStore(), RecordedProgress()
 
     def deploy(self, text=WEB, *, dry_run=False):
         """Return the services' images."""
@@ -49,7 +49,7 @@ class Workstation(FakeDocker):
         project = read(text)
         response = msgspec.json.decode(msgspec.json.encode({"Spec": project.spec, "Builds": project.builds}))
         engine, store = UserEngine(self.environment), ImageStoreClient(self.store)
-        builder = ProjectBuilder(store, engine, RecordedProgress(), VARIABLES, subprocess.DEVNULL)
+        builder = ProjectBuilder(store, engine, self.progress, VARIABLES, subprocess.DEVNULL)
         builder.run(response, dry_run=dry_run)
         return [service["TaskTemplate"]["ContainerSpec"]["Image"] for service in response["Spec"]["Services"]]
 
@@ -102,6 +102,15 @@ def test_failed_build_uploads_nothing(user):
     with pytest.raises(ImageError, match="the build of Shop_api for linux/amd64 failed with exit code 1"):
         user.deploy("services: {web: {build: .}, api: {build: broken}}")
     assert (user.store.received, user.store.names) == (0, {})
+
+
+def test_name_that_cannot_be_removed_is_reported(user, monkeypatch):
+    def fail(*_):
+        raise ImageError("docker rmi did not finish")
+
+    monkeypatch.setattr(UserEngine, "untag", fail)
+    assert "@sha256:" in user.deploy()[0]
+    assert user.progress.notes[-1].endswith("docker rmi swarm.internal/shop/web:build-0")
 
 
 def test_build_for_another_platform_is_rejected(user):
@@ -278,6 +287,7 @@ def test_platform_of_no_node_is_rejected():
         ({"manager": "active", "default": "active", "desktop": "inactive"}, "desktop", False),
         ({"manager": "active", "desktop": "active", "remote": "inactive"}, "desktop", True),
         ({"manager": "active"}, "ssh://manager", True),
+        ({"default": "inactive"}, "default", True),
     ],
 )
 def test_choice_of_the_engine(user, states, chosen, has_remark):

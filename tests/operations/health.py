@@ -86,6 +86,16 @@ def wait_for_database(lab):
     )
 
 
+def adopt_title(lab):
+    """Expect the title that the web servers agree on, since an interrupted command may not have arrived."""
+
+    def list_problems():
+        lab.state.expected.titles = {one.title for one in lab.probes.list_processes(lab.state.hosts, "web")}
+        return [] if len(lab.state.expected.titles) == 1 else [f"they have {lab.state.expected.titles}"]
+
+    wait_until_empty("the web servers to agree", list_problems)
+
+
 def settle(lab):
     """Wait for the declared site on a healthy swarm, and note which of two concurrent commands has won."""
 

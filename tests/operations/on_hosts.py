@@ -9,7 +9,7 @@ from devtools.hosts.hosts import ROOT
 from devtools.hosts.shell import Failure, run
 from tests.faults.alerts import Alert
 from tests.operations import health, verdicts
-from tests.operations.on_services import issue_key
+from tests.operations.on_services import check_revoked_key, issue_key
 from tests.operations.plan import FAULTS
 from tests.operations.user import AGENT_RESTARTED, VOLUME_BUSY
 
@@ -125,6 +125,8 @@ def add_host(user):
     user.begin(f"{PLAYBOOK}.site --limit {lab.hosts.name(number)}")
     user.claim(health.compare_nodes(lab, user.manager))
     lab.point_domain(state.managers)
+    user.scene.avoided.discard(number)
+    check_revoked_key(user)
 
 
 def remove_host(user):
@@ -144,8 +146,6 @@ def remove_host(user):
     user.claim(health.compare_nodes(lab))
     user.note(f"give up {name}")
     lab.destroy(number)
-    if state.revoked_host == number:
-        state.revoked_host = 0
     if state.deployer_host == number:
         issue_key(user)
 

@@ -84,6 +84,9 @@ def bad_deploy(user):
 
 def rollback(user):
     title = user.expected.previous_title
+    if user.expected.titles == {title}:  # the step is repeated, and a second rollback would undo the first
+        user.declare(replicas=REPLICAS)
+        return
     user.declare(titles=title, replicas=REPLICAS)
     user.state.deployed_files = ""
     user.begin("swarmctl stack rollback --yes notes")
@@ -171,20 +174,21 @@ def issue_key(user):
 
 
 def check_revoked_key(user):
-    """It stays refused, also by a restored swarm."""
-    if user.state.revoked_host in user.state.managers:
-        user.fail("docker --context revoked service ls", "revoked", codes=(1,))
+    """Every manager refuses it, also one that was added or restored since."""
+    if not (user.lab.laptop.home / "revoked").exists():
+        return
+    for number in set(user.state.managers) - user.scene.avoided:
+        client = f"docker -H tcp://{user.lab.hosts.address(number)}:2376 --tlsverify"
+        user.fail(f"DOCKER_CERT_PATH=~/revoked/tls/docker/ {client} service ls", "was revoked", codes=(1,))
 
 
 def revoke(user):
-    user.type("docker context rm -f revoked &>/dev/null || true; docker context import revoked ~/ci.zip")
-    user.state.revoked_host = 0
     user.begin("swarmctl identity revoke ci")
-    user.state.revoked_host = user.state.deployer_host
 
     def list_problems():
-        return [] if user.lab.laptop.run("docker --context revoked service ls").code else ["it is accepted"]
+        return [] if user.lab.laptop.run("docker --context ci service ls").code else ["it is accepted"]
 
     health.wait_until_empty("the refusal of the key", list_problems, 30)
+    user.type("python3 -m zipfile --extract ~/ci.zip ~/revoked")
     check_revoked_key(user)
     issue_key(user)

@@ -104,6 +104,7 @@ class Runner:
         if state.is_in_step and not state.chosen:
             health.wait_until_empty("the nodes", lambda: health.compare_nodes(lab))
             health.wait_for_database(lab)
+            health.adopt_title(lab)
 
     def _run_step(self, step):
         lab, state, scene = self._lab, self._state, Scene()
@@ -153,7 +154,10 @@ class Runner:
         state.disturbances = [one._replace(end=min(one.end, settled)) for one in state.disturbances]
 
         def list_missing_writes():
-            return [] if max(state.acknowledged.copy().values(), default=0) > settled else ["none arrives"]
+            # One more second lets the watch for a second database see this step's last state.
+            return (
+                [] if max(state.acknowledged.copy().values(), default=0) > settled + 1 else ["none arrives"]
+            )
 
         health.wait_until_empty("an acknowledged row", list_missing_writes, 60)
         acknowledged = state.acknowledged.copy()

@@ -31,7 +31,6 @@ class RunState(msgspec.Struct):
     managers: list[int] = msgspec.field(default_factory=lambda: [1, 2, 3])
     workers: list[int] = []
     deployer_host: int = 0  # of the context ci
-    revoked_host: int = 0  # of the context revoked
     deployed_files: str = ""  # the command of the last deployment, if its files are the project's
     changed_at: float = 0  # the end of the last step
     serial: int = 0  # makes titles, secrets and names unique

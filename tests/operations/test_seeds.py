@@ -17,7 +17,7 @@ def test_swarm_survives_random_operations():
     if not released.is_available(released.LATEST):
         pytest.skip(f"not applicable: this checkout's history lacks {released.LATEST}")
     lab, seed = Lab(), int(os.environ.get("SWARM_OPERATIONS_SEED", random.randrange(10**6)))
-    runner.create_run(lab)
+    runner.create_run(lab, os.environ.get("SWARM_OPERATIONS_START", "release"))
     runner.plan_steps(lab, seed=seed, count=STEPS)
     lab.log(f"seed {seed}: {' '.join(lab.state.remaining)}")
     try:

@@ -95,7 +95,7 @@ class User:
         """Type a command, whatever its result."""
         if self.scene.is_abandoned:
             raise Failure("the step was abandoned")
-        if re.search(r"\b(swarmctl|docker) (?!--context|context)", command):
+        if re.search(r"\b(swarmctl|docker) (?!--context|context|-H)", command):
             command = f"export DOCKER_HOST=ssh://root@{self.lab.hosts.name(self.manager)}; {command}"
         self._record(command + (f"    # Ctrl-C after {interrupt_after} s" if interrupt_after else ""))
         result = self.lab.laptop.run(command, interrupt_after=interrupt_after)

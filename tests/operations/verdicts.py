@@ -67,10 +67,10 @@ LEVELS = {
     "memory_mib": Level(1.5, 0),
     "open_files": Level(1, 40),
     "containers": Level(1, 45),  # nine slots, each with a history of five tasks
-    "rules": Level(1, 20),
+    "rules": Level(1, 10),
     "mounts": Level(1, 30),
     "state_mib": Level(1, 150),  # the Raft log between two snapshots
-    "engine_mib": Level(1.5, 100),
+    "engine_mib": Level(1, 50),
     "pool_mib": Level(2, 200),  # PostgreSQL's write-ahead log
 }
 
@@ -126,6 +126,8 @@ def judge_restored_rows(before, stored, present):
 
 def judge_writers(sightings):
     """``sightings``: times, each with the host of every running database."""
+    if not any(hosts for _, hosts in sightings):
+        return ["the watch for a second database has not seen the first"]
     wrong = [(at, hosts) for at, hosts in sightings if len(hosts) > 1]
     return [f"databases ran on {hosts} at {_format_time(at)}" for at, hosts in wrong[:1]]
 

@@ -51,6 +51,10 @@ def test_second_writer_is_convicted():
     assert verdicts.judge_writers([(1, ["lab-1"]), (2, ["lab-1", "lab-2"])])
 
 
+def test_watch_that_sees_no_database_is_convicted():
+    assert verdicts.judge_writers([(1, []), (2, [])])
+
+
 @pytest.mark.parametrize(
     ("disturbance", "start", "host", "row", "is_excused"),
     [

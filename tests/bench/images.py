@@ -202,7 +202,7 @@ def main(argv):
     runs, load = arguments.runs, os.getloadavg()[1]
     text = f"""## Images
 
-`./run bench images --runs {runs}`, on {os.cpu_count()} shared cores at a load average of {load:.0f}:
+`./run bench images --runs {runs}`, on {os.cpu_count()} cores at a load average of {load:.0f}:
 Linux {platform.release()}, swarm-agent {compute_version()}.
 Engine 28 builds, and three managers with Engine 20.10 run one task each. The image has 500 MB of programs and
 libraries in five layers, which are built beforehand.
@@ -216,9 +216,9 @@ and each is timed until all hosts run the image. Figures are medians and ranges 
 |---|---|---|---|---|
 {table}
 
-A first upload reads the image with `docker save`, and later uploads
-[read only the new layer](design/images.md#reading-a-build). The links are as fast as memory: on a slow
-network between nodes, a registry's compressed layers gain further on uncompressed ones.
+Later uploads [read only the new layer](design/images.md#reading-a-build). The classic store compresses the
+other layers once for that; here, the push to the registry has already done so. Managers store and send
+layers uncompressed, so a registry gains further on a slow network between nodes.
 """
     print(text)
     write_section(ROOT / "docs" / "benchmarks.md", BEGIN, text)

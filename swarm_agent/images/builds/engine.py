@@ -20,7 +20,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import IO
 
 from swarm_agent.images.builds.blobs import FileRange
-from swarm_agent.images.builds.engine_api import EngineApi
+from swarm_agent.images.builds.engine_api import UserEngineApi
 from swarm_agent.images.builds.errors import ImageError
 from swarm_agent.objects.json_types import Json
 
@@ -36,7 +36,7 @@ class UserEngine:
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         self.environment = dict(environment)
-        self._api = EngineApi(self.environment)
+        self._api = UserEngineApi(self.environment)
         weakref.finalize(self, self._api.close)
 
     def run(

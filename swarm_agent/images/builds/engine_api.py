@@ -56,7 +56,7 @@ class _Tunnel(http.client.HTTPConnection):
         self._process.wait()
 
 
-class EngineApi:
+class UserEngineApi:
     """``environment``: of the ``docker`` command, which selects the engine."""
 
     def __init__(self, environment: Mapping[str, str]) -> None:

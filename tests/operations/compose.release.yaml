@@ -1,11 +1,5 @@
 ---
-# The release does not wait for a route's port, and restarts a migration that has completed.
+# The release restarts a migration that has completed, so no deployment would end.
 services:
-  web:
-    healthcheck:
-      test: [CMD, busybox, grep, -q, ":1F40 00000000:0000 0A", /proc/net/tcp]
-      interval: 3s
-      start_period: 1m
-
   migrate:
     restart: "no"

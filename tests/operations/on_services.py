@@ -13,8 +13,9 @@ _COPY_PROJECT = "rm -rf ~/copy; cp -r ~/notes ~/copy; cd ~/copy"
 
 
 def format_deployment(user, client="swarmctl"):
-    files = " -c compose.yaml -c compose.override.yaml -c compose.release.yaml"
-    return f"{client} stack deploy{files * (not user.state.model.is_upgraded)} notes"
+    model, files = user.state.model, " -c compose.yaml -c compose.override.yaml -c compose.release.yaml"
+    files += " -c compose.healthcheck.yaml" * model.avoids_known_faults
+    return f"{client} stack deploy{files * (not model.is_upgraded)} notes"
 
 
 def _list_web_servers(user):

@@ -90,8 +90,10 @@ def adopt_title(lab):
     """Expect the title that the web servers agree on, since an interrupted command may not have arrived."""
 
     def list_problems():
-        lab.state.expected.titles = {one.title for one in lab.probes.list_processes(lab.state.hosts, "web")}
-        return [] if len(lab.state.expected.titles) == 1 else [f"they have {lab.state.expected.titles}"]
+        # A bad release has no title.
+        titles = {one.title for one in lab.probes.list_processes(lab.state.hosts, "web")} - {""}
+        lab.state.expected.titles = titles or lab.state.expected.titles
+        return [f"they have {titles}"] if len(titles) > 1 else []
 
     wait_until_empty("the web servers to agree", list_problems)
 

@@ -77,9 +77,11 @@ def bad_deploy(user):
     if user.option == "automatic":
         user.fail(f"{command} --rollback-on-failure", cause, codes=(3,))
     else:
-        user.fail(command, cause, codes=(2,))
-        user.declare(replicas=REPLICAS)
-        user.type("swarmctl stack rollback --yes notes")
+        try:
+            user.fail(command, cause, codes=(2,))
+        finally:  # the run can go on after a wrong message
+            user.declare(replicas=REPLICAS)
+            user.type("swarmctl stack rollback --yes notes")
     user.claim(health.compare_pages(user.lab))
 
 

@@ -20,7 +20,7 @@ def wait_until_empty(what, list_problems, timeout_s=SETTLE_S):
         if not problems:
             return
         if time.monotonic() > deadline:
-            raise Failure(f"waited {timeout_s} s in vain for {what}: {'; '.join(problems)}")
+            raise Failure(f"timed out after {timeout_s} s waiting for {what}: {'; '.join(problems)}")
         time.sleep(1)
 
 

@@ -42,8 +42,8 @@ def parse_findings(output):
     ]
 
 
-def list_findings(lab):
-    return parse_findings(ask(lab, "swarmctl doctor --json", codes=(0, 3)))
+def list_findings(lab, via=None):
+    return parse_findings(ask(lab, "swarmctl doctor --json", via=via, codes=(0, 3)))
 
 
 def compare_nodes(lab, via=None):

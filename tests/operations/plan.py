@@ -159,8 +159,12 @@ def advance(model, step):
     )
 
 
+def _draw_kind(rng, names):
+    return rng.choices(names, [KINDS[name].weight for name in names])[0]
+
+
 def _draw_operation(rng, name=None):
-    name = name or rng.choices(list(KINDS), [kind.weight for kind in KINDS.values()])[0]
+    name = name or _draw_kind(rng, list(KINDS))
     return Operation(name, rng.choice(KINDS[name].options), rng.randrange(RANKS))
 
 
@@ -175,7 +179,7 @@ def _draw_step(rng, model, name):
         first = first._replace(is_interrupted=is_interrupted and KINDS[first.kind].is_interruptible)
         partners = [one for one in KINDS if can_overlap(first, Operation(one))]
         if is_paired and partners and not model.avoids_known_faults:
-            second = _draw_operation(rng, rng.choice(partners))
+            second = _draw_operation(rng, _draw_kind(rng, partners))
             step = (first, second) if can_overlap(first, second) else (first,)
         else:
             step = (first,)

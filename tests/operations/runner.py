@@ -18,6 +18,7 @@ STARTS = {
     "head": plan.Model(is_upgraded=True),
 }
 RESOLUTION_S = 420
+MONITOR_PERIOD_S = 5
 
 
 def create_run(lab, start="release", commit=""):
@@ -117,16 +118,42 @@ class Runner:
         for other, thread in zip(others, threads, strict=True):
             first.partner, other.partner, other.is_second = other, first, True
             thread.start()
-        try:
-            self._operate(first)
-            for thread in threads:
-                thread.join()
-        finally:
-            scene.is_abandoned = True
+        earlier_violations = len(state.violations)
+        with self._monitor(self._create_user(scene=scene)):
+            try:
+                self._operate(first)
+                for thread in threads:
+                    thread.join()
+            finally:
+                scene.is_abandoned = True
+        if state.violations[earlier_violations:] and health.compare_processes(lab):
+            # As a user would, so that the run can find further faults.
+            state.deployed_files = ""
+            self._operate(self._create_user(plan.Operation("redeploy")))
         self._check()
         state.done.append(state.remaining.pop(0))
         state.model, state.is_in_step, state.chosen = plan.advance(state.model, step), False, {}
         lab.save()
+
+    @contextlib.contextmanager
+    def _monitor(self, user):
+        """Run the doctor periodically, as a monitoring system would. Each false code is reported once."""
+        over, violations = threading.Event(), {}
+
+        def poll():
+            while not over.wait(MONITOR_PERIOD_S):
+                with contextlib.suppress(Failure):  # the operation `doctor` judges the command's errors
+                    for finding in health.list_findings(self._lab, user.manager):
+                        for text in verdicts.judge_critical_reports([finding], self._state.disturbances, 0):
+                            violations.setdefault(finding.code, text)
+
+        thread = threading.Thread(target=poll, daemon=True)
+        thread.start()
+        try:
+            yield
+        finally:
+            over.set()
+        self._report(list(violations.copy().values()))
 
     def _overlap(self, user):
         user.scene.has_begun.wait()

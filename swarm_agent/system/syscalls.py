@@ -9,6 +9,7 @@ import time
 
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _MFD_CLOEXEC = 1
+_MS_BIND, _MNT_DETACH = 4096, 2
 # The same on x86 and Arm; glibc has no wrappers before 2.36.
 _PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
 
@@ -34,6 +35,14 @@ def timerfd_create() -> int:
 def timerfd_set(timer: int, seconds: float) -> None:
     nanoseconds = max(1, int(seconds * 1e9))  # zero would disarm it
     _call("timerfd_settime", timer, 0, struct.pack("4l", 0, 0, *divmod(nanoseconds, 10**9)), 0)
+
+
+def mount_bind(source: os.PathLike[str], target: os.PathLike[str]) -> None:
+    _call("mount", os.fsencode(source), os.fsencode(target), 0, _MS_BIND, 0)
+
+
+def detach_mount(target: os.PathLike[str]) -> None:
+    _call("umount2", os.fsencode(target), _MNT_DETACH)
 
 
 def _call(name: str, *arguments: bytes | int) -> int:

@@ -79,8 +79,17 @@ class EngineVolumes:
 
     async def remove(self, volume: EngineVolume) -> None:
         await self.release(volume)
-        with missing_is_fine():
-            await self._engine.call("DELETE", f"/volumes/{volume.name}", timeout_s=None)
+        try:
+            with missing_is_fine():
+                await self._engine.call("DELETE", f"/volumes/{volume.name}", timeout_s=None)
+        except EngineError as error:
+            if "has active mounts" not in str(error):
+                raise
+            raise VolumeError(
+                f"the Docker Engine has miscounted the mounts of volume {volume.name} since it restarted, "
+                "as releases before 23.0.7 do: run systemctl restart docker on this node, which stops no "
+                "container, and try again"
+            ) from error
 
     async def release(self, volume: EngineVolume) -> None:
         """Remove the containers of ended tasks, for which the engine would refuse to remove the volume."""

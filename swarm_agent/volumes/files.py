@@ -9,6 +9,7 @@ import shutil
 from collections.abc import AsyncIterator
 from pathlib import Path
 
+from swarm_agent.system import syscalls
 from swarm_agent.system.waiting import defer_cancellation, supervise
 from swarm_agent.volumes.processes import VolumeError, run
 
@@ -39,6 +40,13 @@ async def rename(source: Path, target: Path) -> None:
     """Rename durably. ``target`` may be an empty directory."""
     await defer_cancellation(asyncio.to_thread(source.rename, target))
     await run(["sync", source.parent, target.parent])
+
+
+def rebind(source: Path, target: Path) -> None:
+    """Mount ``source`` at ``target``, in place of whatever is mounted there."""
+    while os.path.ismount(target):
+        syscalls.detach_mount(target)
+    syscalls.mount_bind(source, target)
 
 
 def is_empty(path: Path) -> bool:

@@ -6,6 +6,7 @@ first. Then a journal records the decision, and whoever next uses the volume com
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 from collections.abc import AsyncIterator, Callable, Mapping
@@ -31,6 +32,7 @@ class _Installation(msgspec.Struct, frozen=True):
     replicated: bool
     keep_as: str
     retired: bool = False  # the previous data is out of the way
+    rebinds: bool = False  # the engine has leaked a mount, which would go on showing the previous subvolume
 
 
 class _Journal(msgspec.Struct, frozen=True):
@@ -238,7 +240,9 @@ class VolumeStorage:
             raise VolumeError(f"cannot keep the previous data as {keep_as}: that volume already exists")
         if previous is not None:
             reject_users(previous, [u for u in await self.volumes.list_users(previous) if u.running], "stop")
-            if _must_recreate(previous, step.replicated):
+            if previous.in_pool and not step.replicated:
+                await self.volumes.remove(previous)  # the engine may refuse; the subvolume stays
+            elif previous.in_pool != step.replicated:
                 await self.volumes.release(previous)
         await defer_cancellation(
             self._install(name, _Installation(step.operation_id, step.replicated, keep_as))
@@ -347,13 +351,18 @@ class VolumeStorage:
         staged = await self._find_staged(name, pending.replicated)
         if not pending.retired:
             await self._retire(name, pending)
-            await self._record(name, pending=msgspec.structs.replace(pending, retired=True))
+            kept = await self.volumes.find(name)
+            rebinds = kept is not None and kept.in_pool and os.path.ismount(kept.mountpoint)
+            pending = msgspec.structs.replace(pending, retired=True, rebinds=rebinds)
+            await self._record(name, pending=pending)
         live = self.open_pool(name).live if pending.replicated else None
         volume = await self.volumes.create(name, journal.labels, live)
         path = live or volume.mountpoint
         # A restarted engine may recreate the staging directory after it was renamed.
         if staged is not None and not (files.is_empty(staged) and not files.is_empty(path)):
             await files.rename(staged, path)
+        if pending.rebinds:
+            await asyncio.to_thread(files.rebind, path, volume.mountpoint)
         await files.sync(volume.mountpoint.parent)  # the engine does not sync a volume's options
         await self._record(name, pending=None, installed=pending.operation_id, staged=pending.operation_id)
 
@@ -379,7 +388,7 @@ class VolumeStorage:
             reject_users(previous, [u for u in await self.volumes.list_users(previous) if u.running], "stop")
             if plain:
                 await self._retire_directory(previous, pending.keep_as)
-            if _must_recreate(previous, pending.replicated):
+            if previous.in_pool != pending.replicated:
                 await self.volumes.remove(previous)
         pool = self._find_in_pool(name)
         if pool is None or not pool.live.exists():
@@ -436,8 +445,3 @@ def _describe_conflict(name: str, pool: PoolVolume) -> VolumeError:
 def _as_pooled(step: VolumeStep) -> VolumeStep:
     existing = "keep" if step.existing == "keep" else "replace"
     return msgspec.structs.replace(step, replicated=True, existing=existing)
-
-
-def _must_recreate(volume: EngineVolume, replicated: bool) -> bool:
-    # A mount that the engine has leaked would go on showing the previous subvolume.
-    return volume.in_pool != replicated or (volume.in_pool and os.path.ismount(volume.mountpoint))

@@ -6,9 +6,11 @@ import itertools
 import os
 import socket
 import stat
+import sys
 import uuid
 from pathlib import Path
 
+import msgspec
 import pytest
 import uvloop
 from msgspec.structs import replace
@@ -28,6 +30,18 @@ from tests.unit.rpc.test_links import free_port, identity_of
 pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("cluster-volumes")]
 both_kinds = pytest.mark.parametrize("replicated", [False, True], ids=["plain", "btrfs"])
 MIB = 1024 * 1024
+_ACTIVATE = """
+import asyncio, msgspec, pathlib, sys
+from swarm_agent.agent.engine.engine_client import EngineClient
+from swarm_agent.objects.volume_steps import VolumeStep
+from swarm_agent.volumes.storage import VolumeStorage
+async def activate(socket, folder, pool, text):
+    step = msgspec.json.decode(text, type=VolumeStep)
+    storage = VolumeStorage(EngineClient(socket), pathlib.Path(folder), pool)
+    async with storage.lock(step.volume):
+        await storage.activate(step)
+asyncio.run(activate(*sys.argv[1:]))
+"""
 
 
 class Node(Host):
@@ -54,6 +68,12 @@ class Node(Host):
 
     def do(self, action, step, **changes):
         return uvloop.run(self.execute(replace(step, action=action, **changes)))
+
+    def activate_beside_engine(self, step):
+        """Like an installed agent, share the engine's mount namespace."""
+        paths = map(str, (self.engine_socket, self.folder / "volumes", self.pool))
+        command = (sys.executable, "-c", _ACTIVATE, *paths, msgspec.json.encode(step).decode())
+        self.space.run(*command, env={**os.environ, "PYTHONPATH": str(self.source)})
 
     def prepare_start(self, name):
         async def prepare():
@@ -370,6 +390,42 @@ def test_adoption_in_two_passes_keeps_the_last_writes(nodes):
     node.do("adopt", step)
     assert node.locate(step.volume).is_relative_to(node.pool)
     assert describe(node.locate(step.volume)) == before
+
+
+def restart_engine_under_a_task(node, step):
+    """Before 23.0.7, the engine then neither unmounts nor removes the volume until it restarts again."""
+    container = node.shell(step, "sleep 600", "--detach").strip()
+    node.stop_engine()
+    node.start_engine()
+    node.docker("rm", "--force", container)
+    node.shell(step, "echo new >/v/file", "--rm")
+
+
+@pytest.mark.parametrize("number", [0, 1], ids=["engine20", "engine28"])
+def test_snapshot_is_activated_after_an_engine_restart(nodes, number):
+    node, step = nodes[number], new_step(True, existing="replace")
+    live = node.create(step)
+    (live / "file").write_text("old\n")
+    run("btrfs", "subvolume", "snapshot", "-r", str(live), str(live.with_name("snapshots") / "1"))
+    restart_engine_under_a_task(node, step)
+    node.activate_beside_engine(step)
+    assert node.shell(step, "cat /v/file; echo later >/v/file", "--rm") == "old\n"
+    assert (live / "file").read_text() == "later\n"
+
+
+def test_prune_after_an_engine_restart_names_the_remedy(nodes):
+    node, step = nodes[0], new_step(True)
+    if node.engine_major > 20:
+        pytest.skip("not applicable: this engine counts its mounts correctly")
+    live = node.create(step)
+    restart_engine_under_a_task(node, step)
+    with pytest.raises(VolumeError, match="systemctl restart docker"):
+        node.do("prune", step, names=(step.volume,))
+    assert (live / "file").exists()
+    node.stop_engine()
+    node.start_engine()
+    node.do("prune", step, names=(step.volume,))
+    assert not live.exists()
 
 
 def test_task_does_not_start_on_a_missing_volume(nodes):

@@ -72,6 +72,8 @@ class EngineFaults(msgspec.Struct, kw_only=True):
     """Accepts calls, and responds only when this is cleared."""
     containerd_hung: bool = False
     """``/info``, start and stop hang, and the engine does not notice exits."""
+    containerd_stopped: bool = False
+    """As on Engine 20.10: the engine does not notice exits and starts fail, but ``/info`` responds."""
     runtime_hung: bool = False
     """Only start hangs."""
     start_error: str = ""
@@ -85,6 +87,10 @@ class EngineFaults(msgspec.Struct, kw_only=True):
     read_only: bool = False
     shims_lost: bool = False
     """Exit codes cannot be read without the engine."""
+
+    @property
+    def misses_exits(self) -> bool:
+        return self.containerd_hung or self.containerd_stopped
 
 
 class Container:
@@ -304,7 +310,7 @@ class FakeEngine:
             return _message(404, f"No such container: {wanted}")
         if verb == "/json":
             found = _inspect(container)
-            if container.unnoticed_pid and self.faults.containerd_hung:
+            if container.unnoticed_pid and self.faults.misses_exits:
                 found["State"] |= {"Status": "running", "Running": True, "Pid": container.unnoticed_pid}
             return _json(200, found)
         if verb == "/kill":  # does not wait for a stop in progress
@@ -423,6 +429,8 @@ class FakeEngine:
             return _message(500, "the host lost power")
         if self.faults.netd_error and container.body["HostConfig"].get("NetworkMode") != "none":
             return _message(500, self.faults.netd_error)
+        if self.faults.containerd_stopped:
+            return _message(500, "connection error: dial unix:///run/containerd/containerd.sock: timeout")
         if error := self.faults.start_error or program.start_error.format(*container.body.get("Cmd") or ()):
             container.exit_code, container.error = 127, error
             return _message(400, error)
@@ -480,17 +488,19 @@ class FakeEngine:
         asyncio.get_running_loop().call_later(seconds, then, context=self._context.copy())
 
     def _end(self, container: Container, exit_code: int) -> None:
-        container.unnoticed_pid = container.pid if self.faults.containerd_hung else 0
+        container.unnoticed_pid = container.pid if self.faults.misses_exits else 0
         container.status, container.exit_code = "exited", exit_code
         container.health = ""
         container.ended.set()
-        if not (self.faults.frozen or self.faults.containerd_hung):
+        if not (self.faults.frozen or self.faults.misses_exits):
             self._emit(container, "die")
         else:
             self._own(self._emit_late(container))
 
     async def _emit_late(self, container: Container) -> None:
         await self._hang("/info")
+        while self.faults.containerd_stopped:
+            await asyncio.sleep(0.2)
         self._emit(container, "die")
 
     def _judge(self, container: Container, word: str) -> None:

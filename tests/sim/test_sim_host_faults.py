@@ -124,6 +124,19 @@ def test_exit_is_reported_as_quickly_on_a_loaded_host(monkeypatch):
     run(story)
 
 
+def test_stopped_containerd_keeps_a_condition_although_the_engine_responds():
+    async def story(c):
+        await create_on(c, "w1", "web")
+        await c.set_node("w1", Availability="pause")  # so that no failed start reveals the fault
+        c["w1"].engine.faults.containerd_stopped = True
+        crash(c, "w1")
+        await asyncio.sleep(60)
+        assert list_types(c, "w1") == [conditions.ENGINE_FAILING]
+        c["w1"].engine.faults.containerd_stopped = False
+
+    run(story)
+
+
 def is_updated(c):
     status = c.service("web").update_status
     assert status is None or status.state in ("updating", "completed"), status

@@ -78,6 +78,7 @@ class EngineHealth:
         self._probed_at = self._cleared_at = -math.inf
         self._flapping_until = -math.inf
         self._flapping = False
+        self._missed_exit_at = -math.inf
         self._crashed_at: list[float] = []
         self._clean = False  # whether no test container is left, also by an earlier agent
         self._failed_write: tuple[float, int] | None = None  # when, and the free bytes then
@@ -110,6 +111,7 @@ class EngineHealth:
         """The engine has not collected a process that ended at this time: keep its successor away."""
         if self._succeeded_at < at:
             self.set_unavailable(NO_RESPONSE)
+            self._missed_exit_at = at
         self.suspect()
 
     def _suspect_unless_busy(self, began: float) -> None:
@@ -263,7 +265,9 @@ class EngineHealth:
         return _now() > max(self._calls[0], self._succeeded_at) + STUCK_S * slowness.get_load_factor()
 
     def _needs_probe(self) -> bool:
-        wanted = self._conditions.get(ENGINE_FAILING) or self._is_stuck()
+        # Engine 20.10 responds to /info while containerd is stopped.
+        is_unproven = self._missed_exit_at > max(self._probed_at, self._succeeded_at)
+        wanted = self._conditions.get(ENGINE_FAILING) or self._is_stuck() or is_unproven
         return bool(wanted) and not self.unavailable and _now() >= self._probed_at + PROBE_INTERVAL_S
 
     async def _probe(self) -> None:

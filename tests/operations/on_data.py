@@ -10,7 +10,7 @@ from tests.operations.on_hosts import wait_for_notification
 from tests.operations.user import VOLUME_BUSY
 
 KEYS = "printf 'AWS_ACCESS_KEY_ID=%s\\nAWS_SECRET_ACCESS_KEY=%s\\n' YOUR_KEY"
-_PRUNE = "swarmctl volume prune --force notes_data"
+_PRUNE = "swarmctl volume prune notes_data"
 _UNITS_S = {"h": 3600, "m": 60, "s": 1}
 
 
@@ -73,6 +73,21 @@ def rotate_password(user):
         user.claim(["the old password still opens the repository"])
 
 
+def _prune(user, command):
+    """Engine 20.10 removes a volume that it has restarted under only after another restart."""
+    for _ in user.state.hosts:
+        result = user.attempt(command)
+        found = re.search(r"on \S+-(\d+): the Docker Engine has miscounted", result.output)
+        if not found:
+            break
+        number = int(found[1])
+        is_true = user.probes.has_engine_restarted(number)
+        user.require(command, result, [] if is_true else ["but that engine has not restarted"])
+        user.type(f"ssh root@{user.lab.hosts.name(number)} systemctl restart docker")
+    if result.code:
+        user.repeat(command, result)
+
+
 def restore(user):
     user.wait_for_volume()
     before = user.probes.read_rows(user.state.hosts)
@@ -87,7 +102,7 @@ def restore(user):
         # A scheduled backup may have come first.
         stored = user.probes.read_backed_up_rows(newer := user.probes.find_newest_backup())
         user.claim(violations if newer == snapshot else verdicts.judge_restored_rows(before, stored, present))
-    user.type(_PRUNE)
+    _prune(user, f"{_PRUNE} --force")
 
 
 def _wait_for_released_database(user):
@@ -108,7 +123,7 @@ def move(user):
     user.effects.append(VOLUME_BUSY)
     user.begin(f"swarmctl volume move notes_data {user.lab.hosts.name(target)}")
     _claim_owner(user, lambda number: number == target)
-    user.type("swarmctl volume prune notes_data")
+    _prune(user, _PRUNE)
 
 
 def failover(user):
@@ -138,4 +153,4 @@ def failover(user):
         user.note(f"start {lab.hosts.name(owner)}")
         lab.hosts.start(owner)
     health.settle(lab)
-    user.type(_PRUNE)
+    _prune(user, f"{_PRUNE} --force")

@@ -70,11 +70,14 @@ def redeploy(user):
 
 
 def bad_deploy(user):
-    """Without its title, the web server crashes."""
-    user.type(f"{_COPY_PROJECT}; rm app/title.txt; echo {user.take_serial()} >app/release.txt")
-    command, cause = f"cd ~/copy; {format_deployment(user)}", "No such file or directory: 'title.txt'"
+    """The web server crashes without its title, or listens on another port than that of its route."""
+    mistake, cause = "rm app/title.txt", "No such file or directory: 'title.txt'"
+    if user.option == "wrong_port":
+        mistake, cause = "sed -i s/8000/8001/ app/notes.py", "port 8000"
+    user.type(f"{_COPY_PROJECT}; {mistake}; echo {user.take_serial()} >app/release.txt")
+    command = f"cd ~/copy; {format_deployment(user)}"
     user.scene.has_begun.set()
-    if user.option == "automatic":
+    if user.option != "manual":
         user.fail(f"{command} --rollback-on-failure", cause, codes=(3,))
     else:
         try:

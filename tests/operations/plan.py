@@ -36,7 +36,7 @@ class Kind(NamedTuple):
 KINDS = {
     "deploy": Kind(6, ("", "", "ci"), is_light=True, is_interruptible=True),
     "redeploy": Kind(2, is_light=True),
-    "bad_deploy": Kind(3, ("manual", "automatic")),
+    "bad_deploy": Kind(3, ("manual", "automatic", "wrong_port")),
     "rollback": Kind(6),
     "scale": Kind(3, ("2", "4", "5"), is_light=True),
     "one_off": Kind(2, is_light=True),

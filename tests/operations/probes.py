@@ -105,6 +105,11 @@ class Probes:
     def read_file(self, number, path):
         return self._machines.run(number, f"cat {path}")
 
+    def has_engine_restarted(self, number):
+        """Since the host's boot."""
+        journal = self._machines.run(number, "journalctl -b -u docker -o cat")
+        return journal.count("Daemon has completed initialization") > 1
+
     def measure(self, number):
         lines = self._machines.run(number, _MEASURE).splitlines()
         return {name: int(value) for name, value in map(str.split, lines)}

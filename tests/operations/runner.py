@@ -126,7 +126,9 @@ class Runner:
                     thread.join()
             finally:
                 scene.is_abandoned = True
-        if state.violations[earlier_violations:] and health.compare_processes(lab):
+        if state.violations[earlier_violations:] and (
+            health.compare_processes(lab) or health.compare_pages(lab)
+        ):
             # As a user would, so that the run can find further faults.
             state.deployed_files = ""
             self._operate(self._create_user(plan.Operation("redeploy")))

@@ -105,12 +105,15 @@ class User:
     def type(self, command, *, codes=(0,)):
         """Type a command that must succeed, if need be once more after a true cause has gone."""
         result = self.attempt(command)
-        if result.code not in codes:
-            causes = [*_SCHEDULED, *(self.partner.effects if self.partner else ())]
-            self.require(command, result, verdicts.judge_error(result.output, causes))
-            self._wait_for_causes()
-            result = self.attempt(command)
-            self.require(command, result, ["it failed again without the cause"] * (result.code not in codes))
+        return result.output if result.code in codes else self.repeat(command, result, codes=codes)
+
+    def repeat(self, command, failure, *, codes=(0,)):
+        """Judge a command's error, and type the command again once the cause has gone."""
+        causes = [*_SCHEDULED, *(self.partner.effects if self.partner else ())]
+        self.require(command, failure, verdicts.judge_error(failure.output, causes))
+        self._wait_for_causes()
+        result = self.attempt(command)
+        self.require(command, result, ["it failed again without the cause"] * (result.code not in codes))
         return result.output
 
     def begin(self, command):

@@ -352,7 +352,7 @@ class VolumeStorage:
         if not pending.retired:
             await self._retire(name, pending)
             kept = await self.volumes.find(name)
-            rebinds = kept is not None and kept.in_pool and os.path.ismount(kept.mountpoint)
+            rebinds = kept is not None and _has_leaked_mount(kept)
             pending = msgspec.structs.replace(pending, retired=True, rebinds=rebinds)
             await self._record(name, pending=pending)
         live = self.open_pool(name).live if pending.replicated else None
@@ -440,6 +440,10 @@ def _describe_conflict(name: str, pool: PoolVolume) -> VolumeError:
         f"volume {name} exists both as a plain volume and as {pool.live}: remove the one you do not "
         "need, with docker volume rm or btrfs subvolume delete"
     )
+
+
+def _has_leaked_mount(unused: EngineVolume) -> bool:
+    return unused.in_pool and os.path.ismount(unused.mountpoint)
 
 
 def _as_pooled(step: VolumeStep) -> VolumeStep:

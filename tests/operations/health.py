@@ -86,12 +86,14 @@ def wait_for_database(lab):
     )
 
 
-def adopt_title(lab):
-    """Expect the title that the web servers agree on, since an interrupted command may not have arrived."""
+def adopt_site(lab):
+    """Expect the web servers that run, once they agree, since an interrupted command may not have arrived."""
 
     def list_problems():
         # A bad release has no title.
-        titles = {one.title for one in lab.probes.list_processes(lab.state.hosts, "web")} - {""}
+        servers = lab.probes.list_processes(lab.state.hosts, "web")
+        titles = {one.title for one in servers} - {""}
+        lab.state.expected.replicas.add(len(servers))
         lab.state.expected.titles = titles or lab.state.expected.titles
         return [f"they have {titles}"] if len(titles) > 1 else []
 

@@ -105,7 +105,7 @@ class Runner:
         if state.is_in_step and not state.chosen:
             health.wait_until_empty("the nodes", lambda: health.compare_nodes(lab))
             health.wait_for_database(lab)
-            health.adopt_title(lab)
+            health.adopt_site(lab)
 
     def _run_step(self, step):
         lab, state, scene = self._lab, self._state, Scene()

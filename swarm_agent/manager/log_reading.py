@@ -299,14 +299,18 @@ class LogReading:
         if not request.sources:
             return []
         node = self._store.nodes.get(request.node_id)
+        first = next(iter(request.sources.values())).task
+        if node is None:
+            # Like the logs of forgotten tasks, these never return, so the service's log is still complete.
+            warning = self._gap(first, request.node_id, len(request.sources), "it was removed from the swarm")
+            return [warning._replace(gap=bool(self._query.task_id))]
         waits = patient and not lost_node(node) and now - request.failing_since < PATIENCE_S
         if waits or self._query.follow:
             self._ask(request, min(request.attempts, LONGEST_PAUSE_S))
         if waits or request.told:
             return []
         request.told = True
-        name = node.description.hostname if node is not None else request.node_id
-        return [self._gap(next(iter(request.sources.values())).task, name, len(request.sources), trouble)]
+        return [self._gap(first, node.description.hostname, len(request.sources), trouble)]
 
     def _gap(self, task: Task, node: str, tasks: int, trouble: str) -> LogLine:
         which = "" if tasks == 1 else f" of {tasks} tasks"

@@ -324,6 +324,23 @@ def test_without_following_a_missing_node_delays_the_end_by_a_moment() -> None:
     play(story)
 
 
+def test_logs_of_a_removed_node_cause_a_warning_but_no_error():
+    async def story(swarm):
+        swarm.away = {"n2"}
+        swarm.task("t1")
+        swarm.task("t2", "n2", TaskState.COMPLETE)
+        swarm.delete("node", swarm.store.nodes.get("n2"))
+        client = Reader(swarm.read())
+        await settle()
+        swarm.say("t1", frame("one"), done=True)
+        await client.reading
+        assert client.texts[0].endswith("missing from node n2: it was removed from the swarm")
+        assert client.texts[1:] == ["one"]
+        assert not any(line.gap for line in client.got)
+
+    play(story)
+
+
 def test_a_log_that_cannot_be_read_is_told_and_holds_up_no_other() -> None:
     async def story(swarm: Swarm) -> None:
         swarm.task("t1")

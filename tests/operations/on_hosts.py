@@ -176,7 +176,8 @@ def fault(user):
     """As in the catalogue's test, a web server dies too, so that the host has to start a task."""
     entry, servers = FAULTS[user.option], user.probes.list_processes(user.state.hosts, "web")
     number = user.choose_host({one.host for one in servers})
-    pid = next(one.pid for one in servers if one.host == number)
+    server = next(one.pid for one in servers if one.host == number)
+    pid = int(user.lab.machines.run(number, f"ps -o ppid= {server}"))  # the container's init
     user.disturb(
         [number],
         stops_database=user.has_database(number),

@@ -146,14 +146,7 @@ _FEATURES = (
         timeout=1200,
         covers=_CONTROL + _AGENT + _NETWORK + _IMAGES,
     ),
-    _cluster(
-        "faults",
-        9,
-        ENGINE,
-        "cluster-random",
-        env="SWARM_KILL_ALL=10 SWARM_REAL_SEEDS=2",
-        covers=_RAFT + _MEMBER,
-    ),
+    _cluster("faults", 9, ENGINE, env="SWARM_KILL_ALL=10", covers=_RAFT + _MEMBER),
     _cluster(
         "network",
         18,
@@ -249,6 +242,7 @@ _FAULTS = (
         f"{HOSTS} restic",
         f"{UNPACK} pebble, tests.getting_started.world",
         timeout=14400,
+        aliases=("cluster-random",),
         covers="tests/operations/ tests/faults/catalogue.py examples/notes/ swarm_agent/ " + _ROLES,
     ),
 )

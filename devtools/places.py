@@ -67,7 +67,6 @@ PLACES = {
     "tests/cluster/test_ports.py": "cluster-network",
     "tests/cluster/test_task_identity.py": "cluster-network",
     "tests/cluster/test_raft_processes.py": "cluster-faults",
-    "tests/cluster/test_random_operations.py": "cluster-faults",
     "tests/cluster/network/": "cluster-network",
     "tests/cluster/network/test_data_path.py": "cluster-core",
     "tests/cluster/network/test_many_descriptors.py": "cluster-core",
@@ -81,7 +80,6 @@ LONGEST = (
     "tests/cluster/builds/test_builds.py",
     "tests/cluster/https/test_role.py",
     "tests/cluster/test_disaster_recovery.py",
-    "tests/cluster/test_random_operations.py",
     "tests/cluster/test_site_recovery.py",
     "tests/cluster/test_volume_moves.py",
 )

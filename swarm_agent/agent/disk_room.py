@@ -24,15 +24,15 @@ PROBE_WAIT_S = 0.05  # the result of a slower test write is read by a later chec
 FAILURES = (errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.EIO)
 
 
-def find_shortage(folder: Path, status: os.statvfs_result, needed: int) -> str:
-    """Return why a file system is read-only or has fewer than ``needed`` bytes free, or ""."""
+def find_shortage(folder: Path, status: os.statvfs_result, needed: int, inodes: int = FEW_FILES) -> str:
+    """Return why a file system is read-only or has fewer than ``needed`` bytes or ``inodes`` free, or ""."""
     if status.f_flag & os.ST_RDONLY:
         return f"{os.strerror(errno.EROFS)}: {folder}"
     if not status.f_blocks:
         return ""  # a file system without statistics
     if status.f_bavail * status.f_frsize < needed:
         return f"{os.strerror(errno.ENOSPC)}: {folder}"
-    if status.f_files and status.f_favail < FEW_FILES:
+    if status.f_files and status.f_favail < inodes:
         return f"{os.strerror(errno.ENOSPC)}: {folder} has no more inodes"
     return ""
 

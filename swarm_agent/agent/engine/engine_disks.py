@@ -15,6 +15,7 @@ from swarm_agent.agent.disk_room import find_shortage
 CONTAINERD_CONFIG = Path("/etc/containerd/config.toml")
 CONTAINERD_ROOT = Path("/var/lib/containerd")
 MIN_FREE = 64 << 20  # bytes, or half of LOW_SHARE on a small disk
+MIN_FREE_INODES = 5000  # likewise; a small image has as many files
 LOW_SHARE = 0.1  # with less free space, a write that failed is the disk's fault and not the image's
 
 DiskStatistics = Mapping[Path, os.statvfs_result]
@@ -61,10 +62,15 @@ def _has_aborted(directory: Path, root: Path) -> bool:
 
 def find_pressure(disks: DiskStatistics, *, raised: bool = False, write_failed: bool = False) -> str:
     """Return why the engine cannot write, or "". A condition that is ``raised`` needs more space to clear."""
+
+    def compute_reserve(total: int, usual: int) -> int:
+        low = int(LOW_SHARE * total)
+        return low if write_failed else min(usual, low // 2) * (2 if raised else 1)
+
     for directory, status in disks.items():
-        low = int(LOW_SHARE * status.f_blocks * status.f_frsize)
-        needed = low if write_failed else min(MIN_FREE, low // 2) * (2 if raised else 1)
-        if shortage := find_shortage(directory, status, needed):
+        needed = compute_reserve(status.f_blocks * status.f_frsize, MIN_FREE)
+        inodes = compute_reserve(status.f_files, MIN_FREE_INODES)
+        if shortage := find_shortage(directory, status, needed, inodes):
             return f"the engine's disk is full or read-only: {shortage}"
     return ""
 

@@ -9,8 +9,8 @@ GIB = 1 << 30
 STORE = {"DockerRootDir": "/data", "DriverStatus": [["driver-type", "io.containerd.snapshotter.v1"]]}
 
 
-def disk(free, size=100 * GIB, inodes=1000, flags=0):
-    return {Path("/data"): os.statvfs_result((1, 1, size, free, free, 1000, inodes, inodes, flags, 255))}
+def disk(free, size=100 * GIB, inodes=10**6, flags=0):
+    return {Path("/data"): os.statvfs_result((1, 1, size, free, free, 10**6, inodes, inodes, flags, 255))}
 
 
 @pytest.mark.parametrize(
@@ -43,6 +43,10 @@ def test_containerd_store_adds_its_directory(tmp_path, info, config, expected):
         (disk(GIB), {"write_failed": True}, "No space left"),
         (disk(20 * GIB), {"write_failed": True}, ""),
         (disk(GIB, inodes=3), {}, "inodes"),
+        (disk(GIB, inodes=85), {}, "inodes"),  # what a few removed containers free
+        (disk(GIB, inodes=6000), {}, ""),
+        (disk(GIB, inodes=6000), {"raised": True}, "inodes"),
+        (disk(20 * GIB, inodes=50000), {"write_failed": True}, "inodes"),
         (disk(GIB, flags=os.ST_RDONLY), {}, "Read-only"),
     ],
 )

@@ -106,8 +106,9 @@ class Probes:
         return self._machines.run(number, f"cat {path}")
 
     def has_engine_restarted(self, number):
-        """Since the host's boot."""
-        journal = self._machines.run(number, "journalctl -b -u docker -o cat")
+        """Since the host's boot, whose id a container keeps."""
+        boot = "$(systemctl show --value -p UserspaceTimestamp)"
+        journal = self._machines.run(number, f'journalctl -S "{boot}" -u docker -o cat')
         return journal.count("Daemon has completed initialization") > 1
 
     def measure(self, number):

@@ -35,9 +35,12 @@ class ProxyMirror:
     def _write(self, files: Mapping[str, bytes]) -> None:
         temporary = self._directory / ".new"
         for name, data in files.items():
-            with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
-                os.fchmod(file.fileno(), 0o640)
-                file.write(data)
+            try:
+                with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+                    os.fchmod(file.fileno(), 0o640)
+                    file.write(data)
+            except OSError as error:  # a failed write has no file name
+                raise OSError(error.errno, error.strerror, str(self._directory / name)) from error
             temporary.replace(self._directory / name)
 
 

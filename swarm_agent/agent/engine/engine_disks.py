@@ -14,6 +14,8 @@ from swarm_agent.agent.disk_room import find_shortage
 
 CONTAINERD_CONFIG = Path("/etc/containerd/config.toml")
 CONTAINERD_ROOT = Path("/var/lib/containerd")
+RUNTIME = Path("/run")  # each container's start writes a few small files there
+MIN_FREE_RUNTIME = 1 << 20
 MIN_FREE = 64 << 20  # bytes, or half of LOW_SHARE on a small disk
 MIN_FREE_INODES = 5000  # likewise; a small image has as many files
 LOW_SHARE = 0.1  # with less free space, a write that failed is the disk's fault and not the image's
@@ -68,16 +70,26 @@ def find_pressure(disks: DiskStatistics, *, raised: bool = False, write_failed: 
         return low if write_failed else min(usual, low // 2) * (2 if raised else 1)
 
     for directory, status in disks.items():
-        needed = compute_reserve(status.f_blocks * status.f_frsize, MIN_FREE)
-        inodes = compute_reserve(status.f_files, MIN_FREE_INODES)
-        if shortage := find_shortage(directory, status, needed, inodes):
+        if directory == RUNTIME:
+            shortage = find_shortage(directory, status, MIN_FREE_RUNTIME * (2 if raised else 1))
+        else:
+            needed = compute_reserve(status.f_blocks * status.f_frsize, MIN_FREE)
+            inodes = compute_reserve(status.f_files, MIN_FREE_INODES)
+            shortage = find_shortage(directory, status, needed, inodes)
+        if shortage:
             return f"the engine's disk is full or read-only: {shortage}"
     return ""
 
 
+def select_data_disks(disks: DiskStatistics) -> list[os.statvfs_result]:
+    """Return the disks that hold images and containers."""
+    return [status for directory, status in disks.items() if directory != RUNTIME]
+
+
 def measure_fullest(disks: DiskStatistics) -> tuple[int, int]:
     """Return the free and total bytes of the disk that has the fewest free ones."""
-    return min(((s.f_bavail * s.f_frsize, s.f_blocks * s.f_frsize) for s in disks.values()), default=(0, 0))
+    sizes = ((one.f_bavail * one.f_frsize, one.f_blocks * one.f_frsize) for one in select_data_disks(disks))
+    return min(sizes, default=(0, 0))
 
 
 class EngineDiskReader:
@@ -90,6 +102,6 @@ class EngineDiskReader:
         """``info``: the engine's ``/info``."""
         if self._reading is None or self._reading.done():
             self._reading = asyncio.get_running_loop().run_in_executor(
-                None, lambda: read_statistics(list_directories(info))
+                None, lambda: read_statistics([*list_directories(info), RUNTIME])
             )
         return await asyncio.shield(self._reading)

@@ -18,7 +18,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Any
 
 from swarm_agent.agent.engine.engine_client import Engine, EngineError
-from swarm_agent.agent.engine.engine_disks import DiskStatistics
+from swarm_agent.agent.engine.engine_disks import DiskStatistics, select_data_disks
 from swarm_agent.agent.engine.engine_health import ReadDisks
 from swarm_agent.agent.engine.pulled_images import PulledImage, PulledImages, list_names
 from swarm_agent.objects.errors import SwarmError
@@ -44,7 +44,7 @@ FilterNeeded = Callable[[Sequence[str]], Awaitable[Collection[str]]]
 def measure_use(disks: DiskStatistics) -> float:
     """Return the highest percentage of used bytes or inodes, as df computes it."""
     shares = [0.0]
-    for one in disks.values():
+    for one in select_data_disks(disks):
         for used, free in (
             (one.f_blocks - one.f_bfree, one.f_bavail),
             (one.f_files - one.f_ffree, one.f_favail),

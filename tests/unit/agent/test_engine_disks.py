@@ -1,9 +1,10 @@
+import asyncio
 import os
 from pathlib import Path
 
 import pytest
 
-from swarm_agent.agent.engine import engine_disks
+from swarm_agent.agent.engine import engine_disks, image_cleanup
 
 GIB = 1 << 30
 STORE = {"DockerRootDir": "/data", "DriverStatus": [["driver-type", "io.containerd.snapshotter.v1"]]}
@@ -53,6 +54,20 @@ def test_containerd_store_adds_its_directory(tmp_path, info, config, expected):
 def test_pressure(disks, options, expected):
     found = engine_disks.find_pressure(disks, **options)
     assert expected in found if expected else not found
+
+
+def test_full_run_is_pressure_but_not_a_disk_of_images():
+    def add_run(free):
+        return disk(50 * GIB) | {engine_disks.RUNTIME: disk(free, size=GIB)[Path("/data")]}
+
+    assert engine_disks.find_pressure(add_run(4096)).endswith("No space left on device: /run")
+    assert not engine_disks.find_pressure(add_run(10 << 20), write_failed=True)
+    assert engine_disks.measure_fullest(add_run(0)) == (50 * GIB, 100 * GIB)
+    assert image_cleanup.measure_use(add_run(0)) == 50
+
+
+def test_reader_includes_run():
+    assert engine_disks.RUNTIME in asyncio.run(engine_disks.EngineDiskReader().read({}))
 
 
 @pytest.mark.parametrize(

@@ -7,9 +7,11 @@ from collections import OrderedDict
 from collections.abc import Sequence
 from typing import Final
 
+from swarm_agent.control.tasks import lost_node
 from swarm_agent.store import Change, Store
 from swarm_agent.store.snapshots import SnapshotView
 from swarm_agent.system import supervision
+from swarm_agent.version import compute_version
 
 KEPT: Final = 4  # marks; only the doctor sets any
 _DUTY: Final = 0.001  # share of the time that unrequested digests may take
@@ -34,6 +36,8 @@ class StateDigests:
 
         Idle managers arrive at the same index, so they can be compared without a mark in the log.
         """
+        if not self._is_comparable():
+            return 0, ""
         clock = asyncio.get_running_loop().time
         index, before, self._polled_index = self._store.index, self._polled_index, self._store.index
         if index == before != self._settled[0] and (began := clock()) >= self._settled_due:
@@ -43,11 +47,16 @@ class StateDigests:
 
     async def at(self, mark: str) -> str:
         """The digest right after the entry with this mark, which may not have been applied yet; "" if it was too long ago."""
-        return await asyncio.shield(self._future(mark))
+        return await asyncio.shield(self._future(mark)) if self._is_comparable() else ""
 
     def close(self) -> None:
         for task in self._tasks:
             task.cancel()
+
+    def _is_comparable(self) -> bool:
+        """Another release may encode the same rows differently."""
+        managers = (node for node in self._store.nodes.all() if node.role == "manager")
+        return all(lost_node(one) or one.description.agent_version == compute_version() for one in managers)
 
     def _future(self, mark: str) -> asyncio.Future[str]:
         if mark not in self._found:

@@ -71,9 +71,7 @@ class SnapshotView:
 
     def digests(self) -> Iterator[int]:
         """A number for each batch of rows. Their sum is the same for equal states, whatever the order of their rows."""
-        # Equal maps can differ in order after a restore. Older managers do not sort them.
-        is_sorted = self._head.level >= features.LEVEL_10
-        encode = msgspec.msgpack.Encoder(order="deterministic" if is_sorted else None).encode
+        encode = msgspec.msgpack.Encoder(order="deterministic").encode  # a restore can reorder a map
         for rows in self._rows():
             yield sum(int.from_bytes(blake2b(encode(row), digest_size=8).digest(), "big") for row in rows)
 

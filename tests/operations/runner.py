@@ -155,6 +155,8 @@ class Runner:
             yield
         finally:
             over.set()
+        if self._state.model.avoids_known_faults:
+            violations.pop("MANAGERS_DIFFER", None)  # the release reports any manager that restarts
         self._report(list(violations.copy().values()))
 
     def _overlap(self, user):

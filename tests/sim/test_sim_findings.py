@@ -4,6 +4,7 @@ import asyncio
 
 import msgspec
 
+from swarm_agent.manager import state_digests
 from swarm_agent.network.kernel.bound_sockets import BoundSocket
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.spec.defaults import SECOND
@@ -147,6 +148,25 @@ def test_diverged_state_is_found_unasked():
         follower.manager.store.services.put(msgspec.structs.replace(service, evened=1))
         found = await await_codes(cluster, "STATE_DIFFERS", "MANAGERS_DIFFER")
         assert {one.node for one in found.values()} == {follower.name}
+
+    play(story)
+
+
+def test_manager_offers_no_digest_to_another_release(monkeypatch):
+    async def story(cluster):
+        await cluster.start(3, 0)
+        await cluster.create("web", 0)
+        await asyncio.sleep(5)
+        follower = next(cluster[name] for name in ("m1", "m2") if name != cluster.leader().name)
+        (service,) = follower.manager.store.services.all()
+        follower.manager.store.services.put(msgspec.structs.replace(service, evened=1))
+
+        async def list_codes():
+            return [one["Code"] for one in (await cluster.api("GET", "/swarm-agent/doctor"))["Findings"]]
+
+        assert "MANAGERS_DIFFER" in await list_codes()
+        monkeypatch.setattr(state_digests, "compute_version", lambda: "99.0")
+        assert "MANAGERS_DIFFER" not in await list_codes()
 
     play(story)
 

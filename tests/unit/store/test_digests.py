@@ -2,25 +2,19 @@
 
 import msgspec
 
-from swarm_agent.objects import features
 from swarm_agent.objects.stored.records import Task
 from swarm_agent.store import Store
 from swarm_agent.store.snapshots import SnapshotView
 
 
-def compute_digest(level, **labels):
+def compute_digest(**labels):
     task = Task(id="t", service_id="s", service_name="web", revision_id="r", service_labels=labels)
-    return sum(SnapshotView(1, 1, level, [[task]]).digests())
+    return sum(SnapshotView(1, 1, 9, [[task]]).digests())
 
 
 def test_order_of_labels_does_not_change_the_digest():
-    level = features.LEVEL_10
-    assert compute_digest(level, a="1", b="2") == compute_digest(level, b="2", a="1")
-    assert compute_digest(level, a="1", b="2") != compute_digest(level, a="2", b="1")
-
-
-def test_digest_is_that_of_older_managers_below_level_10():
-    assert compute_digest(9, a="1", b="2") != compute_digest(9, b="2", a="1")
+    assert compute_digest(a="1", b="2") == compute_digest(b="2", a="1")
+    assert compute_digest(a="1", b="2") != compute_digest(a="2", b="1")
 
 
 def test_stored_maps_have_string_keys():

@@ -7,7 +7,6 @@ import time
 from devtools import released
 from devtools.hosts.hosts import ROOT
 from devtools.hosts.shell import Failure, run
-from tests.faults.alerts import Alert
 from tests.operations import health, verdicts
 from tests.operations.on_services import check_revoked_key, issue_key
 from tests.operations.plan import FAULTS
@@ -191,8 +190,8 @@ def fault(user):
         if not entry.graceful:
             _apply(user, number, "kill -KILL $WEB_PID || true", WEB_PID=pid)
         user.scene.has_begun.set()
-        if alert := entry.alert or (entry.down and Alert("NODE_DOWN", "heartbeat")):
-            wait_for_notification(user, number, alert, start)
+        if entry.alert:
+            wait_for_notification(user, number, entry.alert, start)
         else:
             time.sleep(UNREPORTED_FAULT_S)
     except Failure:

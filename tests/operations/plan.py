@@ -3,6 +3,7 @@
 A step is ``OPERATION`` or ``OPERATION+OPERATION``, which run at the same time. An operation is
 ``[^]KIND[:OPTION][@RANK]``. With ``^``, its command gets Ctrl-C and is typed again. The rank chooses among
 the hosts that exist then, so that a list stays valid without some of its steps; 0 is the database's host.
+It also chooses the moment of Ctrl-C, and that at which a second operation starts.
 
 1. A run starts on the latest release, and is upgraded within its first ``UPGRADE_WITHIN`` steps.
 2. Until then, it uses no command that the release lacks and nothing that the release is known to get wrong.
@@ -61,6 +62,20 @@ KINDS = {
     "upgrade": Kind(0, is_interruptible=True),
     "disaster": Kind(0, ("sudden", "announced"), is_interruptible=True),
 }
+# About how long the main command takes, so that Ctrl-C or the second operation meets it.
+_USUAL_S = 12
+_DURATIONS_S = {
+    "deploy": 20,
+    "rotate_ca": 5,
+    "backup": 8,
+    "reboot": 30,
+    "add_host": 45,
+    "remove_host": 30,
+    "site": 25,
+    "upgrade": 130,
+    "disaster": 170,
+    **dict.fromkeys(("revoke", "rotate_secret", "renew_certificate", "doctor"), 2),
+}
 _MISSING_IN_RELEASE = ("one_off", "rotate_password:state", "disaster:announced")
 _FAULTY_IN_RELEASE = ("bad_deploy", "rollback", "refused_backup", "fault:engine_crash_loop")
 # Their checks assume that nothing else changes the stack, the bucket's keys or the laptop's tools.
@@ -78,6 +93,10 @@ class Operation(NamedTuple):
     def __str__(self):
         option, rank = f":{self.option}" * bool(self.option), f"@{self.rank}" * bool(self.rank)
         return f"{'^' * self.is_interrupted}{self.kind}{option}{rank}"
+
+    def compute_moment(self, rank):
+        """Return the seconds after the start of the main command that a rank stands for."""
+        return round(_DURATIONS_S.get(self.kind, _USUAL_S) * (1 + rank % RANKS) / (1 + RANKS), 1)
 
     def is_among(self, names):
         return self.kind in names or f"{self.kind}:{self.option}" in names

@@ -161,7 +161,7 @@ class Runner:
 
     def _overlap(self, user):
         user.scene.has_begun.wait()
-        user.partner.is_done.wait(1 + user.operation.rank)
+        user.partner.is_done.wait(user.partner.operation.compute_moment(user.operation.rank))
         try:
             self._operate(user)
         except Exception as error:  # noqa: BLE001 - a thread's exception would not fail the run

@@ -120,8 +120,7 @@ class User:
         """Type the operation's main command, which the second user overlaps and Ctrl-C interrupts."""
         self.scene.has_begun.set()
         if self.operation.is_interrupted:
-            scale = 4 if "ansible-playbook" in command else 1
-            self.attempt(command, interrupt_after=scale * (1 + self.operation.rank))
+            self.attempt(command, interrupt_after=self.operation.compute_moment(self.operation.rank))
             if "swarmctl volume" in command:  # the operation continues
                 self.wait_for_volume()
         return self.type(command)

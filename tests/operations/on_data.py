@@ -83,6 +83,7 @@ def _prune(user, command):
         number = int(found[1])
         is_true = user.probes.has_engine_restarted(number)
         user.require(command, result, [] if is_true else ["but that engine has not restarted"])
+        user.disturb([number], can_be_down=False, keeps_serving=True)
         user.type(f"ssh root@{user.lab.hosts.name(number)} systemctl restart docker")
     if result.code:
         user.repeat(command, result)

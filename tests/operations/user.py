@@ -112,6 +112,8 @@ class User:
         causes = [*_SCHEDULED, *(self.partner.effects if self.partner else ())]
         self.require(command, failure, verdicts.judge_error(failure.output, causes))
         self._wait_for_causes()
+        if "run notes_report" in command:
+            self.wait_for_job()
         result = self.attempt(command)
         self.require(command, result, ["it failed again without the cause"] * (result.code not in codes))
         return result.output
@@ -177,4 +179,3 @@ class User:
                 ),
             )
         self.wait_for_volume()
-        self.wait_for_job()

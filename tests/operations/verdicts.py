@@ -35,6 +35,7 @@ class Disturbance(NamedTuple):
     stops_database: bool = False
     is_planned: bool = True  # only the requests that need those hosts or the database may fail
     can_be_down: bool = True  # false if their agents stay connected
+    keeps_serving: bool = False  # requests to those hosts must succeed all the same
 
     def overlaps(self, start, end):
         return self.start <= end and start <= self.end
@@ -136,7 +137,8 @@ def judge_writers(sightings):
 
 
 def _is_excused(request, disturbance):
-    needs_it = request.host in disturbance.hosts or (request.row and disturbance.stops_database)
+    is_away = request.host in disturbance.hosts and not disturbance.keeps_serving
+    needs_it = is_away or (request.row and disturbance.stops_database)
     return disturbance.overlaps(request.start, request.end) and (needs_it or not disturbance.is_planned)
 
 

@@ -59,6 +59,7 @@ def test_watch_that_sees_no_database_is_convicted():
     ("disturbance", "start", "host", "row", "is_excused"),
     [
         (REBOOT, 150, "lab-1", 0, True),
+        (REBOOT._replace(keeps_serving=True), 150, "lab-1", 0, False),
         (REBOOT, 150, "lab-2", 0, False),
         (REBOOT, 150, "lab-2", 7, False),
         (MOVE, 150, "lab-2", 7, True),

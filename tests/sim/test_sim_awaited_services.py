@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from swarm_agent.objects.enums import TaskState
+from tests.lib.fake_engine import Program
 from tests.sim.test_sim_host_paths import deploy, play
 from tests.sim.test_sim_large_stack import without_threads  # noqa: F401
 
@@ -33,6 +34,17 @@ def test_unchanged_deployment_repeats_a_failed_migration():
         for runs in (1, 2):
             assert await list_runs(cluster, image="crash:1") == [TaskState.FAILED] * runs
         assert not cluster.running("shop_web")
+
+    play(story)
+
+
+def test_failed_migration_is_repeated_although_its_revision_has_completed_before():
+    async def story(cluster):
+        for release, exit_code in ((1, 0), (2, 0), (1, 1), (1, 0)):
+            for host in cluster.hosts.values():
+                host.engine.images["local:1"] = Program(runs_s=1, exit_code=exit_code)
+            states = await list_runs(cluster, image="local:1", environment={"RELEASE": release})
+        assert sorted(states) == [*[TaskState.COMPLETE] * 3, TaskState.FAILED]
 
     play(story)
 

@@ -142,8 +142,8 @@ def list_impossible(view: View, service: Service, revision_id: str) -> Iterator[
         other = named_service(view, service, wanted.service)
         applies = wanted.condition != "completed" or _is_gated(view, service, revision_id)
         hopeless = other is None or (wanted.condition == "completed" and has_failed_for_good(view, other))
-        if applies and hopeless:
-            yield _unmet(view, service, wanted)
+        if applies and hopeless and (why := _unmet(view, service, wanted)):
+            yield why
 
 
 def record_run(p: Transaction, task: Task) -> None:
@@ -271,8 +271,9 @@ def _find_final_failure(view: View, service: Service) -> Task | None:
     for task in _list_current(view, service):
         slots[task.slot_key].append(task)
     for tasks in slots.values():
-        if any(at_work(task) or task.status.state == TaskState.COMPLETE for task in tasks):
+        if any(map(at_work, tasks)):
             continue
+        # An earlier deployment of the same revision may have completed.
         last = max(tasks, key=lambda task: (task.created_at, task.attempt))
         failed = last.status.state in (TaskState.FAILED, TaskState.REJECTED)
         if failed and restart(service, last, tasks, 0) is None:

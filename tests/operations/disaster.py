@@ -20,6 +20,8 @@ def _wait_for_state_backup(user):
     user.note("wait until the bucket must have the last change")
     while time.time() < changed_at + STATE_DELAY_S and user.probes.find_newest_state().at < changed_at:
         time.sleep(10)
+    if user.probes.find_newest_state().at < user.state.declared_at:
+        user.scene.violations.append(f"after {STATE_DELAY_S} s, the bucket still lacks the last declaration")
 
 
 def _lose_hosts(user):

@@ -8,7 +8,7 @@ It also chooses the moment of Ctrl-C, and that at which a second operation start
 1. A run starts on the latest release, and is upgraded within its first ``UPGRADE_WITHIN`` steps.
 2. Until then, it uses no command that the release lacks and nothing that the release is known to get wrong.
 3. A run that stays on the release draws those known faults too.
-4. All hosts are lost once, after the upgrade.
+4. All hosts are lost once: after the upgrade, or at the end of a run on the release, which cannot recover.
 5. A rollback needs a successful deployment as the stack's last change.
 6. The swarm has three hosts, or four.
 """
@@ -209,7 +209,9 @@ def _draw_step(rng, model, name):
 def draw_steps(seed, count, model):
     rng, fixed, steps = random.Random(seed), {}, []
     upgrade = rng.randrange(min(UPGRADE_WITHIN, (count + 1) // 2)) if model.avoids_known_faults else -1
-    if upgrade + 1 < count:
+    if model.stays_on_release:
+        fixed[count - 1] = "disaster"
+    elif upgrade + 1 < count:
         fixed[rng.randrange(upgrade + 1, count)] = "disaster"
     fixed[upgrade] = "upgrade"
     for position in range(count):

@@ -17,6 +17,7 @@ STARTS = {
     "release-only": plan.Model(stays_on_release=True),
     "head": plan.Model(is_upgraded=True),
 }
+_DECLARING = ("deploy", "rollback", "rotate_secret", "rotate_password", "revoke")
 RESOLUTION_S = 420
 MONITOR_PERIOD_S = 5
 
@@ -118,7 +119,7 @@ class Runner:
         for other, thread in zip(others, threads, strict=True):
             first.partner, other.partner, other.is_second = other, first, True
             thread.start()
-        earlier_violations = len(state.violations)
+        earlier_violations, start = len(state.violations), time.time()
         with self._monitor(self._create_user(scene=scene)):
             try:
                 self._operate(first)
@@ -126,6 +127,9 @@ class Runner:
                     thread.join()
             finally:
                 scene.is_abandoned = True
+        self._report(scene.violations)
+        if any(operation.is_among(_DECLARING) for operation in step):
+            state.declared_at = start
         if state.violations[earlier_violations:] and (
             health.compare_processes(lab) or health.compare_pages(lab)
         ):

@@ -33,6 +33,7 @@ class RunState(msgspec.Struct):
     deployer_host: int = 0  # of the context ci
     deployed_files: str = ""  # the command of the last deployment, if its files are the project's
     changed_at: float = 0  # the end of the last step
+    declared_at: float = 0  # the start of the last step that has changed a service, secret or identity
     serial: int = 0  # makes titles, secrets and names unique
     expected: Expected = msgspec.field(default_factory=Expected)
     starts: int = 0

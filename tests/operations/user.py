@@ -26,6 +26,7 @@ class Scene:
     def __init__(self):
         self.avoided = set()  # hosts that get no commands
         self.declared = {}
+        self.violations = []  # that do not end an operation
         self.has_begun = threading.Event()
         self.is_abandoned = False
 

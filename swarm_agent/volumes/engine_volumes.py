@@ -87,8 +87,8 @@ class EngineVolumes:
                 raise
             raise VolumeError(
                 f"the Docker Engine has miscounted the mounts of volume {volume.name} since it restarted, "
-                "as releases before 23.0.7 do: run systemctl restart docker on this node, which stops no "
-                "container, and try again"
+                "as Engine 20.10 does: run systemctl restart docker on this node, which stops no container, "
+                "and try again"
             ) from error
 
     async def release(self, volume: EngineVolume) -> None:

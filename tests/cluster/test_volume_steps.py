@@ -393,7 +393,7 @@ def test_adoption_in_two_passes_keeps_the_last_writes(nodes):
 
 
 def restart_engine_under_a_task(node, step):
-    """Before 23.0.7, the engine then neither unmounts nor removes the volume until it restarts again."""
+    """Engine 20.10 then neither unmounts nor removes the volume until it restarts again."""
     container = node.shell(step, "sleep 600", "--detach").strip()
     node.stop_engine()
     node.start_engine()

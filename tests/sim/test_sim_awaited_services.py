@@ -49,6 +49,27 @@ def test_failed_migration_is_repeated_although_its_revision_has_completed_before
     play(story)
 
 
+@pytest.mark.parametrize("exit_code", [0, 1])
+def test_new_revision_waits_for_a_migration_whose_revision_has_completed_before(exit_code):
+    async def story(cluster):
+        async def release(migration, web, program):
+            for host in cluster.hosts.values():
+                host.engine.images["local:1"] = program
+            migrate = {"image": "local:1", "environment": {"RELEASE": migration}}
+            await deploy(cluster, web={**WEB, "environment": {"RELEASE": web}}, migrate=migrate)
+            await asyncio.sleep(20)
+            return [task.id for task in cluster.running("shop_web")]
+
+        await release(1, 1, Program(runs_s=1))
+        serving = await release(2, 2, Program(runs_s=1))
+        assert await release(1, 3, Program(runs_s=30, exit_code=exit_code)) == serving
+        await asyncio.sleep(40)
+        (task,) = cluster.running("shop_web")
+        assert (task.id in serving) == bool(exit_code)
+
+    play(story)
+
+
 @pytest.mark.parametrize(
     "idle",
     [

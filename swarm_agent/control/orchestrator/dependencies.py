@@ -89,10 +89,20 @@ def completed(view: View, service: Service) -> bool:
 
 
 def _list_current(view: View, service: Service) -> list[Task]:
+    """Return the tasks of the current run and spec, without those of an earlier deployment of that spec."""
     iteration = service.job.iteration if service.job is not None else 0
     revisions = {revision.id for revision in _list_equivalent(view, service, service.revision_id)}
-    tasks = view.tasks.by("service", service.id)
-    return [t for t in tasks if t.iteration == iteration and t.revision_id in revisions]
+    tasks = [t for t in view.tasks.by("service", service.id) if t.iteration == iteration]
+    others = sorted((t for t in tasks if t.revision_id not in revisions), key=lambda t: t.created_at)
+    last_others = {t.slot_key: t for t in others}
+    return [t for t in tasks if t.revision_id in revisions and not _precedes(t, last_others.get(t.slot_key))]
+
+
+def _precedes(task: Task, other: Task | None) -> bool:
+    """Return whether a task has ended before another one, so that a return to its revision runs it again."""
+    if other is None or not task.status.state.terminal:
+        return False
+    return task.created_at < other.created_at and ended_at(task) <= ended_at(other)
 
 
 def _list_equivalent(view: View, service: Service, revision_id: str) -> list[Revision]:
@@ -273,7 +283,7 @@ def _find_final_failure(view: View, service: Service) -> Task | None:
     for tasks in slots.values():
         if any(map(at_work, tasks)):
             continue
-        # An earlier deployment of the same revision may have completed.
+        # An earlier task may have completed.
         last = max(tasks, key=lambda task: (task.created_at, task.attempt))
         failed = last.status.state in (TaskState.FAILED, TaskState.REJECTED)
         if failed and restart(service, last, tasks, 0) is None:

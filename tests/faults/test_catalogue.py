@@ -80,6 +80,7 @@ class Trial:
             try:
                 self.inject()
                 self.check_connections(connections)
+                self.check_down()  # early, because the watchdog replaces a frozen agent after 30 s
                 self.check_names()
                 if not fault.brief:
                     self.check_changes()
@@ -213,10 +214,13 @@ class Trial:
         except Failure as error:
             self.errors.append(str(error))
 
-    def check_reports(self):
+    def check_down(self):
         lab, fault = self.lab, self.fault
         if fault.down:
             self.expect(lambda: lab.read_status(fault.host)["State"] == "down", "the node to be down")
+
+    def check_reports(self):
+        lab, fault = self.lab, self.fault
         if not fault.brief and (types := self.check_condition()):
             codes = {fault.conditions[one] for one in types}
             wanted = {(code, lab.hosts.name(fault.host)) for code in codes}

@@ -12,7 +12,18 @@
 
 - name: Fail if the host is not in the swarm
   ansible.builtin.fail:
-    msg: "{{ inventory_hostname }} is not a node of the inventory's swarm: run site.yml first"
+    msg: "{{ inventory_hostname }} {{ cluster_causes[cluster_member.state] | default(cluster_causes.inactive) }}"
+  vars:
+    cluster_member: "{{ ansible_facts.cluster_host.swarm }}"
+    cluster_causes:
+      inactive: "is not a node of the inventory's swarm: run site.yml first"
+      absent: >-
+        has no agent that responds ({{ cluster_member.reason }}).
+        See systemctl status swarm-agent on it, or run site.yml first
+      pending: has an agent that has not reached its swarm yet. Start the managers, and run the playbook again
+      active: is in a swarm, but no manager of the inventory responds. Start the managers, and run the playbook again
+      locked: is locked. Unlock it (docker swarm unlock) and run the playbook again
+      error: has an agent that cannot take part in its swarm ({{ cluster_member.reason }})
   when: cluster_node.ID is not defined
 
 - name: Check that quorum holds without this manager

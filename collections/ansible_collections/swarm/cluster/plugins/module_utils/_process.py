@@ -51,6 +51,12 @@ def units(names):
     return {name: unit(shown.get(name) or {}) for name in names}
 
 
+def has_job(name: str) -> bool:
+    """Return whether systemd is starting or stopping a unit, or will once the units before it have started."""
+    shown = parse_show(_systemctl("show", "--property=Id,Job", name))
+    return bool(shown.get(name, {}).get("Job"))
+
+
 def unit(shown):
     pid = int(shown.get("MainPID") or 0)
     said = shown.get("StatusText") or ""

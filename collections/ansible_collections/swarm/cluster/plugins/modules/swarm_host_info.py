@@ -11,6 +11,7 @@ version_added: 0.1.0
 description:
   - Sets the fact C(cluster_host), which this collection's roles use.
   - With O(checks), fails if a requirement is not met, and reports all problems with their fixes.
+  - Waits up to a minute for an agent that is starting, as after a reboot.
 extends_documentation_fragment:
   - swarm.cluster.connection
   - swarm.cluster.attributes
@@ -141,6 +142,8 @@ KERNEL_PARTS = {
 
 
 COMMAND_TIMEOUT_S = 60
+START_TIMEOUT_S = 60
+RECONNECT_S = 20  # an agent that is pending for longer after its start waits for other hosts
 USUAL_SOCKET = "/var/run/docker.sock"
 MOVED_SOCKET = "/run/docker-engine.sock"
 # The record of the settings that the engine's process has applied.
@@ -386,6 +389,20 @@ def membership(client, patience=0.0):
     }
 
 
+def is_agent_starting(client: _client.Client) -> bool:
+    if _process.has_job(UNITS[0]):
+        return True
+    process = _process.units(UNITS[:1])[UNITS[0]]["process"]
+    return bool(process) and _process.age(process) < RECONNECT_S and membership(client)["state"] == "pending"
+
+
+def wait_for_agent(client: _client.Client) -> None:
+    """Wait for an agent that is starting, because a host accepts SSH connections earlier in its boot."""
+    deadline = time.monotonic() + START_TIMEOUT_S
+    while is_agent_starting(client) and time.monotonic() < deadline:
+        time.sleep(0.3)
+
+
 def read_stored_membership():
     """The node ID and role on disk, for when the agent is stopped or locked. Empty if unknown."""
     try:
@@ -435,7 +452,8 @@ def main():
     params = module.params
     # The directories of administration commands, which this user's PATH may lack.
     os.environ["PATH"] = os.environ.get("PATH", "") + ":/usr/sbin:/sbin"
-    # Connecting to the engine's socket may start the engine, so this comes first.
+    wait_for_agent(_client.Client.of(module))
+    # Connecting to the engine's socket may start the engine, so this precedes the other facts.
     answering = engine(params["engine_socket"])
     units, settings = _process.units(UNITS + (ENGINE_UNIT,)), _process.settings_file()
     planned = {**settings["settings"], **({} if params["guest"] else params["engine_settings"])}

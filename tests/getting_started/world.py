@@ -92,6 +92,7 @@ def serve_bucket(folder, address, port=0):
     (folder / "backups").mkdir(parents=True, exist_ok=True)
     listener = f"{address}:{port or find_free_port(address)}"
     options = ["--quiet", "--no-cleanup", f"--addr={listener}", "--auth-key=YOUR_KEY,YOUR_SECRET"]
+    options.append(f"--log-file={folder}.log")  # it logs harmless errors when restic deletes files
     with subprocess.Popen([releases.fetch_rclone(), "serve", "s3", *options, folder]) as server:
         try:
             yield f"http://{listener}"

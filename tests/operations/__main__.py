@@ -10,13 +10,15 @@ from tests.operations import plan, runner
 from tests.operations.lab import Lab
 
 EXIT_UNFINISHED = 4
+NEW_HELP = """replace the hosts and the logs, and install the latest release (upgraded in an early step),
+the latest release for the whole run, or the commit"""
 
 
 def parse_arguments():
     parser = argparse.ArgumentParser(prog="python -m tests.operations", description=__doc__)
     commands = parser.add_subparsers(dest="command", required=True)
     run = commands.add_parser("run", help="run new steps, or else continue")
-    run.add_argument("--new", choices=runner.STARTS, help="replace the hosts, and install this")
+    run.add_argument("--new", choices=runner.STARTS, help=NEW_HELP)
     run.add_argument("--commit", default="", help="with --new, what stands for head (default: HEAD)")
     steps = run.add_mutually_exclusive_group()
     steps.add_argument("--seed", type=int, help="draw the steps")
@@ -26,7 +28,12 @@ def parse_arguments():
     run.add_argument("--leave-on", action="store_true", help="do not switch the hosts off at the end")
     commands.add_parser("off", help="switch the hosts off, and keep their disks")
     commands.add_parser("remove", help="remove the hosts")
-    return parser.parse_args()
+    arguments = parser.parse_args()
+    if arguments.command == "run" and arguments.count < 1:
+        parser.error("--count must be at least 1")
+    if arguments.command == "run" and arguments.new and arguments.seed is None and arguments.steps is None:
+        parser.error("--new needs --seed or --steps")
+    return arguments
 
 
 def run_steps(lab, arguments):
@@ -34,7 +41,7 @@ def run_steps(lab, arguments):
         plan.parse_steps(arguments.steps or "", runner.STARTS[arguments.new])  # before the hosts are removed
         runner.create_run(lab, arguments.new, arguments.commit)
     if not lab.state:
-        raise Failure("there is no run to continue: add --new release")
+        raise Failure("there is no run to continue: add --new release --seed NUMBER")
     if arguments.seed is not None or arguments.steps is not None:
         runner.plan_steps(lab, seed=arguments.seed, count=arguments.count, words=arguments.steps)
     try:
@@ -47,6 +54,9 @@ def run_steps(lab, arguments):
     state = lab.state
     if state.violations:
         say(runner.describe_failure(state))
+    say(f"Output and journals are in {lab.logs}.")
+    continuation = "" if state.is_finished else "continue with `python -m tests.operations run`, or "
+    say(f"The hosts are kept: {continuation}delete them with `python -m tests.operations remove`.")
     say(f"{len(state.done)} steps done, {len(state.remaining)} remain, {len(state.violations)} violations")
     return 1 if state.violations else 0 if state.is_finished else EXIT_UNFINISHED
 

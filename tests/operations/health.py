@@ -3,15 +3,16 @@
 import json
 import time
 
-from devtools.hosts.shell import Failure
+from devtools.hosts.shell import Failure, say
 from tests.operations.verdicts import Report
 
 SETTLE_S = 300
+SILENT_S = 30
 
 
 def wait_until_empty(what, list_problems, timeout_s=SETTLE_S):
     """Raises Failure with the last problems. A Failure or OSError of ``list_problems`` is one."""
-    deadline = time.monotonic() + timeout_s
+    deadline, announce_at = time.monotonic() + timeout_s, time.monotonic() + SILENT_S
     while True:
         try:
             problems = list_problems()
@@ -21,6 +22,9 @@ def wait_until_empty(what, list_problems, timeout_s=SETTLE_S):
             return
         if time.monotonic() > deadline:
             raise Failure(f"timed out after {timeout_s} s waiting for {what}: {'; '.join(problems)}")
+        if time.monotonic() > announce_at:
+            say(f"             waiting up to {timeout_s} s for {what}: {problems[0][:200]}")
+            announce_at = float("inf")
         time.sleep(1)
 
 

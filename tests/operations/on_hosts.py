@@ -19,7 +19,7 @@ _RUNNING_VERSION = "cut -d/ -f4 /proc/$(systemctl show --value -p MainPID swarm-
 
 
 def resolve_commit(name):
-    return run(["git", "-C", ROOT, "rev-parse", "--short=12", name or "HEAD"]).stdout.strip()
+    return run(["git", "-C", str(ROOT), "rev-parse", "--verify", "--short=12", name or "HEAD"]).stdout.strip()
 
 
 def switch_checkout(user, commit):

@@ -23,7 +23,7 @@ MONITOR_PERIOD_S = 5
 
 
 def create_run(lab, start="release", commit=""):
-    lab.create(RunState(start, commit, STARTS[start], choose_ports()))
+    lab.create(RunState(start, on_hosts.resolve_commit(commit), STARTS[start], choose_ports()))
 
 
 def plan_steps(lab, *, seed=None, count=0, words=""):
@@ -44,14 +44,19 @@ def describe_failure(state):
     steps = " ".join(state.done + state.remaining[: state.is_in_step])
     return "\n".join(
         [
+            "Commands, typed in ~/notes of the test's own home directory:",
             *state.commands,
             "",
             *state.violations,
             "",
-            f"Seeds: {state.seeds}. To run these steps again, or fewer:",
-            f"python -m tests.operations run --new {state.start} --steps '{steps}'",
+            f"Seed: {_format_seeds(state)}. To run these steps again, or fewer:",
+            f"python -m tests.operations run --new {state.start} --commit {state.commit} --steps '{steps}'",
         ]
     )
+
+
+def _format_seeds(state):
+    return ", then ".join(map(str, state.seeds)) or "none"
 
 
 class Runner:
@@ -62,6 +67,7 @@ class Runner:
     def run(self, minutes):
         """Start no step after ``minutes``. Violations go to the state."""
         lab, state, deadline = self._lab, self._state, time.monotonic() + 60 * minutes
+        lab.log(f"seed {_format_seeds(state)}, commit {state.commit}: {' '.join(state.remaining)}")
         with lab.open(), contextlib.ExitStack() as stack:
             try:
                 self._start()
@@ -102,6 +108,8 @@ class Runner:
         if installation.has_swarm(state) and "disaster" not in state.chosen:
             user.scene.avoided.update(state.chosen.values())  # it may have left, or not joined yet
             health.wait_until_empty("a leader", lambda: [] if user.ask("docker node ls -q") else ["no nodes"])
+        if not installation.has_swarm(state):
+            lab.log("installing the hosts and the application, which takes a few minutes")
         installation.install(user)
         if state.is_in_step and not state.chosen:
             health.wait_until_empty("the nodes", lambda: health.compare_nodes(lab))
@@ -130,16 +138,22 @@ class Runner:
         self._report(scene.violations)
         if any(operation.is_among(_DECLARING) for operation in step):
             state.declared_at = start
-        if state.violations[earlier_violations:] and (
-            health.compare_processes(lab) or health.compare_pages(lab)
-        ):
-            # As a user would, so that the run can find further faults.
-            state.deployed_files = ""
-            self._operate(self._create_user(plan.Operation("redeploy")))
+        if state.violations[earlier_violations:]:
+            self._recover()
         self._check()
         state.done.append(state.remaining.pop(0))
         state.model, state.is_in_step, state.chosen = plan.advance(state.model, step), False, {}
         lab.save()
+
+    def _recover(self):
+        """Undo a violation as a user would, so that the run can find further faults."""
+        lab, user = self._lab, self._create_user(plan.Operation("redeploy"))
+        with contextlib.suppress(Failure):  # the checks after the step report what remains
+            if "Drain" in "".join(health.compare_nodes(lab)):
+                user.type(f"{on_hosts.PLAYBOOK}.drain -e cluster_availability=active")
+        if health.compare_processes(lab) or health.compare_pages(lab):
+            self._state.deployed_files = ""
+            self._operate(user)
 
     @contextlib.contextmanager
     def _monitor(self, user):

@@ -19,7 +19,6 @@ def test_swarm_survives_random_operations():
     lab, seed = Lab(), int(os.environ.get("SWARM_OPERATIONS_SEED", random.randrange(10**6)))
     runner.create_run(lab, os.environ.get("SWARM_OPERATIONS_START", "release"))
     runner.plan_steps(lab, seed=seed, count=STEPS)
-    lab.log(f"seed {seed}: {' '.join(lab.state.remaining)}")
     try:
         runner.Runner(lab).run(MINUTES)
     finally:

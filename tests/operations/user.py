@@ -137,7 +137,8 @@ class User:
 
     def require(self, command, result, violations):
         if violations:
-            raise Failure(f"`{command}` exited with {result.code}, {violations[0]}:\n{result.output[-3000:]}")
+            headline = f"`{command}` exited with {result.code}: {verdicts.find_error_line(result.output)}"
+            raise Failure(f"{headline}\nViolation: {violations[0]}. Output:\n{result.output[-3000:]}")
 
     def claim(self, problems):
         """What a command has reported must hold at once."""

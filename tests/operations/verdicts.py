@@ -91,7 +91,14 @@ def judge_error(output, causes):
     """``causes``: regular expressions for what was really in the command's way."""
     if any(re.search(cause, " ".join(output.split()), re.IGNORECASE) for cause in causes):
         return []
-    return [f"its error names {f'none of {list(causes)}' if causes else 'a cause, but there was none'}"]
+    return [f"its error names no true cause (accepted: {'; '.join(causes) or 'none'})"]
+
+
+def find_error_line(output):
+    """Return the last line that looks like the error of a command or a playbook."""
+    lines = [line.strip() for line in output.splitlines() if line.strip()]
+    errors = [line for line in lines if re.match(r"\W*error", line, re.IGNORECASE)]
+    return (errors or lines or ["no output"])[-1][:300]
 
 
 # Rows

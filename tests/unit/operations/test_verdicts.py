@@ -155,3 +155,9 @@ def test_saved_state_keeps_the_ledgers(tmp_path):
     loaded = load_state(tmp_path / "state.json")
     assert loaded == state
     assert loaded.reports[0].hosts == {"lab-1"}
+
+
+def test_error_line_of_a_playbook_is_found():
+    output = "TASK [Look]\n[ERROR]: Task failed: no node\nfatal: [m1]\nPLAY RECAP\nm1 : failed=1\n"
+    assert verdicts.find_error_line(output) == "[ERROR]: Task failed: no node"
+    assert verdicts.find_error_line("one\ntwo\n\n") == "two"

@@ -58,6 +58,14 @@ def compare_nodes(lab, via=None):
     return [] if found == wanted else [f"the nodes are {found}"]
 
 
+def compare_database_task(lab):
+    """A node that was down stops its database only after its return, and then starts the next task."""
+    listing = "docker service ps --format '{{.DesiredState}}/{{.CurrentState}}' notes_db"
+    states = [line.split()[0] for line in ask(lab, listing).splitlines()]
+    desired = [one for one in states if one.startswith(("Ready/", "Running/"))]
+    return [] if desired == ["Running/Running"] else [f"the database's tasks are {states}"]
+
+
 def compare_pages(lab, titles=None):
     """Each proxy host serves one of the titles."""
     titles = titles or lab.state.expected.titles
@@ -109,7 +117,7 @@ def settle(lab):
 
     def list_problems():
         problems = compare_processes(lab) or compare_pages(lab) or compare_nodes(lab)
-        if not (problems := problems or list_critical_findings(lab)):
+        if not (problems := problems or compare_database_task(lab) or list_critical_findings(lab)):
             web[:] = lab.probes.list_processes(lab.state.hosts, "web")
         return problems or compare_processes(lab)
 

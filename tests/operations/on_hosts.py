@@ -106,6 +106,8 @@ def reboot(user):
     lab, number = user.lab, user.remember_host(lambda: user.choose_host(user.state.hosts))
     init = lab.machines.find_init(number)
     user.disturb([number], stops_database=user.has_database(number))
+    if user.operation.is_interrupted:
+        user.rebooting_host = lab.hosts.name(number)
     with _supplying_power(lab, number):
         user.begin(f"{PLAYBOOK}.reboot --limit {lab.hosts.name(number)}")
     user.claim(["the host has not rebooted"] if lab.machines.find_init(number) == init else [])

@@ -37,6 +37,7 @@ class User:
         self.operation, self.option, self.scene = operation, operation.option, scene
         self.partner, self.is_second = None, False
         self.effects = []
+        self.rebooting_host = ""  # that this user's interrupted command may have left switched off
         self.is_done, self.is_idle = threading.Event(), threading.Event()
 
     # Hosts
@@ -111,6 +112,8 @@ class User:
     def repeat(self, command, failure, *, codes=(0,)):
         """Judge a command's error, and type the command again once the cause has gone."""
         causes = [*_SCHEDULED, *(self.partner.effects if self.partner else ())]
+        if name := self.rebooting_host:
+            causes += [rf"\[{name}\]: UNREACHABLE", f"{name} has no agent that responds"]
         self.require(command, failure, verdicts.judge_error(failure.output, causes))
         self._wait_for_causes()
         if "run notes_report" in command:
@@ -170,6 +173,9 @@ class User:
 
     def _wait_for_causes(self):
         self.wait_for_partner()
+        if name := self.rebooting_host:
+            probe = f"ssh root@{name} true"
+            health.wait_until_empty("SSH", lambda: ["it fails"] if self.lab.laptop.run(probe).code else [])
         if self.is_second:
             titles = {one.title for one in self.probes.list_processes(self.state.hosts, "web")}
             health.wait_until_empty(

@@ -113,7 +113,7 @@ class User:
         """Judge a command's error, and type the command again once the cause has gone."""
         causes = [*_SCHEDULED, *(self.partner.effects if self.partner else ())]
         if name := self.rebooting_host:
-            causes += [rf"\[{name}\]: UNREACHABLE", f"{name} has no agent that responds"]
+            causes.append(rf"\[{name}\]: UNREACHABLE")
         self.require(command, failure, verdicts.judge_error(failure.output, causes))
         self._wait_for_causes()
         if "run notes_report" in command:

@@ -112,29 +112,34 @@ def estimate_restart(usual_s: float) -> float:
     return max(usual_s * max(get_factor(), load), 3 * _meter.startup_s)
 
 
+class _Deadline:
+    """Not a closure that schedules itself: that cycle would keep the task and its result in memory."""
+
+    def __init__(self, seconds: float, limit: asyncio.Timeout) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._began, self._seconds, self._limit = self._loop.time(), seconds, limit
+        self.factor = 1
+        self.timer = self._loop.call_at(self._began + seconds, self._expire)
+
+    def _expire(self) -> None:
+        if (current := get_factor()) > self.factor:
+            self.factor = current
+            self.timer = self._loop.call_at(self._began + self._seconds * current, self._expire)
+        else:
+            self._limit.reschedule(self._loop.time())
+
+
 @contextlib.asynccontextmanager
 async def timeout(seconds: float) -> AsyncIterator[None]:
     """Like ``asyncio.timeout``, stretched by the factor at its expiry, and with a message in its error."""
-    loop = asyncio.get_running_loop()
-    began, factor = loop.time(), 1
     limit = asyncio.timeout(None)
-    timer: asyncio.TimerHandle
-
-    def expire() -> None:
-        nonlocal factor, timer
-        if (current := get_factor()) > factor:
-            factor = current
-            timer = loop.call_at(began + seconds * factor, expire)
-        else:
-            limit.reschedule(loop.time())
-
-    timer = loop.call_at(began + seconds, expire)
+    deadline = _Deadline(seconds, limit)
     try:
         async with limit:
             yield
     except TimeoutError as err:
         if not limit.expired():
             raise
-        raise TimeoutError(f"timed out after {seconds * factor:g} s") from err
+        raise TimeoutError(f"timed out after {seconds * deadline.factor:g} s") from err
     finally:
-        timer.cancel()
+        deadline.timer.cancel()

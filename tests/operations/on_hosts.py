@@ -14,6 +14,10 @@ from tests.operations.user import AGENT_RESTARTED, VOLUME_BUSY
 
 PLAYBOOK = "ansible-playbook swarm.cluster"
 UNREPORTED_FAULT_S = 20  # how long a fault lasts that causes no notification
+# The agent finds these faults when a container does not start, and starts none without a reason.
+_FOUND_BY_A_START = ("runc_missing", "runc_hanging", "pids_exhausted")
+_PINNED_SERVICE = "pinned"
+_WEB_IMAGE = "$(docker service inspect --format '{{.Spec.TaskTemplate.ContainerSpec.Image}}' notes_web)"
 _ROOT_CERTIFICATE = "/var/lib/swarm-agent/certificates/swarm-root-ca.crt"
 _RUNNING_VERSION = "cut -d/ -f4 /proc/$(systemctl show --value -p MainPID swarm-agent)/cmdline"
 
@@ -170,11 +174,19 @@ def _apply(user, number, step, **variables):
 def repair_fault(user):
     number, name = user.state.repair
     _apply(user, number, FAULTS[name].repair)
+    if name in _FOUND_BY_A_START:
+        user.type(f"docker service ls -q --filter name={_PINNED_SERVICE} | xargs -r docker service rm")
     user.state.repair = None
 
 
+def _pin_task(user, number):
+    """Make the host start a task, since the scheduler may replace the dead web server elsewhere."""
+    options = f"--name {_PINNED_SERVICE} --constraint node.hostname=={user.lab.hosts.name(number)}"
+    user.type(f"docker service create -d --no-resolve-image {options} {_WEB_IMAGE} sleep infinity")
+
+
 def fault(user):
-    """As in the catalogue's test, a web server dies too, so that the host has to start a task."""
+    """As in the catalogue's test, a web server dies too, so that the swarm has to replace a task."""
     entry, servers = FAULTS[user.option], user.probes.list_processes(user.state.hosts, "web")
     number = user.choose_host({one.host for one in servers})
     server = next(one.pid for one in servers if one.host == number)
@@ -191,6 +203,8 @@ def fault(user):
         _apply(user, number, entry.inject, WEB_PID=pid, RELAY_PID=pid)
         if not entry.graceful:
             _apply(user, number, "kill -KILL $WEB_PID || true", WEB_PID=pid)
+        if entry.name in _FOUND_BY_A_START:
+            _pin_task(user, number)
         user.scene.has_begun.set()
         if entry.alert:
             wait_for_notification(user, number, entry.alert, start)

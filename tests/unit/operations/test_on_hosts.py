@@ -8,7 +8,7 @@ from tests.operations.probes import Process
 
 
 def list_commands_of_unreported_fault(monkeypatch, name):
-    user = mock.Mock(option=name)
+    user = mock.MagicMock(option=name)
     user.probes.list_processes.return_value = [Process(2, 100, "web")]
     user.choose_host.side_effect = min
     user.lab.machines.run.return_value = "99"

@@ -9,10 +9,10 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from swarm_agent.agent.engine.engine_client import Engine
+from swarm_agent.agent.engine.engine_client import Engine, EngineError
 from swarm_agent.agent.tasks.container import LABEL_CLUSTER, LABEL_TASK
 from swarm_agent.agent.tasks.runner import Runner
 from swarm_agent.node.member import LocalMember
@@ -113,7 +113,7 @@ class HostShutdown:
             await self._record({*unowned.values(), *(id_ for id_, r in runners.items() if r.halted)})
             if running is not None:
                 responded_at = now()
-                if not running and not self._list_active():
+                if not self._list_active() and not await self._is_any_running(running):
                     log.info("all tasks have stopped")
                     return
             elif now() - responded_at >= ENGINE_S and not self._has_processes():
@@ -140,6 +140,20 @@ class HostShutdown:
             log.info("cannot list the running tasks: %s", err)
             return None
         return {container["Id"]: container["Labels"].get(LABEL_TASK, "") for container in found or ()}
+
+    async def _is_any_running(self, container_ids: Iterable[str]) -> bool:
+        """Inspect the containers, because the engine's list misses an exit that it could not save."""
+        for id_ in container_ids:
+            try:
+                found = await self._engine.call("GET", f"/containers/{id_}/json", timeout_s=ENGINE_S)
+            except SwarmError as err:
+                if isinstance(err, EngineError) and err.status == 404:
+                    continue
+                log.info("cannot inspect container %s: %s", id_[:12], err)
+                return True
+            if found["State"]["Running"]:
+                return True
+        return False
 
     async def _signal(self, container_id: str, verb: str, timeout_s: float) -> None:
         """Stop or kill a container. The engine knows its stop signal and grace period."""

@@ -171,3 +171,32 @@ def test_no_task_starts_during_the_shutdown():
         await cluster.until_running("late", 1)
 
     play(scenario)
+
+
+@pytest.mark.parametrize("restarted", [False, True], ids=["with runners", "without runners"])
+def test_exited_container_that_the_engine_lists_as_running_does_not_delay_the_shutdown(restarted):
+    """Docker's list keeps a container as running if the engine could not save its exit."""
+
+    async def scenario(cluster):
+        await create(cluster, "db", on="w1", stop_s=20)
+        host = cluster["w1"]
+        if restarted:
+            cluster.isolate("w1")
+            await host.stop()
+            host.start()
+            await asyncio.sleep(1)
+        call = host.daemon.engine.call
+
+        def list_exited_too(method, path, *arguments, **options):
+            if path == "/containers/json":
+                options["query"] = {**options.get("query", {}), "all": "1"}
+            return call(method, path, *arguments, **options)
+
+        host.daemon.engine.call = list_exited_too
+        codes, took = await power_off(host)
+        assert codes == [0]
+        assert 20 <= took < 20 + shutdown.ORDERS_S + 2
+        cluster.heal()
+        host.start()
+
+    play(scenario, managers=1, workers=1)

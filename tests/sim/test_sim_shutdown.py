@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from swarm_agent.agent.engine.engine_client import EngineError
 from swarm_agent.node import shutdown
 from swarm_agent.objects.enums import TaskState
 from tests.lib.fake_engine import Program
@@ -197,6 +198,28 @@ def test_exited_container_that_the_engine_lists_as_running_does_not_delay_the_sh
         assert codes == [0]
         assert 20 <= took < 20 + shutdown.ORDERS_S + 2
         cluster.heal()
+        host.start()
+
+    play(scenario, managers=1, workers=1)
+
+
+@pytest.mark.parametrize(("status", "delay_s"), [(404, 0), (500, 60)], ids=["removed", "error"])
+def test_shutdown_waits_for_a_listed_container_until_its_state_is_known(status, delay_s):
+    async def scenario(cluster):
+        await create(cluster, "db", on="w1")
+        host = cluster["w1"]
+        call, began = host.daemon.engine.call, now()
+
+        async def list_one_more(method, path, *arguments, **options):
+            if path == "/containers/unknown/json":
+                raise EngineError(status if now() - began < 60 else 404, "cannot inspect")
+            found = await call(method, path, *arguments, **options)
+            return [*found, {"Id": "unknown", "Labels": {}}] if path == "/containers/json" else found
+
+        host.daemon.engine.call = list_one_more
+        codes, took = await power_off(host)
+        assert codes == [0]
+        assert delay_s <= took < delay_s + 10
         host.start()
 
     play(scenario, managers=1, workers=1)

@@ -84,10 +84,23 @@ def remove_volumes(client):
     return removed
 
 
+def is_stopped(client, container):
+    """Return whether a prune deletes the container. The engine's list misses an exit that it could not save."""
+    stopped_states = ("created", "exited", "dead")
+    if container["State"] in stopped_states:
+        return True
+    try:
+        return client.get("/containers/%s/json" % container["Id"])["State"]["Status"] in stopped_states
+    except ApiError as error:
+        if error.status != 404:
+            raise
+        return False
+
+
 def report_containers(module, client):
     """Warn about the data of stopped containers, and return their ids."""
     containers = client.get("/containers/json", {"all": "1"})
-    stopped = [c for c in containers if c["State"] in ("created", "exited", "dead")]
+    stopped = [c for c in containers if is_stopped(client, c)]
 
     def list_volumes(some):
         return {m["Name"] for c in some for m in c.get("Mounts") or () if m["Type"] == "volume"}

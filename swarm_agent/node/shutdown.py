@@ -113,7 +113,9 @@ class HostShutdown:
             await self._record({*unowned.values(), *(id_ for id_, r in runners.items() if r.halted)})
             if running is not None:
                 responded_at = now()
-                if not self._list_active() and not await self._is_any_running(running):
+                exited = {id_ for id_, runner in runners.items() if runner.controller.exited_at is not None}
+                left = [id_ for id_, task_id in running.items() if task_id not in exited]
+                if not self._list_active() and not await self._is_any_running(left):
                     log.info("all tasks have stopped")
                     return
             elif now() - responded_at >= ENGINE_S and not self._has_processes():

@@ -259,6 +259,7 @@ class Trial:
 
         self.expect(is_converged, "exactly the desired processes after the repair")
         self.expect(lambda: self.is_serving(KINDS, PORTS), "every request to succeed after the repair")
+        self.expect(self.is_engine_truthful, "every container that the engine runs to have a process")
 
         def has_no_findings():
             # The doctor lists what the agent has repaired for some time.
@@ -285,6 +286,11 @@ class Trial:
             and (task["NodeID"] in up or task["DesiredState"] == "running")
         }
         return shown <= self.lab.find_processes().keys()
+
+    def is_engine_truthful(self):
+        script = "docker ps -q | xargs -r docker inspect --format '{{.State.Pid}}'"
+        pids = set(self.lab.run(self.fault.host, script).split()) - {"0"}
+        return pids and all((self.lab.find_root(self.fault.host) / "proc" / pid).exists() for pid in pids)
 
     def is_serving(self, numbers, services):
         return all(self.lab.request(n, service) for n in numbers for service in services for _ in range(8))

@@ -73,7 +73,8 @@ class EngineFaults(msgspec.Struct, kw_only=True):
     containerd_hung: bool = False
     """``/info``, start and stop hang, and the engine does not notice exits."""
     containerd_stopped: bool = False
-    """As on Engine 20.10: the engine does not notice exits and starts fail, but ``/info`` responds."""
+    """As on Engine 20.10: starts and stops fail, but ``/info`` responds. An exit during this fault stays
+    unnoticed afterwards too, until the container is stopped."""
     runtime_hung: bool = False
     """Only start hangs."""
     start_error: str = ""
@@ -109,6 +110,7 @@ class Container:
         self.lock = asyncio.Lock()
         self.ended = asyncio.Event()  # of this run
         self.unnoticed_pid = 0  # of a process whose end a hung containerd has not passed on
+        self.is_exit_lost = False  # the engine reports it as running until it is stopped
         self.signals: list[int] = []  # sent without the engine
 
     @property
@@ -176,6 +178,7 @@ class FakeEngine:
         for container in self.containers.values():
             if container.running:
                 self._end(container, 255)
+            container.is_exit_lost = False
 
     def fail(self, container: Container, exit_code: int = 1) -> None:
         """Its process ends by itself."""
@@ -310,7 +313,7 @@ class FakeEngine:
             return _message(404, f"No such container: {wanted}")
         if verb == "/json":
             found = _inspect(container)
-            if container.unnoticed_pid and self.faults.misses_exits:
+            if container.is_exit_lost or (container.unnoticed_pid and self.faults.misses_exits):
                 found["State"] |= {"Status": "running", "Running": True, "Pid": container.unnoticed_pid}
             return _json(200, found)
         if verb == "/kill":  # does not wait for a stop in progress
@@ -378,12 +381,13 @@ class FakeEngine:
                 "Id": c.id,
                 "Names": [f"/{c.name}"],
                 "Labels": c.labels,
-                "State": c.status,
+                "State": "running" if c.is_exit_lost else c.status,
                 "Created": c.created,
                 "ImageID": _tagged(c.body["Image"]),
             }
             for c in self.containers.values()
-            if (c.running or query.get("all") in ("1", "true")) and all(_has(c.labels, w) for w in wanted)
+            if (c.running or c.is_exit_lost or query.get("all") in ("1", "true"))
+            and all(_has(c.labels, w) for w in wanted)
         ]
         return _json(200, found)
 
@@ -450,6 +454,15 @@ class FakeEngine:
         return Answer(204, (), b"")
 
     async def _stop(self, container: Container, grace_s: float) -> Answer:
+        if self.faults.containerd_stopped and (container.running or container.is_exit_lost):
+            await asyncio.sleep(13)  # then the engine sends SIGKILL itself
+            self.fail(container, 137)
+            return _message(500, "tried to kill container, but did not receive an exit event")
+        if container.is_exit_lost:
+            await asyncio.sleep(grace_s)
+            container.is_exit_lost = False
+            self._emit(container, "die")
+            return Answer(204, (), b"")
         if not container.running:
             return Answer(304, (), b"")
         run = container.run
@@ -492,15 +505,15 @@ class FakeEngine:
         container.status, container.exit_code = "exited", exit_code
         container.health = ""
         container.ended.set()
-        if not (self.faults.frozen or self.faults.misses_exits):
+        if self.faults.containerd_stopped:
+            container.is_exit_lost = True
+        elif not (self.faults.frozen or self.faults.misses_exits):
             self._emit(container, "die")
         else:
             self._own(self._emit_late(container))
 
     async def _emit_late(self, container: Container) -> None:
         await self._hang("/info")
-        while self.faults.containerd_stopped:
-            await asyncio.sleep(0.2)
         self._emit(container, "die")
 
     def _judge(self, container: Container, word: str) -> None:

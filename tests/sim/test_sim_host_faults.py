@@ -137,6 +137,22 @@ def test_stopped_containerd_keeps_a_condition_although_the_engine_responds():
     run(story)
 
 
+def test_engine_is_made_to_end_a_container_whose_exit_it_has_missed():
+    async def story(c):
+        await create_on(c, "w1", "web")
+        engine = c["w1"].engine
+        (container,) = engine.running()
+        engine.faults.containerd_stopped = True
+        crash(c, "w1")
+        await asyncio.sleep(60)
+        assert container.is_exit_lost
+        engine.faults.containerd_stopped = False
+        await wait_for(c, "the engine reports the exit", lambda: not container.is_exit_lost, 40)
+        assert container.name in engine.containers  # with its log
+
+    run(story)
+
+
 def is_updated(c):
     status = c.service("web").update_status
     assert status is None or status.state in ("updating", "completed"), status

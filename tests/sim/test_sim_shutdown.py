@@ -223,3 +223,34 @@ def test_shutdown_waits_for_a_listed_container_until_its_state_is_known(status, 
         host.start()
 
     play(scenario, managers=1, workers=1)
+
+
+@pytest.mark.parametrize("repaired", [False, True], ids=["during the fault", "after the fault"])
+def test_exit_that_the_engine_has_missed_does_not_delay_the_shutdown(repaired):
+    async def scenario(cluster):
+        await create(cluster, "db", on="w1")
+        host = cluster["w1"]
+        host.engine.faults.containerd_stopped = True
+        host.engine.fail(*host.engine.running())
+        await asyncio.sleep(30)
+        host.engine.faults.containerd_stopped = not repaired
+        _, took = await power_off(host)
+        assert took < 10
+        host.engine.faults.containerd_stopped = False
+        host.start()
+
+    play(scenario, managers=1, workers=1)
+
+
+def test_shutdown_ends_when_the_engine_has_killed_a_task_without_containerd():
+    async def scenario(cluster):
+        await create(cluster, "db", on="w1")
+        host = cluster["w1"]
+        host.engine.faults.containerd_stopped = True
+        codes, took = await power_off(host)
+        assert codes == [137]
+        assert took < 60
+        host.engine.faults.containerd_stopped = False
+        host.start()
+
+    play(scenario, managers=1, workers=1)

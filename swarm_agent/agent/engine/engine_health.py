@@ -165,18 +165,18 @@ class EngineHealth:
     async def is_runtime_suspect(self) -> bool:
         """Return whether the engine may be, or recently was, unable to run a program in a container."""
         began = _now()
-        if not self._has_runtime_condition():
+        if not self.has_runtime_condition():
             await self._check_response(thorough=True)
         slow = _now() > began + RESPONSE_S  # as when it has just resumed
-        if not self._has_runtime_condition():
+        if not self.has_runtime_condition():
             async with self._checking:
                 if self._probed_at < began:
                     await self._probe()
                     self.suspect()  # which cleans up
         slow = slow or _now() > began + STUCK_S
-        return self._has_runtime_condition() or slow or began < self._cleared_at + FLAPPING_S
+        return self.has_runtime_condition() or slow or began < self._cleared_at + FLAPPING_S
 
-    def _has_runtime_condition(self) -> bool:
+    def has_runtime_condition(self) -> bool:
         return bool(self._conditions.get(ENGINE_UNAVAILABLE) or self._conditions.get(ENGINE_FAILING))
 
     async def run(self) -> None:

@@ -24,7 +24,7 @@ from swarm_agent.agent.tasks.host_ports import HostPorts
 from swarm_agent.agent.tasks.host_processes import ContainerProcesses, parse_signal
 from swarm_agent.agent.tasks.lease import ENDED, Lease
 from swarm_agent.agent.tasks.pre_start import PreStartStep, StepFailed
-from swarm_agent.agent.tasks.process_watch import ProcessExit, ProcessWatch
+from swarm_agent.agent.tasks.process_watch import ProcessExit, ProcessWatch, is_another_run
 from swarm_agent.agent.tasks.route_port import PortAccess, RoutePort
 from swarm_agent.agent.tasks.task_networks import attach_request, left, local_addresses
 from swarm_agent.agent.tasks.task_socket import TaskSocket
@@ -168,6 +168,15 @@ class ContainerController:
         """Whether the task's container is running."""
         found = await self._inspect()
         return found is not None and bool(found["State"].get("Running")) and self._watch.exit is None
+
+    async def clear_missed_exit(self) -> bool:
+        """Stop the container if the engine has missed its exit. Returns False if that must be tried again.
+
+        Otherwise the engine reports it as running from then on, and it keeps its volumes and ports.
+        """
+        if self._watch.exit is not None and not self._health.has_runtime_condition():
+            await self._stop_in_engine()
+        return self._watch.exit is None
 
     @property
     def exited_at(self) -> float | None:
@@ -511,7 +520,7 @@ class ContainerController:
         """Like :meth:`_there`, but if the container was restarted outside the swarm, stop it and raise TaskFailed."""
         before = self.container
         found = await self._there()
-        if found["State"].get("Running") and _is_another_run(before, self.container):
+        if found["State"].get("Running") and is_another_run(before, self.container):
             await self.shutdown()
             raise Interfered(RESTARTED)
         return found
@@ -578,11 +587,6 @@ def _seen(task: asyncio.Task[None]) -> None:
     """Mark the error as retrieved, so that asyncio does not log it if the caller was cancelled."""
     if not task.cancelled():
         task.exception()
-
-
-def _is_another_run(before: ContainerStatus, now: ContainerStatus) -> bool:
-    """Whether the container was restarted outside the swarm. Then its secrets are missing, and it was started regardless of an update's order."""
-    return before.container_id == now.container_id and bool(before.pid and now.pid) and before.pid != now.pid
 
 
 @contextlib.contextmanager

@@ -26,6 +26,15 @@ class ProcessExit(NamedTuple):
     at: float  # in the event loop's time
 
 
+def is_another_run(before: ContainerStatus, now: ContainerStatus) -> bool:
+    """Whether the container was restarted outside the swarm.
+
+    Then its secrets are missing, and it was started regardless of an update's order.
+    """
+    same_container = before.container_id == now.container_id
+    return same_container and bool(before.pid and now.pid) and before.pid != now.pid
+
+
 class ProcessWatch:
     """Follows one container. ``exit`` is set if its process has ended and the engine has not reported it.
 

@@ -172,6 +172,8 @@ class Runner:
                 try:
                     if await self._stop_what_nobody_started():
                         return
+                    if not await self.controller.clear_missed_exit():
+                        again = RETRY_S
                 except (SwarmError, OSError) as err:
                     log.info(
                         "cannot check the container of %s, trying again: %s",

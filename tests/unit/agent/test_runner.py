@@ -110,6 +110,9 @@ class Script:
             raise EngineUnreachable("the engine is away")
         return self.running
 
+    async def clear_missed_exit(self) -> bool:
+        return True
+
     def let_go(self) -> None:
         self.done.append("let go")
 

@@ -142,12 +142,17 @@ def test_engine_is_made_to_end_a_container_whose_exit_it_has_missed():
         await create_on(c, "w1", "web")
         engine = c["w1"].engine
         (container,) = engine.running()
+        paths = []
+        engine.on_call = lambda _method, path: paths.append(path)
         engine.faults.containerd_stopped = True
         crash(c, "w1")
         await asyncio.sleep(60)
         assert container.is_exit_lost
+        # Without containerd, a stop makes the engine kill a pid that may have been reused.
+        assert f"/containers/{container.name}/stop" not in paths
         engine.faults.containerd_stopped = False
         await wait_for(c, "the engine reports the exit", lambda: not container.is_exit_lost, 40)
+        assert f"/containers/{container.name}/stop" in paths
         assert container.name in engine.containers  # with its log
 
     run(story)

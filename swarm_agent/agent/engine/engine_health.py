@@ -165,18 +165,26 @@ class EngineHealth:
     async def is_runtime_suspect(self) -> bool:
         """Return whether the engine may be, or recently was, unable to run a program in a container."""
         began = _now()
-        if not self.has_runtime_condition():
+        if not self._has_runtime_condition():
             await self._check_response(thorough=True)
         slow = _now() > began + RESPONSE_S  # as when it has just resumed
-        if not self.has_runtime_condition():
+        if not self._has_runtime_condition():
             async with self._checking:
                 if self._probed_at < began:
                     await self._probe()
                     self.suspect()  # which cleans up
         slow = slow or _now() > began + STUCK_S
-        return self.has_runtime_condition() or slow or began < self._cleared_at + FLAPPING_S
+        return self._has_runtime_condition() or slow or began < self._cleared_at + FLAPPING_S
 
-    def has_runtime_condition(self) -> bool:
+    def is_runtime_working(self) -> bool:
+        """Return whether the engine has no known fault, and has been tried since it last missed an exit."""
+        return not (self._has_runtime_condition() or self._is_unproven())
+
+    def _is_unproven(self) -> bool:
+        # Engine 20.10 responds to /info while containerd is stopped.
+        return self._missed_exit_at > max(self._probed_at, self._succeeded_at)
+
+    def _has_runtime_condition(self) -> bool:
         return bool(self._conditions.get(ENGINE_UNAVAILABLE) or self._conditions.get(ENGINE_FAILING))
 
     async def run(self) -> None:
@@ -265,9 +273,7 @@ class EngineHealth:
         return _now() > max(self._calls[0], self._succeeded_at) + STUCK_S * slowness.get_load_factor()
 
     def _needs_probe(self) -> bool:
-        # Engine 20.10 responds to /info while containerd is stopped.
-        is_unproven = self._missed_exit_at > max(self._probed_at, self._succeeded_at)
-        wanted = self._conditions.get(ENGINE_FAILING) or self._is_stuck() or is_unproven
+        wanted = self._conditions.get(ENGINE_FAILING) or self._is_stuck() or self._is_unproven()
         return bool(wanted) and not self.unavailable and _now() >= self._probed_at + PROBE_INTERVAL_S
 
     async def _probe(self) -> None:

@@ -174,7 +174,7 @@ class ContainerController:
 
         Otherwise the engine reports it as running from then on, and it keeps its volumes and ports.
         """
-        if self._watch.exit is not None and not self._health.has_runtime_condition():
+        if self._watch.exit is not None and self._health.is_runtime_working():
             await self._stop_in_engine()
         return self._watch.exit is None
 

@@ -2,6 +2,9 @@
 
 Engines use plain HTTP for 127.0.0.1 without any setting. A relay exists for one pull. It has a random port,
 and a password that only the engine receives.
+
+An engine downloads a layer once for all pulls that need it, from the address of the first one, even if that
+pull has ended. So a relay stays open while another pull shares a blob with it, and reads for that pull.
 """
 
 from __future__ import annotations
@@ -53,31 +56,61 @@ class ImageRelay:
     def __init__(self, list_sources: Callable[[], Sequence[ImageSource]], listen: Listen) -> None:
         self._list_sources = list_sources
         self._listen = listen
+        self._running: list[OneImageRegistry] = []
+        self._ended: dict[OneImageRegistry, contextlib.AsyncExitStack] = {}  # with their open listeners
 
     async def serve(self, reference: str, pull: Callable[[str, str], Awaitable[None]]) -> None:
         sources = ImageSources(self._list_sources())
         try:
-            registry = OneImageRegistry(reference, await sources.find(reference), sources)
-            async with self._listen(registry.handle) as port:
-                await registry.run(pull, f"{LOOPBACK}:{port}")
+            image = await sources.find(reference)
+            await self._run(OneImageRegistry(reference, image, sources, self._find_reader), pull)
         except EngineError:
             raise
         except (SwarmError, OSError) as err:
             raise EngineError(404 if isinstance(err, NotFound) else 504, str(err)) from err
 
+    async def _run(self, registry: OneImageRegistry, pull: Callable[[str, str], Awaitable[None]]) -> None:
+        listener = contextlib.AsyncExitStack()
+        port = await listener.enter_async_context(self._listen(registry.handle))
+        self._running.append(registry)
+        try:
+            await registry.run(pull, f"{LOOPBACK}:{port}")
+        finally:
+            self._running.remove(registry)
+            self._ended[registry] = listener
+            await self._close_unused()
+
+    async def _close_unused(self) -> None:
+        needed = {digest for registry in self._running for digest in registry.image.blobs}
+        async with contextlib.AsyncExitStack() as listeners:
+            for registry in [one for one in self._ended if needed.isdisjoint(one.image.blobs)]:
+                listeners.push_async_exit(self._ended.pop(registry))
+
+    def _find_reader(self, requested: OneImageRegistry, digest: str) -> OneImageRegistry | None:
+        """Return a running pull that has the blob. A manager may refuse the image of one that has ended."""
+        candidates = [requested] if requested in self._running else self._running
+        return next((one for one in candidates if digest in one.image.blobs), None)
+
 
 class OneImageRegistry:
     """The part of the distribution API that a pull by digest needs."""
 
-    def __init__(self, reference: str, image: StoredImage, sources: ImageSources) -> None:
-        self._reference, self._image, self._sources = reference, image, sources
+    def __init__(
+        self,
+        reference: str,
+        image: StoredImage,
+        sources: ImageSources,
+        find_reader: Callable[[OneImageRegistry, str], OneImageRegistry | None],
+    ) -> None:
+        self._reference, self.image, self._sources = reference, image, sources
+        self._find_reader = find_reader
         self._password = secrets.token_hex(32)
         self._failure: asyncio.Future[SwarmError] = asyncio.get_running_loop().create_future()
 
     async def run(self, pull: Callable[[str, str], Awaitable[None]], address: str) -> None:
         """Run the pull. End it once all managers have failed: the engine would retry for a minute."""
         login = {"username": REPOSITORY, "password": self._password, "serveraddress": address}
-        name = f"{address}/{REPOSITORY}@{self._image.digest}"
+        name = f"{address}/{REPOSITORY}@{self.image.digest}"
         task = asyncio.ensure_future(pull(name, registries.header(login)))
         try:
             outcomes: list[asyncio.Future[Any]] = [task, self._failure]
@@ -100,13 +133,15 @@ class OneImageRegistry:
         if request.path == "/v2/":
             return Response(200, b"{}", (_VERSION,))
         match = _PATH.fullmatch(request.path)
-        if match is None or match[2] not in self._image.blobs:
-            stored = ", ".join(map(str, self._image.platforms))
+        reader = self._find_reader(self, match[2]) if match and match[2] in self.image.blobs else None
+        if match is None or reader is None:
+            stored = ", ".join(map(str, self.image.platforms))
             return _refuse(404, "MANIFEST_UNKNOWN", f"not found: the swarm has this image for {stored}")
-        wanted = BlobRange(match[2], self._image.blobs[match[2]], image=self._reference)
-        return (
-            await self._get_manifest(wanted) if match[1] == "manifests" else self._get_blob(request, wanted)
-        )
+        return await reader.respond(request, match[1], match[2])
+
+    async def respond(self, request: Request, kind: str, digest: str) -> Response | Streamed:
+        wanted = BlobRange(digest, self.image.blobs[digest], image=self._reference)
+        return await self._get_manifest(wanted) if kind == "manifests" else self._get_blob(request, wanted)
 
     async def _get_manifest(self, wanted: BlobRange) -> Response:
         if wanted.size > limits.IMAGE_DOCUMENT:

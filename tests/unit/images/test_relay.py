@@ -128,3 +128,37 @@ def test_pull_ends_with_the_causes_once_all_managers_have_failed():
 
     with pytest.raises(EngineError, match="m1: connection reset; m2: connection reset"):
         serve(use, Source("m1", 300), Source("m2", 300))
+
+
+def test_ended_pull_serves_the_layer_that_a_running_pull_shares():
+    """The engine keeps downloading a shared layer from the address of the first pull."""
+    other, engines, read_for = f"swarm.internal/shop/worker@{IMAGE.digest}", [], []
+
+    class Recorder(Source):
+        def read(self, wanted):
+            read_for.append(wanted.image)
+            return super().read(wanted)
+
+    async def overlap():
+        relay, began = ImageRelay(lambda: [Recorder("m1")], listen_on_loopback), asyncio.Event()
+
+        async def hang(name, login):
+            engines.append(Engine(name, login))
+            began.set()
+            await asyncio.Future()
+
+        async def join(name, login):
+            engines.append(Engine(name, login))
+            first.cancel()
+            await asyncio.gather(first, return_exceptions=True)
+            assert (await asyncio.to_thread(engines[0].request, LAYER_PATH))[1] == LAYER
+
+        first = asyncio.create_task(relay.serve(REFERENCE, hang))
+        await began.wait()
+        await relay.serve(other, join)
+        for engine in engines:
+            with pytest.raises(ConnectionRefusedError):
+                socket.create_connection(("127.0.0.1", engine.port))
+
+    asyncio.run(overlap())
+    assert read_for == [other]

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from swarm_agent.control import impairment
 from swarm_agent.control.controller import Controller, Wanted
 from swarm_agent.control.memory import Memory
-from swarm_agent.control.orchestrator.restart import delay, ended_at, ran_long
+from swarm_agent.control.orchestrator.restart import carry_failures, delay, ended_at
 from swarm_agent.control.orchestrator.slot import is_current, moves_start_first, newest
 from swarm_agent.control.scheduler.usage import takes_tasks
 from swarm_agent.control.tasks import aim, at_work, draining, live, make, same_for_tasks
@@ -180,7 +180,7 @@ def _reassign(p: Transaction, service: Service, task: Task) -> None:
         cause=task.cause if others else impairment.CAUSE,
         start_after=task.start_after,
         attempt=task.attempt,
-        failures=task.failures,
+        failures=carry_failures(task, p.at(service.id, task.slot_key), p.now),
         replaces=task.replaces if others else "",
         revision_id=_revision(p, service, task),
     )
@@ -254,7 +254,7 @@ def move(p: Transaction, service: Service, task: Task, cause: str, key: Key) -> 
     if any(live(t) and t.id != task.id and not t.status.state.terminal for t in tasks):
         return False
     failed = [t for t in tasks if t.replaces == task.id and t.status.state.terminal]
-    failures = 0 if ran_long(task, p.now) else task.failures
+    failures = carry_failures(task, tasks, p.now)
     if failed:
         last = max(failed, key=ended_at)
         failures = last.failures + 1

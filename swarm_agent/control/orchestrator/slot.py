@@ -13,7 +13,7 @@ from swarm_agent.control import impairment
 from swarm_agent.control.names import names_itself
 from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.orchestrator.constraint_enforcer import misplaced
-from swarm_agent.control.orchestrator.restart import attempt_of, ended_at, restart
+from swarm_agent.control.orchestrator.restart import attempt_of, carry_failures, ended_at, restart
 from swarm_agent.control.orchestrator.update_budget import choose_settings, claim_turn
 from swarm_agent.control.revisions import same_but_placement
 from swarm_agent.control.scheduler.capacity import fits_only_without
@@ -185,6 +185,7 @@ def _lost(p: Transaction, service: Service, task: Task, cause: str) -> None:
     aim(p, task, TaskState.SHUTDOWN)
     if task.preset or service.one_off is not None or _stood_in_for(p, service, task):
         return
+    failures = carry_failures(task, p.at(service.id, task.slot_key), p.now)
     make(
         p,
         service,
@@ -192,7 +193,7 @@ def _lost(p: Transaction, service: Service, task: Task, cause: str) -> None:
         ready=True,
         cause=cause,
         attempt=attempt_of(service, task, 0),
-        failures=task.failures if task.revision_id == service.revision_id else 0,
+        failures=failures if task.revision_id == service.revision_id else 0,
     )
 
 

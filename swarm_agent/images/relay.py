@@ -4,7 +4,8 @@ Engines use plain HTTP for 127.0.0.1 without any setting. A relay exists for one
 and a password that only the engine receives.
 
 An engine downloads a layer once for all pulls that need it, from the address of the first one, even if that
-pull has ended. So a relay stays open while another pull shares a blob with it, and reads for that pull.
+pull has failed or was cancelled. Its relay then stays open while another pull shares a blob with it, and
+reads for that pull.
 """
 
 from __future__ import annotations
@@ -70,15 +71,17 @@ class ImageRelay:
             raise EngineError(404 if isinstance(err, NotFound) else 504, str(err)) from err
 
     async def _run(self, registry: OneImageRegistry, pull: Callable[[str, str], Awaitable[None]]) -> None:
-        listener = contextlib.AsyncExitStack()
-        port = await listener.enter_async_context(self._listen(registry.handle))
-        self._running.append(registry)
-        try:
-            await registry.run(pull, f"{LOOPBACK}:{port}")
-        finally:
-            self._running.remove(registry)
-            self._ended[registry] = listener
-            await self._close_unused()
+        async with contextlib.AsyncExitStack() as listener:
+            port = await listener.enter_async_context(self._listen(registry.handle))
+            self._running.append(registry)
+            try:
+                await registry.run(pull, f"{LOOPBACK}:{port}")
+            except BaseException:  # its downloads may continue for other pulls
+                self._ended[registry] = listener.pop_all()
+                raise
+            finally:
+                self._running.remove(registry)
+                await self._close_unused()
 
     async def _close_unused(self) -> None:
         needed = {digest for registry in self._running for digest in registry.image.blobs}

@@ -162,3 +162,17 @@ def test_ended_pull_serves_the_layer_that_a_running_pull_shares():
 
     asyncio.run(overlap())
     assert read_for == [other]
+
+
+def test_successful_pull_closes_its_port_beside_a_running_pull():
+    relay, engines = ImageRelay(lambda: [Source("m1")], listen_on_loopback), []
+
+    async def succeed(name, login):
+        engines.append(Engine(name, login))
+
+    async def overlap(name, login):
+        await relay.serve(REFERENCE, succeed)
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection(("127.0.0.1", engines[0].port))
+
+    asyncio.run(relay.serve(REFERENCE, overlap))

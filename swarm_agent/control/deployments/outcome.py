@@ -37,9 +37,9 @@ from swarm_agent.control.diagnostics.service_state import (
     classify_update,
     has_rolled_itself_back,
 )
-from swarm_agent.control.diagnostics.slots import StateReason
+from swarm_agent.control.diagnostics.slots import StateReason, has_exited
 from swarm_agent.control.names import meant
-from swarm_agent.control.orchestrator.restart import ended_at, has_exited
+from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.update import going
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec.specs import STACK_LABEL

@@ -33,9 +33,10 @@ from swarm_agent.control.diagnostics.slots import (
     StateReason,
     classify_slot,
     describe_exit,
+    has_failed,
 )
 from swarm_agent.control.orchestrator import global_
-from swarm_agent.control.orchestrator.restart import ended_at, has_failed
+from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.update import ROLLED_BACK_BECAUSE, is_unfinished
 from swarm_agent.control.orchestrator.update_budget import get_start_deadline
 from swarm_agent.control.orchestrator.update_placement import UNPLACED

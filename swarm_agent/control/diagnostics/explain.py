@@ -17,10 +17,10 @@ from swarm_agent.control.diagnostics.service_state import (
     find_culprit,
     list_current_run,
 )
-from swarm_agent.control.diagnostics.slots import StateReason, count_failures
+from swarm_agent.control.diagnostics.slots import StateReason, count_failures, has_exited, has_failed
 from swarm_agent.control.diagnostics.update_forecast import describe_obstacle
 from swarm_agent.control.orchestrator import dependencies, global_, jobs
-from swarm_agent.control.orchestrator.restart import ended_at, has_exited, has_failed
+from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.retry import is_backing_off
 from swarm_agent.control.orchestrator.update import ROLLED_BACK_BECAUSE, is_unfinished
 from swarm_agent.control.scheduler.feasibility import demand_of, options_of, preferences_of

@@ -20,9 +20,10 @@ from swarm_agent.control.diagnostics.slots import (
     StateReason,
     classify_slot,
     count_failures,
+    has_failed,
 )
 from swarm_agent.control.orchestrator import dependencies, jobs
-from swarm_agent.control.orchestrator.restart import ended_at, has_failed
+from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.update import ROLLED_BACK_BECAUSE
 from swarm_agent.control.orchestrator.update_progress import PAUSED
 from swarm_agent.control.revisions import up_to_date

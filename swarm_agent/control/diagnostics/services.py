@@ -12,7 +12,7 @@ from swarm_agent.control.diagnostics.service_state import (
     has_rolled_itself_back,
 )
 from swarm_agent.control.diagnostics.slots import GRACE, SlotFault, SlotState, StateReason
-from swarm_agent.control.orchestrator.restart import ended_at, has_exited
+from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.update import ROLLED_BACK_BECAUSE, going
 from swarm_agent.control.orchestrator.update_placement import UNPLACED
 from swarm_agent.control.tasks import live
@@ -119,7 +119,7 @@ def _describe_last_failure(view: View, service: Service, besides: str = "") -> s
     ended = (
         task
         for task in view.tasks.by("service", service.id)
-        if task.revision_id != besides and has_exited(task)
+        if task.revision_id != besides and slots.has_exited(task)
     )
     last = max(ended, key=ended_at, default=None)
     return "" if last is None else slots.describe_exit(view, last)

@@ -9,7 +9,7 @@ The first rule that applies to the slot's newest live task decides:
 5. It is pulled or started, or waits for its port or another task: a fault after ``START_GRACE``.
 
 A slot is in a *crash loop* after ``CRASH_LOOP`` early exits in a row, until a task has run for twice as
-long as the last one plus ``restart.RECOVERY``, or for a minute.
+long as the last one plus ``_RECOVERY``, or for a minute.
 
 All times come from the tasks, so an unchanged deployment or a new leader hides nothing.
 """
@@ -21,14 +21,7 @@ from typing import NamedTuple
 
 from swarm_agent.control.diagnostics.redaction import redact
 from swarm_agent.control.orchestrator import dependencies
-from swarm_agent.control.orchestrator.restart import (
-    ended_at,
-    has_exited,
-    has_failed,
-    has_recovered,
-    list_exits,
-    ran_long,
-)
+from swarm_agent.control.orchestrator.restart import carry_failures, ended_at
 from swarm_agent.control.orchestrator.retry import has_given_up
 from swarm_agent.control.orchestrator.slot import completed, decisive, newest
 from swarm_agent.control.tasks import live, lost_node
@@ -36,13 +29,14 @@ from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.examination import PULL_STALLED
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import MINUTE
-from swarm_agent.objects.stored.records import CHECK_FAILS, VOLUME_HELD, Service, Task
+from swarm_agent.objects.stored.records import CHECK_FAILS, ENFORCED, NODE_FAULT, VOLUME_HELD, Service, Task
 from swarm_agent.store import View, slot_index_key
 
 GRACE = 30 * defaults.SECOND
 START_GRACE = 5 * MINUTE
 CRASH_LOOP = 2  # early exits in a row
 TIMER_DELAY = 30 * defaults.SECOND  # a restart delay from which a successful exit counts as intended
+_RECOVERY = 10 * defaults.SECOND
 
 
 class StateReason(StrEnum):
@@ -123,7 +117,7 @@ def classify_slot(view: View, service: Service, slot: list[Task], now: int) -> S
     running = up[0] if up else None
     working = next((one for one in up if count_failures(view, one, now) < CRASH_LOOP), None)
     failures = count_failures(view, task, now)
-    exits = list_exits(task, slot) if failures else []
+    exits = _list_exits(task, slot) if failures else []
     if has_exited(task):
         exits, failures = [*exits, task], failures + 1
     if task is working:
@@ -135,15 +129,47 @@ def classify_slot(view: View, service: Service, slot: list[Task], now: int) -> S
 
 def count_failures(view: View, task: Task, now: int) -> int:
     """Return the early exits in a row before a task; 0 if it has recovered, or they were intended."""
-    if not task.failures or ran_long(task, ended_at(task) if task.status.state.terminal else now):
+    if not task.failures or not carry_failures(task, now):
         return 0
-    exits = list_exits(task, list(view.tasks.by("slot", slot_index_key(task.service_id, task.slot_key))))
+    slot = list(view.tasks.by("slot", slot_index_key(task.service_id, task.slot_key)))
+    exits = _list_exits(task, slot)
     if not exits:
         return task.failures
     last = exits[-1]
     if _is_periodic(view, last):
         return 0
-    return 0 if task.status.state == TaskState.RUNNING and has_recovered(task, last, now) else task.failures
+    lived = ended_at(last) - last.status.started_at if last.status.started_at else 0
+    needed = 2 * lived + _RECOVERY if lived else 0
+    if task.status.state == TaskState.RUNNING and (not lived or now - task.status.started_at >= needed):
+        return 0
+    # A predecessor may have recovered before it was moved or lost its node.
+    later = (t for t in slot if t.created_at >= last.created_at and t.id not in (last.id, task.id))
+    ran = (measure_run(view, t, now) for t in later if t.revision_id == last.revision_id and not _is_exit(t))
+    return 0 if any(time > needed for time in ran) else task.failures
+
+
+def measure_run(view: View, task: Task, now: int) -> int:
+    """Return how long a task has run, up to its end or the loss of its node."""
+    if task.status.state < TaskState.RUNNING or not task.status.started_at:
+        return 0
+    if task.status.state.terminal:
+        return ended_at(task) - task.status.started_at
+    node = view.nodes.get(task.node_id)
+    until = ((node and node.status.since) or task.updated_at) if lost_node(node) else now
+    return until - task.status.started_at
+
+
+def _is_exit(task: Task) -> bool:
+    """Whether a task's end adds to the count of failures."""
+    return has_exited(task) and task.status.message != NODE_FAULT
+
+
+def has_failed(task: Task) -> bool:
+    return task.status.state in (TaskState.FAILED, TaskState.REJECTED) and task.status.message != ENFORCED
+
+
+def has_exited(task: Task) -> bool:
+    return has_failed(task) or task.status.state == TaskState.COMPLETE
 
 
 def _classify_ended(view: View, service: Service, slot: list[Task]) -> SlotState:
@@ -163,7 +189,7 @@ def _find_fault(
 ) -> tuple[StateReason, SlotFault | None]:
     if any(VOLUME_HELD in reason.text for reason in task.reasons):
         return StateReason.VOLUME_HELD, None
-    if now < task.start_after and any(_is_periodic(view, last) for last in list_exits(task, slot)[-1:]):
+    if now < task.start_after and any(_is_periodic(view, last) for last in _list_exits(task, slot)[-1:]):
         return StateReason.IDLE, None
     host = _find_faulty_host(view, task, slot)
     node = view.nodes.get(task.node_id)
@@ -224,6 +250,14 @@ def describe_exit(view: View, task: Task, failures: int = 0) -> str:
 def get_host(view: View, task: Task) -> str:
     node = view.nodes.get(task.node_id or task.preset)
     return (node and node.description.hostname) or task.node_id or "no node"
+
+
+def _list_exits(task: Task, slot: list[Task]) -> list[Task]:
+    """Return the predecessors that make up the task's count of failures, oldest first."""
+    if not task.failures:
+        return []
+    ended = (t for t in slot if t.id != task.id and _is_exit(t))
+    return sorted(ended, key=ended_at)[-task.failures :]
 
 
 def _is_periodic(view: View, task: Task) -> bool:

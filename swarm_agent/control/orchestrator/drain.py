@@ -180,7 +180,7 @@ def _reassign(p: Transaction, service: Service, task: Task) -> None:
         cause=task.cause if others else impairment.CAUSE,
         start_after=task.start_after,
         attempt=task.attempt,
-        failures=carry_failures(task, p.at(service.id, task.slot_key), p.now),
+        failures=carry_failures(task, p.now),
         replaces=task.replaces if others else "",
         revision_id=_revision(p, service, task),
     )
@@ -254,7 +254,7 @@ def move(p: Transaction, service: Service, task: Task, cause: str, key: Key) -> 
     if any(live(t) and t.id != task.id and not t.status.state.terminal for t in tasks):
         return False
     failed = [t for t in tasks if t.replaces == task.id and t.status.state.terminal]
-    failures = carry_failures(task, tasks, p.now)
+    failures = carry_failures(task, p.now)
     if failed:
         last = max(failed, key=ended_at)
         failures = last.failures + 1

@@ -16,7 +16,6 @@ from swarm_agent.objects.stored.records import ENFORCED, NODE_FAULT, Service, Ta
 from swarm_agent.system.backoff import compute_backoff
 
 STABLE = 60 * defaults.SECOND  # a task that ran this long is not in a crash loop
-RECOVERY = 10 * defaults.SECOND  # nor is one that ran this much longer than twice its predecessor
 FIRST_DOUBLED = defaults.SECOND // 2  # the delay to double if the policy has none
 NODE_FAULT_DELAY = defaults.SECOND  # at least, so that a failing node cannot cause a busy loop
 JITTER = 0.1  # share of the delay that is subtracted at most
@@ -37,7 +36,7 @@ def restart(service: Service, task: Task, tasks: list[Task], now: int) -> Planne
     if not _is_of_this_run(service, task):
         failures = 0  # what changed may have been the reason
     elif task.status.message in (ENFORCED, NODE_FAULT):
-        failures = carry_failures(task, tasks, now)  # its node changed, which is not a failure of the task
+        failures = carry_failures(task, now)  # its node changed, which is not a failure of the task
     else:
         failures = 1 if ran_long(task, ended_at(task)) else task.failures + 1
     ended = min(max(ended_at(task), task.start_after), now)
@@ -55,41 +54,9 @@ def ran_long(task: Task, until: int) -> bool:
     return bool(task.status.started_at) and until - task.status.started_at >= STABLE
 
 
-def has_recovered(task: Task, last_exit: Task, until: int) -> bool:
-    """Whether a task has run long enough to end the crash loop whose last exit is given."""
-    if not last_exit.status.started_at:
-        return True  # it could not start, and this one has
-    lived = ended_at(last_exit) - last_exit.status.started_at
-    return until - task.status.started_at >= 2 * lived + RECOVERY
-
-
-def carry_failures(task: Task, slot: list[Task], now: int) -> int:
-    """Return the count of failures for the successor of a task that is replaced through no fault of its own.
-
-    It is 0 if the task had recovered, or the successor would be reported with errors that are over.
-    """
-    until = ended_at(task) if task.status.state.terminal else now
-    if ran_long(task, until):
-        return 0
-    has_run = task.status.state >= TaskState.RUNNING and task.status.started_at
-    exits = list_exits(task, slot)
-    return 0 if has_run and exits and has_recovered(task, exits[-1], until) else task.failures
-
-
-def has_failed(task: Task) -> bool:
-    return task.status.state in (TaskState.FAILED, TaskState.REJECTED) and task.status.message != ENFORCED
-
-
-def has_exited(task: Task) -> bool:
-    return has_failed(task) or task.status.state == TaskState.COMPLETE
-
-
-def list_exits(task: Task, slot: list[Task]) -> list[Task]:
-    """Return the predecessors that make up the task's count of failures, oldest first."""
-    if not task.failures:
-        return []
-    ended = (t for t in slot if t.id != task.id and has_exited(t))
-    return sorted(ended, key=ended_at)[-task.failures :]
+def carry_failures(task: Task, now: int) -> int:
+    """Return the count of failures that a task leaves to its successor, not counting its own end."""
+    return 0 if ran_long(task, ended_at(task) if task.status.state.terminal else now) else task.failures
 
 
 def delay(service: Service, slot_key: int | str, failures: int) -> int:

@@ -185,7 +185,6 @@ def _lost(p: Transaction, service: Service, task: Task, cause: str) -> None:
     aim(p, task, TaskState.SHUTDOWN)
     if task.preset or service.one_off is not None or _stood_in_for(p, service, task):
         return
-    failures = carry_failures(task, p.at(service.id, task.slot_key), p.now)
     make(
         p,
         service,
@@ -193,7 +192,7 @@ def _lost(p: Transaction, service: Service, task: Task, cause: str) -> None:
         ready=True,
         cause=cause,
         attempt=attempt_of(service, task, 0),
-        failures=failures if task.revision_id == service.revision_id else 0,
+        failures=carry_failures(task, p.now) if task.revision_id == service.revision_id else 0,
     )
 
 

@@ -3,7 +3,9 @@
 import pytest
 from msgspec.structs import replace
 
+from swarm_agent.control.deployments.failures import _has_worked
 from swarm_agent.control.diagnostics import doctor
+from swarm_agent.control.diagnostics.slots import count_failures
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.stored.conditions import SHUTTING_DOWN, NodeCondition
 from swarm_agent.objects.stored.records import NODE_FAULT
@@ -31,8 +33,8 @@ def restart_engine(c, task):
     c.write(replace(task, status=status))
 
 
-def replace_after_two_crashes(event, seconds):
-    """Return the cluster and the successor of a task that ran for ``seconds`` after two that ran for 5."""
+def run_after_two_crashes(seconds):
+    """Return a cluster and a task that has run for ``seconds`` after two that ran for 5."""
     c = ModelCluster.of("n1", "n2")
     service_id = c.create(a_spec())
     c.settle()
@@ -45,11 +47,20 @@ def replace_after_two_crashes(event, seconds):
     c.advance(seconds)
     (task,) = c.running(service_id)
     assert task.failures == 2
-    c.outcome = lambda _task: None  # it has not started yet
+    c.outcome = lambda _task: None  # its successor does not get to run
+    return c, task
+
+
+def replace_by(event, c, task):
     event(c, task)
     c.settle()
-    (successor,) = (one for one in c.tasks(service_id) if one.id != task.id)
-    return c, successor
+    (successor,) = (one for one in c.tasks(task.service_id) if one.id != task.id)
+    return successor
+
+
+def list_failures(c):
+    found = doctor.findings(c.store, c.controllers.usage, None, c.now)
+    return [one.what for one in found if one and "failed" in one.what]
 
 
 EVENTS = [lose_node, drain_node, shut_host_down, restart_engine]
@@ -58,13 +69,42 @@ EVENTS = [lose_node, drain_node, shut_host_down, restart_engine]
 @pytest.mark.parametrize("seconds", [30, 300])
 @pytest.mark.parametrize("event", EVENTS)
 def test_successor_of_a_recovered_task_is_in_no_crash_loop(event, seconds):
-    c, successor = replace_after_two_crashes(event, seconds)
-    found = [one.what for one in doctor.findings(c.store, c.controllers.usage, None, c.now) if one]
-    assert [text for text in found if "failed" in text] == []
-    assert successor.failures == 0
+    c, task = run_after_two_crashes(seconds)
+    successor = replace_by(event, c, task)
+    assert list_failures(c) == []
+    assert count_failures(c.store, successor, c.now) == 0
+
+
+@pytest.mark.parametrize(("seconds", "failures"), [(30, 2), (300, 0)])
+@pytest.mark.parametrize("event", EVENTS)
+def test_stored_count_is_reset_only_after_a_minute(event, seconds, failures):
+    """The back-off depends on it, and a deployment takes a reset as proof that its revision has worked."""
+    assert replace_by(event, *run_after_two_crashes(seconds)).failures == failures
 
 
 @pytest.mark.parametrize("event", EVENTS)
 def test_crash_loop_continues_with_the_successor(event):
-    _, successor = replace_after_two_crashes(event, 3)
-    assert successor.failures == 2
+    c, task = run_after_two_crashes(3)
+    successor = replace_by(event, c, task)
+    c.advance(5)
+    assert count_failures(c.store, successor, c.now) == 2
+
+
+def test_lost_task_does_not_recover_while_its_node_is_down():
+    c, task = run_after_two_crashes(3)
+    successor = replace_by(lose_node, c, task)
+    c.advance(100)
+    assert count_failures(c.store, successor, c.now) == 2
+    assert not _has_worked(c.store, c.service(task.service_id), c.now)
+
+
+def test_task_may_recover_while_its_replacement_is_prepared():
+    c, task = run_after_two_crashes(3)
+    other = "n2" if task.node_id == "n1" else "n1"
+    c.frozen.add(other)
+    replace_by(drain_node, c, task)
+    c.advance(100)
+    c.frozen.clear()
+    c.advance(1)
+    assert not c.running(task.service_id)
+    assert list_failures(c) == []

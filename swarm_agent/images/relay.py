@@ -34,6 +34,7 @@ Listen = Callable[[Handler], contextlib.AbstractAsyncContextManager[int]]
 
 LOOPBACK = "127.0.0.1"
 REPOSITORY = "swarm-agent"  # also the user name
+MAX_ENDED = 16  # relays that stay open after their pull; the oldest are the likeliest to be in use
 _PATH = re.compile(rf"/v2/{REPOSITORY}/(manifests|blobs)/([^/]+)")
 _RANGE = re.compile(r"bytes=(\d{1,15})-\d*")
 _VERSION = ("Docker-Distribution-Api-Version", "registry/2.0")
@@ -77,7 +78,8 @@ class ImageRelay:
             try:
                 await registry.run(pull, f"{LOOPBACK}:{port}")
             except BaseException:  # its downloads may continue for other pulls
-                self._ended[registry] = listener.pop_all()
+                if len(self._ended) < MAX_ENDED:
+                    self._ended[registry] = listener.pop_all()
                 raise
             finally:
                 self._running.remove(registry)

@@ -11,7 +11,7 @@ import pytest
 
 from swarm_agent.agent.engine.engine_client import EngineError
 from swarm_agent.images.manifests import OCI_MANIFEST
-from swarm_agent.images.relay import ImageRelay, listen_on_loopback
+from swarm_agent.images.relay import MAX_ENDED, ImageRelay, listen_on_loopback
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.rpc.messages import BlobPiece
@@ -174,5 +174,23 @@ def test_successful_pull_closes_its_port_beside_a_running_pull():
         await relay.serve(REFERENCE, succeed)
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection(("127.0.0.1", engines[0].port))
+
+    asyncio.run(relay.serve(REFERENCE, overlap))
+
+
+def test_ports_of_failed_pulls_are_limited():
+    relay, ports = ImageRelay(lambda: [Source("m1")], listen_on_loopback), []
+
+    async def fail(name, login):
+        ports.append(Engine(name, login).port)
+        raise EngineError(500, "no space left")
+
+    async def overlap(name, login):
+        for _ in range(MAX_ENDED + 1):
+            with pytest.raises(EngineError):
+                await relay.serve(REFERENCE, fail)
+        socket.create_connection(("127.0.0.1", ports[0])).close()
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection(("127.0.0.1", ports[-1]))
 
     asyncio.run(relay.serve(REFERENCE, overlap))

@@ -23,8 +23,8 @@ from swarm_agent.control.diagnostics.service_state import (
     has_rolled_itself_back,
     is_slot_settled,
 )
-from swarm_agent.control.diagnostics.slots import StateReason, describe_exit, has_failed, measure_run
-from swarm_agent.control.orchestrator.restart import STABLE
+from swarm_agent.control.diagnostics.slots import StateReason, describe_exit, has_failed
+from swarm_agent.control.orchestrator.restart import ended_at, ran_long
 from swarm_agent.objects import features
 from swarm_agent.objects.stored.records import Service, Stack
 from swarm_agent.store import View
@@ -94,5 +94,7 @@ def _has_worked(view: View, service: Service, now: int) -> bool:
     """The task that ran long may be gone from the history, but it has reset the count of early exits."""
     tasks = (t for t in view.tasks.by("service", service.id) if t.revision_id == service.revision_id)
     return service.job is None and any(
-        task.attempt > task.failures or measure_run(view, task, now) >= STABLE for task in tasks
+        task.attempt > task.failures
+        or (task.status.started_at and ran_long(task, ended_at(task) if task.status.state.terminal else now))
+        for task in tasks
     )

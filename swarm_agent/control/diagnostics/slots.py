@@ -136,31 +136,43 @@ def count_failures(view: View, task: Task, now: int) -> int:
     if not exits:
         return task.failures
     last = exits[-1]
-    if _is_periodic(view, last):
+    if _is_periodic(view, last) or _was_interrupted_after_recovery(task, slot, now):
         return 0
+    if task.status.state != TaskState.RUNNING:
+        return task.failures
+    needed = _compute_recovery_time(last)
+    return task.failures if needed and now - task.status.started_at < needed else 0
+
+
+def _compute_recovery_time(last: Task) -> int:
+    """Return how long a task must run after the exit of ``last`` to end a crash loop."""
     lived = ended_at(last) - last.status.started_at if last.status.started_at else 0
-    needed = 2 * lived + _RECOVERY if lived else 0
-    if task.status.state == TaskState.RUNNING and (not lived or now - task.status.started_at >= needed):
-        return 0
-    # A predecessor may have recovered before it was moved or lost its node.
-    later = (t for t in slot if t.created_at >= last.created_at and t.id not in (last.id, task.id))
-    ran = (measure_run(view, t, now) for t in later if t.revision_id == last.revision_id and not _is_exit(t))
-    return 0 if any(time > needed for time in ran) else task.failures
+    return 2 * lived + _RECOVERY if lived else 0
 
 
-def measure_run(view: View, task: Task, now: int) -> int:
-    """Return how long a task has run, up to its end or the loss of its node."""
-    if task.status.state < TaskState.RUNNING or not task.status.started_at:
-        return 0
-    if task.status.state.terminal:
-        return ended_at(task) - task.status.started_at
-    node = view.nodes.get(task.node_id)
-    until = ((node and node.status.since) or task.updated_at) if lost_node(node) else now
-    return until - task.status.started_at
+def _was_interrupted_after_recovery(task: Task, slot: list[Task], now: int) -> bool:
+    """Whether a task since the last crash recovered, and then was moved or lost its node or engine."""
+    crashes = (t for t in slot if t.id != task.id and _has_crashed(t))
+    if (last := max(crashes, key=ended_at, default=None)) is None:
+        return False
+    return any(
+        _measure_run(one, slot, now) > _compute_recovery_time(last)
+        for one in slot
+        if one.created_at >= last.created_at and one.revision_id == last.revision_id
+        if one.status.started_at
+        and not _has_crashed(one)
+        and (one.id != task.id or one.status.state.terminal)
+    )
 
 
-def _is_exit(task: Task) -> bool:
-    """Whether a task's end adds to the count of failures."""
+def _measure_run(task: Task, slot: list[Task], now: int) -> int:
+    """Count up to the creation of its successor, because a lost task's end is reported late or never."""
+    ends = [ended_at(task) if task.status.state.terminal else now]
+    ends += (t.created_at for t in slot if t.created_at > task.created_at and t.replaces != task.id)
+    return min(ends) - task.status.started_at
+
+
+def _has_crashed(task: Task) -> bool:
     return has_exited(task) and task.status.message != NODE_FAULT
 
 
@@ -256,7 +268,7 @@ def _list_exits(task: Task, slot: list[Task]) -> list[Task]:
     """Return the predecessors that make up the task's count of failures, oldest first."""
     if not task.failures:
         return []
-    ended = (t for t in slot if t.id != task.id and _is_exit(t))
+    ended = (t for t in slot if t.id != task.id and has_exited(t))
     return sorted(ended, key=ended_at)[-task.failures :]
 
 

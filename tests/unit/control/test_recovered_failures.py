@@ -3,9 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.control.deployments.failures import _has_worked
 from swarm_agent.control.diagnostics import doctor
-from swarm_agent.control.diagnostics.slots import count_failures
+from swarm_agent.control.diagnostics.slots import classify_slot, count_failures
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.stored.conditions import SHUTTING_DOWN, NodeCondition
 from swarm_agent.objects.stored.records import NODE_FAULT
@@ -90,12 +89,22 @@ def test_crash_loop_continues_with_the_successor(event):
     assert count_failures(c.store, successor, c.now) == 2
 
 
-def test_lost_task_does_not_recover_while_its_node_is_down():
+def test_lost_task_does_not_recover_during_the_outage():
     c, task = run_after_two_crashes(3)
     successor = replace_by(lose_node, c, task)
     c.advance(100)
     assert count_failures(c.store, successor, c.now) == 2
-    assert not _has_worked(c.store, c.service(task.service_id), c.now)
+    c.set_node(task.node_id, state=NodeState.READY)
+    c.settle()
+    assert c.store.tasks.get(task.id).status.state.terminal
+    assert count_failures(c.store, successor, c.now) == 2
+
+
+def test_node_fault_after_recovery_is_one_failure_while_the_task_is_held():
+    c, task = run_after_two_crashes(30)
+    restart_engine(c, task)
+    slot = classify_slot(c.store, c.service(task.service_id), c.tasks(task.service_id, live=False), c.now)
+    assert (slot.task.id, slot.failures, slot.fault.is_due(c.now)) == (task.id, 1, False)
 
 
 def test_task_may_recover_while_its_replacement_is_prepared():

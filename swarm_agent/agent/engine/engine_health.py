@@ -76,6 +76,7 @@ class EngineHealth:
         self._calls: list[float] = []  # start times of the create and start calls in progress
         self._succeeded_at = -math.inf  # of the last start
         self._probed_at = self._cleared_at = -math.inf
+        self._repaired_at = -math.inf  # when a condition that concerns the runtime last cleared
         self._flapping_until = -math.inf
         self._flapping = False
         self._missed_exit_at = -math.inf
@@ -162,8 +163,8 @@ class EngineHealth:
             return NODE_FAULT
         return UNFIT if cause is not None and NO_SPACE in text else ""
 
-    async def is_runtime_suspect(self) -> bool:
-        """Return whether the engine may be, or recently was, unable to run a program in a container."""
+    async def is_runtime_suspect(self, since: float) -> bool:
+        """Return whether the engine may be unable to run a program, or was so recently or after ``since``."""
         began = _now()
         if not self._has_runtime_condition():
             await self._check_response(thorough=True)
@@ -174,7 +175,7 @@ class EngineHealth:
                     await self._probe()
                     self.suspect()  # which cleans up
         slow = slow or _now() > began + STUCK_S
-        return self._has_runtime_condition() or slow or began < self._cleared_at + FLAPPING_S
+        return self._has_runtime_condition() or slow or self._repaired_at > min(since, began - FLAPPING_S)
 
     def is_runtime_working(self) -> bool:
         """Return whether the engine has no known fault, and has been tried since it last missed an exit."""
@@ -240,7 +241,7 @@ class EngineHealth:
             return
         self._unavailable.clear()
         if now >= self._flapping_until and self._conditions.get(ENGINE_UNAVAILABLE):
-            self._cleared_at = now
+            self._cleared_at = self._repaired_at = now
             self._conditions.set(ENGINE_UNAVAILABLE, "")
 
     async def _check_network(self) -> None:
@@ -287,6 +288,8 @@ class EngineHealth:
             return await self._check_response(thorough=True)
         finally:
             self._probed_at = _now()
+        if not error and self._conditions.get(ENGINE_FAILING):
+            self._repaired_at = _now()
         if not (error and self._conditions.get(ENGINE_FAILING)):  # a new wording is not worth a write
             self._conditions.set(ENGINE_FAILING, error and f"the engine cannot start containers: {error}")
         return None

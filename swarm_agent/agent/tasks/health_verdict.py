@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import math
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
@@ -9,22 +11,25 @@ from typing import Any
 class HealthVerdict:
     """Of one container. A check that timed out or could not run may be the fault of the host's runtime.
 
-    ``is_runtime_suspect`` tests the host.
+    ``is_runtime_suspect`` tests the host, and also considers faults after the given time.
     """
 
-    def __init__(self, is_runtime_suspect: Callable[[], Awaitable[bool]]) -> None:
+    def __init__(self, is_runtime_suspect: Callable[[float], Awaitable[bool]]) -> None:
         self._is_runtime_suspect = is_runtime_suspect
         self._excused = 0  # consecutive failures
+        self._seen_at = math.inf  # when the container was last seen to be unhealthy
 
     async def is_unhealthy(self, state: Mapping[str, Any]) -> bool:
         """``state``: the engine's, of a running container."""
         health = state.get("Health") or {}
         streak, checks = int(health.get("FailingStreak", 0)), health.get("Log") or ()
         if health.get("Status") != "unhealthy":
-            self._excused = 0
+            self._excused, self._seen_at = 0, math.inf
             return False
+        # Not every check is seen when it ends, so new failures may stem from a fault that is over.
+        since, self._seen_at = self._seen_at, asyncio.get_running_loop().time()
         if not checks or checks[-1].get("ExitCode", 0) >= 0:
             return True
-        if streak > self._excused and await self._is_runtime_suspect():
+        if streak > self._excused and await self._is_runtime_suspect(since):
             self._excused = streak + 1  # the next check may have begun already
         return streak > self._excused

@@ -45,3 +45,38 @@ def test_checks_that_a_broken_runtime_fails_are_excused_until_one_runs_after_its
         checking.cancel()
 
     run(main())
+
+
+async def excuse_and_repair(seconds):
+    """Return the verdict on a container that became unhealthy in a fault that ended ``seconds`` ago."""
+    faults, health, verdict = start()
+    checking = asyncio.create_task(health.run())
+    faults.start_error = "no space left on device"
+    assert not await verdict.is_unhealthy(failed(3))
+    await asyncio.sleep(45)
+    faults.start_error = ""
+    while not health.is_runtime_working():
+        await asyncio.sleep(1)
+    await asyncio.sleep(seconds)
+    checking.cancel()
+    return verdict
+
+
+@pytest.mark.parametrize("seconds", [0, 300])
+def test_checks_that_failed_during_a_fault_are_excused_when_seen_after_its_repair(seconds):
+    async def main():
+        verdict = await excuse_and_repair(seconds)
+        assert not await verdict.is_unhealthy(failed(11))
+        await asyncio.sleep(120)
+        assert await verdict.is_unhealthy(failed(13))
+
+    run(main())
+
+
+def test_container_that_becomes_unhealthy_as_a_fault_ends_is_excused():
+    async def main():
+        verdict = await excuse_and_repair(5)
+        assert not await verdict.is_unhealthy({"Health": {"Status": "healthy"}})
+        assert not await verdict.is_unhealthy(failed(3))
+
+    run(main())

@@ -8,7 +8,6 @@ import gc
 import getpass
 import hashlib
 import logging
-import os
 import random
 import secrets
 import signal
@@ -382,14 +381,6 @@ def make_host_network(config: AgentConfig, engine: EngineClient) -> NodeNetwork:
 
 
 # --- the process -------------------------------------------------------------------------------------------------------
-async def _watchdog() -> None:
-    """Ping systemd's watchdog for as long as the event loop runs."""
-    period = int(os.environ.get("WATCHDOG_USEC", "0")) / 2e6
-    while period:
-        notify("WATCHDOG=1")
-        await asyncio.sleep(period)
-
-
 async def run(config: AgentConfig, make_network: MakeNetwork) -> None:
     """Run the daemon until SIGTERM or SIGINT."""
     loop = asyncio.get_running_loop()
@@ -404,7 +395,7 @@ async def run(config: AgentConfig, make_network: MakeNetwork) -> None:
     rng = random.Random(secrets.randbits(128))
     daemon = Daemon(config, engine, make_network(config, engine), rng)
     await daemon.start()
-    watchdog = asyncio.create_task(_watchdog())
+    watchdog = asyncio.create_task(service_manager.ping_watchdog())
     trimming = asyncio.create_task(heap.trim_periodically())
     log.info("swarm-agent %s is serving %s", compute_version(), config.socket)
     notify("READY=1")

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
 import os
 import socket
 import subprocess
 
+from swarm_agent.system import ticks
 from swarm_agent.system.programs import run_program
 
 log = logging.getLogger(__name__)
 
 QUERY_S = 10.0  # systemd is busy while it begins a shutdown
+PINGS_PER_TIMEOUT = 10  # so that most of them may be lost
 _FIRST_FD = 3
 
 
@@ -21,11 +24,22 @@ def notify(text: str, *sockets: socket.socket) -> None:
     if not path:
         return
     with (
-        socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as manager,
         contextlib.suppress(OSError),
+        socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as manager,
     ):
         manager.connect("\0" + path[1:] if path.startswith("@") else path)
         socket.send_fds(manager, [text.encode()], [s.fileno() for s in sockets])
+
+
+async def ping_watchdog() -> None:
+    """Ping systemd's watchdog for as long as the event loop runs.
+
+    A ping needs a free descriptor, so systemd also restarts a process that has run out of them for good.
+    """
+    period = int(os.environ.get("WATCHDOG_USEC", "0")) / 1e6 / PINGS_PER_TIMEOUT
+    while period:
+        notify("WATCHDOG=1")
+        await asyncio.sleep(ticks.compute_delay(period))
 
 
 def extend_timeout(seconds: float) -> None:

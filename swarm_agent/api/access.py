@@ -27,6 +27,7 @@ from swarm_agent.http.connection_limiter import Gate, Visitor, open_streams, tcp
 from swarm_agent.http.server import HttpError, HttpServer, Request
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, Unavailable
 from swarm_agent.objects.limits import API_PORT
+from swarm_agent.system.shortages import is_shortage
 
 if TYPE_CHECKING:
     from swarm_agent.api.identities.listeners import ClientAuthority
@@ -118,6 +119,8 @@ class TcpAccess:
                 self._read_at = times, trusted
                 self._context = self._make_context(trusted, has_files=bool(times))
         except (OSError, ValueError) as err:
+            if is_shortage(err):
+                self._read_at = None
             what = f"api_addr needs {', '.join(FILES[:-1])} and {KEY} in {self._folder}, which cannot be used: {err}"
             if not self._port:
                 raise InvalidSpec(what) from err

@@ -18,7 +18,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
 import ipaddress
 import logging
 import socket
@@ -29,6 +28,7 @@ from collections.abc import Awaitable, Callable
 
 from swarm_agent.objects.limits import GateLimits
 from swarm_agent.system import slowness
+from swarm_agent.system.shortages import is_shortage
 from swarm_agent.system.waiting import cancel_tasks
 
 log = logging.getLogger(__name__)
@@ -43,7 +43,6 @@ REPORT_S = 60.0
 SOURCES = 1000  # counted separately for the report
 _UCRED = struct.Struct("iII")
 _RESET = struct.pack("ii", 1, 0)  # SO_LINGER: close with a reset, so that no state remains in the kernel
-_OUT_OF_FILES = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 
 
 class Visitor:
@@ -156,7 +155,7 @@ class Gate:
             except (BlockingIOError, InterruptedError):
                 return
             except OSError as err:
-                if err.errno in _OUT_OF_FILES and not self._make_room(self._heaviest()):
+                if is_shortage(err) and not self._make_room(self._heaviest()):
                     self._pause(listener)
                     return
                 continue

@@ -3,12 +3,12 @@
 import asyncio
 import contextlib
 import itertools
-import resource
 import socket
 
 import pytest
 
 from swarm_agent.system import service_manager
+from tests.lib.open_files import exhaust_files
 
 TIMEOUT_S = 30
 
@@ -21,16 +21,6 @@ def systemd(tmp_path, monkeypatch):
         monkeypatch.setenv("NOTIFY_SOCKET", listener.getsockname())
         monkeypatch.setenv("WATCHDOG_USEC", str(TIMEOUT_S * 10**6))
         yield listener
-
-
-@contextlib.contextmanager
-def exhaust_files():
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (0, hard))
-    try:
-        yield
-    finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
 class Sleep:

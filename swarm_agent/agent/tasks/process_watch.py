@@ -13,12 +13,14 @@ from swarm_agent.agent.engine.engine_health import EngineHealth
 from swarm_agent.agent.tasks.host_processes import ContainerProcesses
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.objects.stored.records import ContainerStatus
+from swarm_agent.system.shortages import is_shortage
 from swarm_agent.system.waiting import cancel_tasks
 
 log = logging.getLogger(__name__)
 
 REPORT_S = 4.5  # for a working engine to report an exit; only it knows about OOM kills
 DECISIVE_REPORT_S = 120.0  # the same, if the exit code decides about a restart and only the engine has it
+SHORTAGE_RETRY_S = 1.0
 
 
 class ProcessExit(NamedTuple):
@@ -67,7 +69,7 @@ class ProcessWatch:
 
     async def _watch(self, container: ContainerStatus) -> None:
         try:
-            if not await self._processes.wait(container):
+            if not await self._wait_for_process(container):
                 # It has ended already, or the engine's pids are not this host's: trust a working engine.
                 await self._health.wait_unavailable()
         except OSError as err:
@@ -83,6 +85,16 @@ class ProcessWatch:
             self._health.record_missed_exit(at)
         self.exit = ProcessExit(code, at)
         self._exited.set()
+
+    async def _wait_for_process(self, container: ContainerStatus) -> bool:
+        """Retry during a shortage, because ``follow`` starts only one watch per process."""
+        while True:
+            try:
+                return await self._processes.wait(container)
+            except OSError as err:
+                if not is_shortage(err):
+                    raise
+            await asyncio.sleep(SHORTAGE_RETRY_S)
 
     async def _wait_for_engine(self, seconds: float) -> None:
         """The engine's report cancels this wait, through ``follow``."""

@@ -30,6 +30,7 @@ from swarm_agent.http.hijacked_streams import StreamLedger
 from swarm_agent.http.server import HANDED_OVER, HttpServer, Request, Streamed
 from swarm_agent.objects.errors import InvalidSpec, Unavailable
 from swarm_agent.objects.labels.options import EXEC
+from tests.lib.open_files import exhaust_files
 from tests.unit.api.backend_double import House, play, replace
 
 CLIENT, SERVER = ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH
@@ -178,6 +179,22 @@ def test_certificates_are_renewed_without_a_restart(tmp_path: Path) -> None:
         assert await serial() == renewed.certificate.serial_number
         (folder / CERT).write_text("half a fi")
         assert await serial() == renewed.certificate.serial_number, "the last good one goes on"
+
+    over_tcp(tmp_path, story)
+
+
+def test_renewal_during_a_shortage_of_files_is_read_afterwards(tmp_path):
+    async def story(home, access, port):
+        folder, renewed = tmp_path / "tls", pair("swarm", PEOPLE, usage=SERVER)
+        files(folder, renewed)
+        os.utime(folder / CERT, ns=(1, 1))
+        with exhaust_files():
+            access._latest()  # for a connection that took the last descriptor
+        context = context_of(folder, "a client")
+        _, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context, server_hostname="swarm")
+        served = writer.get_extra_info("ssl_object").getpeercert(True)
+        writer.transport.abort()
+        assert x509.load_der_x509_certificate(served) == renewed.certificate
 
     over_tcp(tmp_path, story)
 

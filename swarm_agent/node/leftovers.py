@@ -52,6 +52,7 @@ class Leftovers:
         # By node id too: the host may join the same swarm again meanwhile.
         strays = Strays(
             self._engine,
+            self._environment.processes,
             cluster_id,
             node_id,
             lambda _, task: self._environment.files.wipe(task),

@@ -46,6 +46,12 @@ async def wait_for_exit(pid: int) -> None:
         os.close(descriptor)
 
 
+def retrieve_error(task: asyncio.Task[None]) -> None:
+    """Mark the error as retrieved, so that asyncio does not log it if the caller was cancelled."""
+    if not task.cancelled():
+        task.exception()
+
+
 async def cancel_tasks(tasks: Collection[asyncio.Future[Any]]) -> None:
     """Cancel the tasks and wait until they have ended. Their errors are dropped."""
     for task in tasks:

@@ -77,6 +77,8 @@ class EngineFaults(msgspec.Struct, kw_only=True):
     unnoticed afterwards too, until the container is stopped."""
     runtime_hung: bool = False
     """Only start hangs."""
+    runtime_missing: bool = False
+    """As on Engine 20.10: no signal is delivered, and the container is reported as exited, or is removed."""
     start_error: str = ""
     """No container starts, whatever its image."""
     create_warnings: tuple[str, ...] = ()
@@ -111,6 +113,7 @@ class Container:
         self.ended = asyncio.Event()  # of this run
         self.unnoticed_pid = 0  # of a process whose end a hung containerd has not passed on
         self.is_exit_lost = False  # the engine reports it as running until it is stopped
+        self.is_abandoned = False  # the engine reports it as exited, although its process runs
         self.signals: list[int] = []  # sent without the engine
 
     @property
@@ -144,6 +147,7 @@ class FakeEngine:
         self.registry: dict[str, Program] = {}
         self.images: dict[str, Program] = {}
         self.loopback = SimLoopback()
+        self.abandoned: list[Container] = []  # removed, while their process ran
         self.containers: dict[str, Container] = {}  # by name
         self.volumes: dict[str, dict[str, Any]] = {}  # by name, as the engine lists them
         self.api = ApiVersions(newest=(1, 48), oldest=(1, 44))
@@ -315,6 +319,8 @@ class FakeEngine:
             found = _inspect(container)
             if container.is_exit_lost or (container.unnoticed_pid and self.faults.misses_exits):
                 found["State"] |= {"Status": "running", "Running": True, "Pid": container.unnoticed_pid}
+            if container.is_abandoned:
+                found["State"] |= {"Status": "exited", "Running": False, "Pid": 0}
             return _json(200, found)
         if verb == "/kill":  # does not wait for a stop in progress
             return self._kill(container)
@@ -463,8 +469,13 @@ class FakeEngine:
             container.is_exit_lost = False
             self._emit(container, "die")
             return Answer(204, (), b"")
-        if not container.running:
+        if not container.running or container.is_abandoned:
             return Answer(304, (), b"")
+        if self.faults.runtime_missing:
+            await asyncio.sleep(grace_s + 2)
+            container.is_abandoned = True
+            self._emit(container, "die")
+            return Answer(204, (), b"")
         run = container.run
         stop_s = self.images[_tagged(container.body["Image"])].stop_s
         await asyncio.sleep(min(stop_s, grace_s))
@@ -481,7 +492,9 @@ class FakeEngine:
     def _delete(self, container: Container, *, force: bool, too: bool) -> Answer:
         if container.running and not force:
             return _message(409, f"You cannot remove a running container {container.id}.")
-        if container.running:
+        if container.running and self.faults.runtime_missing:
+            self.abandoned.append(container)
+        elif container.running:
             self._end(container, 137)
         del self.containers[container.name]
         self._emit(container, "destroy")
@@ -594,7 +607,8 @@ class FakeProcesses:
         self._client = client
 
     def _find(self, status: Any) -> Container | None:
-        return next((c for c in self._engine.containers.values() if c.id == status.container_id), None)
+        known = (*self._engine.containers.values(), *self._engine.abandoned)
+        return next((c for c in known if c.id == status.container_id), None)
 
     async def wait(self, status: Any) -> bool:
         container = self._find(status)

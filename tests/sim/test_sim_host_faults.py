@@ -158,6 +158,32 @@ def test_engine_is_made_to_end_a_container_whose_exit_it_has_missed():
     run(story)
 
 
+@pytest.mark.parametrize("how", ["drain", "docker stop", "docker rm -f"])
+@pytest.mark.parametrize(
+    ("stop_s", "signals"), [(5, [signal.SIGTERM]), (600, [signal.SIGTERM, signal.SIGKILL])]
+)
+def test_process_is_stopped_although_the_engine_reports_its_end(how, stop_s, signals):
+    async def story(c):
+        await create_on(c, "w1", "web")
+        engine, (task,) = c["w1"].engine, c.running("web")
+        (container,) = engine.running()
+        engine.images |= dict.fromkeys(engine.images, Program(stop_s=stop_s))
+        engine.faults.runtime_missing = True
+        if how == "drain":
+            await c.set_node("w1", Availability="drain")
+        elif how == "docker stop":
+            await engine.answer("POST", f"/containers/{container.name}/stop", {}, None)
+        else:
+            await engine.answer("DELETE", f"/containers/{container.name}", {"force": "1"}, None)
+        await wait_for(c, "the task ends", lambda: c.store.tasks.get(task.id).status.state.terminal, 60)
+        assert not container.running
+        assert container.signals == signals
+        assert c.store.tasks.get(task.id).status.state != TaskState.COMPLETE
+        engine.faults.runtime_missing = False
+
+    run(story)
+
+
 def is_updated(c):
     status = c.service("web").update_status
     assert status is None or status.state in ("updating", "completed"), status

@@ -26,6 +26,7 @@ from swarm_agent.agent.tasks.lease import ENDED, Lease
 from swarm_agent.agent.tasks.pre_start import PreStartStep, StepFailed
 from swarm_agent.agent.tasks.process_watch import ProcessExit, ProcessWatch, is_another_run
 from swarm_agent.agent.tasks.route_port import PortAccess, RoutePort
+from swarm_agent.agent.tasks.survivors import SurvivorCheck
 from swarm_agent.agent.tasks.task_networks import attach_request, left, local_addresses
 from swarm_agent.agent.tasks.task_socket import TaskSocket
 from swarm_agent.http.client import EngineUnreachable
@@ -38,7 +39,7 @@ from swarm_agent.objects.errors import FailedPrecondition, SwarmError, Unavailab
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.driver_options import get_sysctls
 from swarm_agent.objects.stored.records import ContainerStatus, Revision, Task
-from swarm_agent.system.waiting import wait_for_event
+from swarm_agent.system.waiting import retrieve_error, wait_for_event
 
 log = logging.getLogger(__name__)
 
@@ -137,9 +138,9 @@ class ContainerController:
         decisive = job or defaults.restart(revision.template).condition != "any"
         self._watch = ProcessWatch(shared.processes, shared.health, decisive=decisive)
         self._watch.follow(self.container)
-        self._step = (
-            PreStartStep(self._engine, task, revision.pre_start, self._news) if revision.pre_start else None
-        )
+        self._survivor = SurvivorCheck(shared.processes, self.container)
+        step = revision.pre_start
+        self._step = PreStartStep(self._engine, shared.processes, task, step, self._news) if step else None
 
     @property
     def _path(self) -> str:
@@ -259,7 +260,7 @@ class ContainerController:
 
     async def _begin(self, call: Coroutine[Any, Any, None]) -> None:
         self._begun = asyncio.create_task(call, name=f"create or start {self.task.id}")
-        self._begun.add_done_callback(_seen)
+        self._begun.add_done_callback(retrieve_error)
         await asyncio.shield(self._begun)
 
     async def _call_create(self, name: str, body: dict[str, Any]) -> None:
@@ -454,6 +455,9 @@ class ContainerController:
             await self._step.stop(grace)
             if self._lease is not None:
                 self._lease.ended(self._step.container_id)
+        if self._started and self._survivor.lacks_pid:
+            with contextlib.suppress(EngineUnreachable):
+                await self._inspect()
         with missing_is_fine():
             await self._engine.call(
                 "POST", f"{self._path}/stop", query={"t": str(grace)}, timeout_s=grace + 60
@@ -487,15 +491,17 @@ class ContainerController:
                 found: dict[str, Any] = await self._engine.call("GET", f"{self._path}/json")
         except EngineError as err:
             if err.status == 404:
+                await self._survivor.verify(None, parse_signal(self._stop_signal), self.grace_s)
                 self._watch.follow(ContainerStatus())
                 return None
             raise EngineUnreachable(f"the engine cannot report the container's state: {err}") from err
+        self._stop_signal = (found.get("Config") or {}).get("StopSignal") or self._stop_signal
+        await self._survivor.verify(found, parse_signal(self._stop_signal), self.grace_s)
         state = found["State"]
         self.container = ContainerStatus(
             container_id=found["Id"], pid=state.get("Pid", 0), exit_code=state.get("ExitCode", 0)
         )
         self._watch.follow(self.container)
-        self._stop_signal = (found.get("Config") or {}).get("StopSignal") or self._stop_signal
         self.addresses = local_addresses(self.task, found) or self.addresses
         self._image_id = found.get("Image", "")
         self._images.remember(self.task, self._image, found)
@@ -581,12 +587,6 @@ class ContainerController:
             return await self._network.attach(attach_request(self.task, revision))
         except FailedPrecondition as err:
             raise Unavailable(str(err)) from err  # retry: the network view with the task has not arrived yet
-
-
-def _seen(task: asyncio.Task[None]) -> None:
-    """Mark the error as retrieved, so that asyncio does not log it if the caller was cancelled."""
-    if not task.cancelled():
-        task.exception()
 
 
 @contextlib.contextmanager

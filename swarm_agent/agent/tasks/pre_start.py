@@ -8,11 +8,14 @@ its log for as long as the task.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable
 from typing import Any
 
 from swarm_agent.agent.engine.engine_client import Engine, EngineError
 from swarm_agent.agent.tasks.container import container_name
+from swarm_agent.agent.tasks.host_processes import ContainerProcesses
+from swarm_agent.agent.tasks.survivors import SurvivorCheck
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.labels.options import PreStart
@@ -42,8 +45,11 @@ class StepFailed(SwarmError):
 class PreStartStep:
     """Every operation can be repeated and cancelled. ``news`` is set when one of the task's containers has changed."""
 
-    def __init__(self, engine: Engine, task: Task, step: PreStart, news: asyncio.Event) -> None:
+    def __init__(
+        self, engine: Engine, processes: ContainerProcesses, task: Task, step: PreStart, news: asyncio.Event
+    ) -> None:
         self._engine = engine
+        self._survivor = SurvivorCheck(processes)
         self._step = step
         self._news = news
         self.name = container_name(task) + SUFFIX
@@ -113,9 +119,14 @@ class PreStartStep:
 
     async def stop(self, grace_s: int) -> None:
         """Stop the container within ``grace_s`` seconds. Does nothing if there is none."""
+        if self._survivor.lacks_pid:
+            with contextlib.suppress(EngineUnreachable):
+                await self._inspect()
         await _none_is_fine(
             self._engine.call("POST", f"{self._path}/stop", query={"t": str(grace_s)}, timeout_s=grace_s + 60)
         )
+        if self._survivor.has_process:
+            await self._inspect()
 
     async def remove(self) -> None:
         """Kill and remove the container. Does nothing if there is none."""
@@ -138,10 +149,12 @@ class PreStartStep:
             found: Body = await self._engine.call("GET", f"{self._path}/json")
         except EngineError as err:
             if err.status == 404:
+                await self._survivor.verify(None)
                 return None
             raise EngineUnreachable(
                 f"the engine cannot report the state of the pre-start step: {err}"
             ) from err
+        await self._survivor.verify(found)
         self.container_id, self.inspected = found["Id"], found
         return found
 

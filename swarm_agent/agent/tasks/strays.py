@@ -7,6 +7,7 @@ without the label are never touched, unless Docker's node label names this very 
 
 from __future__ import annotations
 
+import contextlib
 import json
 import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -14,6 +15,8 @@ from typing import Any, NamedTuple
 
 from swarm_agent.agent.engine.engine_client import Engine, EngineError
 from swarm_agent.agent.tasks.container import LABEL_CLUSTER, LABEL_NODE, LABEL_TASK
+from swarm_agent.agent.tasks.host_processes import ContainerProcesses
+from swarm_agent.agent.tasks.survivors import SurvivorCheck
 from swarm_agent.objects.errors import SwarmError
 
 log = logging.getLogger(__name__)
@@ -48,6 +51,7 @@ class Strays:
     def __init__(
         self,
         engine: Engine,
+        processes: ContainerProcesses,
         cluster_id: str,
         node_id: str,
         gone: Callable[[str, str], Awaitable[None]],
@@ -55,6 +59,7 @@ class Strays:
         own_only: bool = False,
     ) -> None:
         self._engine = engine
+        self._processes = processes
         of_node = [f"{LABEL_NODE}={node_id}"] if own_only else []
         self._filters = json.dumps({"label": [f"{LABEL_CLUSTER}={cluster_id}", *of_node]})
         # State format 1 had no cluster label. None: no container of that release is left.
@@ -85,6 +90,16 @@ class Strays:
             for c in listed
         ]
 
+    async def _delete(self, container: LabelledContainer) -> None:
+        path, survivor = f"/containers/{container.id}", SurvivorCheck(self._processes)
+        if container.running:
+            with contextlib.suppress(EngineError):
+                await survivor.verify(await self._engine.call("GET", f"{path}/json"))
+        try:
+            await self._engine.call("DELETE", path, query={"force": "1", "v": "1"})
+        finally:  # a removal that fails may have cleared the pid, too
+            await survivor.verify(None)
+
     async def remove(self, container: LabelledContainer) -> bool:
         """Kill and remove a container and its anonymous volumes; returns False if that failed."""
         log.info(
@@ -94,7 +109,7 @@ class Strays:
             extra={"task": container.task_id},
         )
         try:
-            await self._engine.call("DELETE", f"/containers/{container.id}", query={"force": "1", "v": "1"})
+            await self._delete(container)
         except EngineError as err:
             if err.status not in (404, 304):
                 log.warning("cannot remove container %s: %s", container.id[:12], err)

@@ -110,7 +110,7 @@ class Worker:
         self._closing: dict[str, asyncio.Task[None]] = {}
         self._ending: dict[str, Runner] = {}  # those of them
         self._again: dict[str, Assigned] = {}  # assigned again while their old container is being removed
-        self._strays = Strays(engine, cluster_id, node_id, self._stray_gone)
+        self._strays = Strays(engine, processes, cluster_id, node_id, self._stray_gone)
         self._look = asyncio.Event()  # there may be strays
         self._told = False  # a full assignment has arrived
         self._repairs = Repairs()  # what other programs did to containers

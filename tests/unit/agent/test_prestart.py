@@ -96,7 +96,7 @@ class World:
             ContentStore("n", FakeFiles()),
             no_lease(engine),
             HostPorts(lambda protocol, port: True),
-            *watch_engine(engine),
+            *watch_engine(engine, self.engine),
         )
 
         def report(_: str, status: TaskStatus) -> None:
@@ -183,6 +183,25 @@ def test_a_step_that_fails_fails_the_task(program: Program, said: str) -> None:
         assert not w.engine.containers
 
     play(World(program), story)
+
+
+@pytest.mark.parametrize("name", [STEP, MAIN])
+@pytest.mark.parametrize("restarts", [False, True])
+def test_starting_task_is_stopped_without_a_runtime(name, restarts):
+    async def story(w, runner):
+        await w.until(lambda: [c.name for c in w.engine.running()] == [name])
+        w.engine.faults.runtime_missing = True
+        if restarts:
+            await runner.detach()
+            runner, listening = w.daemon()
+        runner.aim(S.SHUTDOWN)
+        await w.until(lambda: runner.status.state.terminal)
+        assert not w.engine.running()
+        if restarts:
+            await runner.detach()
+            listening.cancel()
+
+    play(World(Program(runs_s=30)), story)
 
 
 @pytest.mark.parametrize("moment", ["created", "running", "exited", "main"])

@@ -455,9 +455,8 @@ class ContainerController:
             await self._step.stop(grace)
             if self._lease is not None:
                 self._lease.ended(self._step.container_id)
-        if self._started and self._survivor.lacks_pid:
-            with contextlib.suppress(EngineUnreachable):
-                await self._inspect()
+        if self._started:
+            await self._survivor.learn_pid(self._inspect)
         with missing_is_fine():
             await self._engine.call(
                 "POST", f"{self._path}/stop", query={"t": str(grace)}, timeout_s=grace + 60

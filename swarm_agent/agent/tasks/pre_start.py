@@ -8,7 +8,6 @@ its log for as long as the task.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -119,9 +118,7 @@ class PreStartStep:
 
     async def stop(self, grace_s: int) -> None:
         """Stop the container within ``grace_s`` seconds. Does nothing if there is none."""
-        if self._survivor.lacks_pid:
-            with contextlib.suppress(EngineUnreachable):
-                await self._inspect()
+        await self._survivor.learn_pid(self._inspect)
         await _none_is_fine(
             self._engine.call("POST", f"{self._path}/stop", query={"t": str(grace_s)}, timeout_s=grace_s + 60)
         )

@@ -7,7 +7,6 @@ without the label are never touched, unless Docker's node label names this very 
 
 from __future__ import annotations
 
-import contextlib
 import json
 import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -92,13 +91,18 @@ class Strays:
 
     async def _delete(self, container: LabelledContainer) -> None:
         path, survivor = f"/containers/{container.id}", SurvivorCheck(self._processes)
+
+        async def inspect() -> None:
+            await survivor.verify(await self._engine.call("GET", f"{path}/json"))
+
         if container.running:
-            with contextlib.suppress(EngineError):
-                await survivor.verify(await self._engine.call("GET", f"{path}/json"))
+            await survivor.learn_pid(inspect)
         try:
             await self._engine.call("DELETE", path, query={"force": "1", "v": "1"})
-        finally:  # a removal that fails may have cleared the pid, too
+        except SwarmError:  # a removal that fails may have cleared the pid, too
             await survivor.verify(None)
+            raise
+        await survivor.verify(None)
 
     async def remove(self, container: LabelledContainer) -> bool:
         """Kill and remove a container and its anonymous volumes; returns False if that failed."""

@@ -6,12 +6,15 @@ Without its runtime, an engine cannot deliver signals. It then reports the conta
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import signal
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 from swarm_agent.agent.tasks.host_processes import ContainerProcesses
 from swarm_agent.http.client import EngineUnreachable
+from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.records import ContainerStatus
 from swarm_agent.system.shortages import is_shortage
 
@@ -19,6 +22,7 @@ log = logging.getLogger(__name__)
 
 EXITING_S = 1.0  # for a process that is about to end
 KILL_S = 5.0
+INSPECT_S = 3.0
 ABANDONED = "the engine reported the container as ended while its process ran, so the agent stopped it"
 _ENDED = ("exited", "dead", "removing")
 
@@ -32,13 +36,15 @@ class SurvivorCheck:
         self._has_ended = self._was_abandoned = False
 
     @property
-    def lacks_pid(self) -> bool:
-        """Whether the container must be inspected before it is stopped, which clears its pid."""
-        return self._running is None and not self._has_ended
-
-    @property
     def has_process(self) -> bool:
         return self._running is not None
+
+    async def learn_pid(self, inspect: Callable[[], Awaitable[object]]) -> None:
+        """Call this before a stop, which clears the pid. A failure must not prevent the stop."""
+        if self._running is None and not self._has_ended:
+            with contextlib.suppress(SwarmError, OSError):
+                async with asyncio.timeout(INSPECT_S):
+                    await inspect()
 
     async def verify(
         self, found: dict[str, Any] | None, number: int = signal.SIGKILL, grace_s: float = 0

@@ -7,7 +7,7 @@ import signal
 
 import pytest
 
-from swarm_agent.agent.tasks.strays import Strays
+from swarm_agent.agent.tasks.strays import LabelledContainer, Strays
 from swarm_agent.agent.tasks.survivors import ABANDONED, SurvivorCheck
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.objects.stored.records import ContainerStatus
@@ -82,6 +82,37 @@ def test_exit_code_is_kept_through_a_shortage_of_files():
 
 def test_engine_is_trusted_on_a_kernel_without_pidfds():
     assert run(verify(SurvivorCheck(Process(error=errno.ENOSYS), RUNNING))) == (0, None)
+
+
+class HangingEngine:
+    def __init__(self, method):
+        self.hanging, self.methods = method, []
+
+    async def call(self, method, path, **options):
+        self.methods.append(method)
+        if method == self.hanging:
+            await asyncio.Event().wait()
+        return {"Id": "c", "State": {"Status": "running", "Pid": 7}}
+
+
+async def remove_stray(engine, seconds):
+    async def release(*_ids):
+        pass
+
+    strays = Strays(engine, Process(fatal=None), "cluster", "n", release)
+    async with asyncio.timeout(seconds):
+        return await strays.remove(LabelledContainer("c", ("stray",), "t", running=True))
+
+
+def test_hanging_inspection_does_not_prevent_a_removal():
+    engine = HangingEngine("GET")
+    assert run(remove_stray(engine, 10))
+    assert engine.methods == ["GET", "DELETE"]
+
+
+def test_removal_of_an_unkillable_stray_can_be_cancelled():
+    with pytest.raises(TimeoutError):
+        run(remove_stray(HangingEngine("DELETE"), 10))
 
 
 def test_stray_is_killed_before_its_network_is_released():

@@ -305,6 +305,8 @@ def test_a_locked_manager_may_leave_by_force_and_takes_its_containers_along() ->
                 else "it counts"
             ),
         )
+        # The role changes in a second write, and the removal is refused until then.
+        await c.until("it is a worker", lambda: "" if c.store.nodes.rows[left.id].role == "worker" else "no")
         await c.api("DELETE", f"/nodes/{left.id}", query="force=1")
         await c.join(host, "Manager")
         await c.until("all are ready", c.nodes_trouble)

@@ -23,7 +23,8 @@ LAST_0_5 = "3443a9e7"
 LAST_0_6 = "b5096a3e"
 LAST_0_7_0 = "d744720b"
 LAST_0_7_1 = "8581f4b4"
-LATEST = "af9013d9"
+LAST_0_7 = "af9013d9"
+LATEST = "b3c08148"
 FIXTURES = ROOT / "tests" / "fixtures" / "releases"
 
 

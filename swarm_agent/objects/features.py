@@ -34,6 +34,7 @@ LEVEL_7 = 7
 LEVEL_8 = 8
 LEVEL_9 = 9
 LEVEL_10 = 10
+LEVEL_11 = 11
 
 
 class Level(NamedTuple):
@@ -146,6 +147,7 @@ LEVELS: dict[int, Level] = {
             revision.one_off or bool(revision.devices or revision.http_listeners) or _uses_project(revision)
         ),
     ),
+    LEVEL_11: Level(()),
 }
 _LABEL_LEVELS = dict.fromkeys(label.level for label in (SOCKET, *OPTIONS.values(), *VERSIONS.values()))
 

@@ -13,6 +13,7 @@ from devtools.released import (
     LAST_0_4,
     LAST_0_5,
     LAST_0_6,
+    LAST_0_7,
     LAST_0_7_0,
     LAST_0_7_1,
     LATEST,
@@ -53,7 +54,8 @@ def test_check_reads_every_record_and_changes_nothing(tmp_path, release, name):
         LAST_0_6: 8,
         LAST_0_7_0: 9,
         LAST_0_7_1: 9,
-        LATEST: 9,
+        LAST_0_7: 9,
+        LATEST: 10,
     }
     assert report.required_level == levels.get(release, 4)
     assert read_files(tmp_path) == before

@@ -24,8 +24,11 @@ from swarm_agent.control.volumes.steps import get_rule
 from swarm_agent.dispatcher import assignments, claims
 from swarm_agent.dispatcher.node_session import NodeSession
 from swarm_agent.objects import features
+from swarm_agent.objects.gotemplate import TemplateError
 from swarm_agent.objects.labels.volume_options import BackupPolicy
-from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec import defaults, templates
+from swarm_agent.objects.spec.specs import ContainerSpec, VolumeOptions
+from swarm_agent.objects.stored.records import Node
 from swarm_agent.objects.stored.volume_records import (
     ManagedVolume,
     OutsideData,
@@ -39,6 +42,7 @@ from swarm_agent.store import ApplyResult, Change, Group, Put, Store
 log = logging.getLogger(__name__)
 
 RENEWAL_S = 600.0  # how often a transfer that makes progress postpones its deadline
+LAYOUT_VARIABLES = ("PGDATA", "PG_MAJOR")
 MAX_DAMAGED = 10_000  # ids of damaged backups in a report
 
 
@@ -124,14 +128,14 @@ def _build_step(
             kept |= retain
         kept -= {0, *(copy.snapshot for copy in pruned)}
         return replace(step, names=tuple(names), retain=tuple(sorted(kept)))
+    if name in ("image", "fetch", "clone"):
+        step = _add_writer(store, step, node_id)
     if name == "clone" and operation.copy is not None:
         return replace(step, snapshot=operation.copy.snapshot, names=(operation.copy.name,))
     if name == "check" and outside_data.is_supported(store, volume):
         step = replace(step, inspects=True, container=managed.find_container(store, volume))
     if name == "lookup":
         step = replace(step, final=not lookups.is_waiting(volume))
-    if name in ("image", "fetch"):
-        step = _add_image(store, step)
     if operation.backup is not None and name not in ("image", "snapshot", "seal", "activate"):
         step = backups.complete_step(store, volume, operation, add_credentials(store, step, operation.backup))
         step = backup_retention.complete_step(store, operation, step)
@@ -140,12 +144,32 @@ def _build_step(
     return step
 
 
-def _add_image(store: Store, step: VolumeStep) -> VolumeStep:
+def _add_writer(store: Store, step: VolumeStep, node_id: str) -> VolumeStep:
+    node = store.nodes.get(node_id)
     for user in managed.list_writers(store, step.volume) or managed.list_writers(store, step.backup_of):
         image = defaults.container(user.service.spec.task_template).image or ""
         logins = assignments.assignment(store, sketch_task(user.service, user.slot)).logins
+        if node is not None and node.feature_level >= features.LEVEL_11:
+            step = replace(step, writer=_describe_writer(user, node))
         return replace(step, image=image, logins=logins.get(image, ()))
     return step
+
+
+def _describe_writer(user: managed.VolumeUser, node: Node) -> ContainerSpec | None:
+    """Other variables may be passwords, and the node of a test restore need not run the service."""
+    spec = defaults.container(user.service.spec.task_template)
+    env = tuple(line for line in spec.env or () if line.partition("=")[0] in LAYOUT_VARIABLES)
+    mounts = tuple(
+        replace(m, volume_options=m.volume_options and VolumeOptions(subpath=m.volume_options.subpath))
+        for m in spec.mounts or ()
+    )
+    spec = ContainerSpec(
+        command=spec.command, args=spec.args, dir=spec.dir, user=spec.user, env=env, mounts=mounts
+    )
+    try:
+        return templates.expanded(spec, templates.context(sketch_task(user.service, user.slot), node))
+    except TemplateError:
+        return None  # the node rejects the task with this error
 
 
 def _bound(place: OutsideData) -> OutsideData:

@@ -66,6 +66,7 @@ import msgspec
 
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.labels.volume_options import BackupPolicy
+from swarm_agent.objects.spec.specs import ContainerSpec
 from swarm_agent.objects.stored.volume_records import OutsideData, VolumeBackup
 
 
@@ -114,6 +115,8 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     inspects: bool = False  # level 10
     image: str = ""
     logins: tuple[str, ...] = ()
+    # Level 11, for ``fetch`` and ``clone``: the settings that decide where the service looks for its data.
+    writer: ContainerSpec | None = None
 
     def __repr__(self) -> str:
         return f"VolumeStep(id={self.id}, action={self.action}, volume={self.volume})"

@@ -27,6 +27,7 @@ from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.system.waiting import defer_cancellation, supervise
 from swarm_agent.volumes import files, lookup, processes, repair, retention, state_steps, verification
+from swarm_agent.volumes.postgres.placement import place_database
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import (
     DUMP,
@@ -289,6 +290,9 @@ class _Runner:
                 await self._load_dump(snapshot, target, image)
             else:
                 await self.repository.restore(snapshot.id, target)
+            if self._step.writer is not None:
+                engine, images = self._storage.engine, self._storage.images
+                await place_database(self._step, target, engine, images, is_dump=is_dump)
         return VolumeReport(id=self._step.id, backups=(backup,))
 
     @property

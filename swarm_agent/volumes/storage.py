@@ -24,6 +24,7 @@ from swarm_agent.system.waiting import defer_cancellation
 from swarm_agent.volumes import btrfs, files, rsync
 from swarm_agent.volumes.btrfs import PoolVolume
 from swarm_agent.volumes.engine_volumes import EngineVolume, EngineVolumes, check_name, reject_users
+from swarm_agent.volumes.postgres.placement import place_database
 from swarm_agent.volumes.processes import VolumeError, lock, require
 
 
@@ -210,6 +211,7 @@ class VolumeStorage:
                 size = await files.measure(source)
                 files.check_space(path, size)
                 await rsync.copy(source, path, final=False, progress=lambda count: progress(count, size))
+            await place_database(step, path, self.engine, self.images)
 
     async def survey(self, name: str) -> tuple[list[int], bool]:
         """Return the snapshots that the node's own copy may not descend from, and whether data is staged."""

@@ -1,0 +1,1 @@
+"""Makes restored PostgreSQL data usable by its service."""

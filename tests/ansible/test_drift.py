@@ -25,10 +25,10 @@ COVERED = {
         "Free the engine's metrics port": "swarm_engine_due",
         "Configure daemon.json and registry certificates": "engine_settings, engine_certificates",
         "Turn on IP forwarding before the engine starts": "files",
+        "Reload the engine": "swarm_engine_due",
         "Install required packages": "commands, swarm_engine_due",
         "Show that the pinned release is not installed yet": "site.yml",
         "Show which recommended packages are missing": "swarm_engine_due",
-        "Reload the engine": "swarm_engine_due",
         "Silence notifications": "swarm_engine_due",
         "Restart the engine": "swarm_engine_due",
         "End the silence of notifications": "swarm_engine_due",
@@ -129,7 +129,7 @@ def test_engine_differs_exactly_if_its_module_would_act(tmp_path, seed):
         (f"A=b\n{LINE}\n", 0o644, True, False),
         (f"A=b\n{LINE}", 0o644, False, True),
         (f"# {LINE}\n", 0o644, True, True),
-        ("", 0o666, False, True),
+        ("", 0o600, False, False),
     ],
 )
 def test_environment_is_compared(tmp_path, content, mode, present, differs):

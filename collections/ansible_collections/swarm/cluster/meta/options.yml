@@ -147,7 +147,9 @@ reset:
     type: bool
     default: false
   cluster_force:
-    description: Skip the backup and the drain, and continue if the remaining managers are unavailable.
+    description: >-
+      Skip the backup and the drain, and continue if the remaining managers are unavailable or a host manages
+      another swarm.
     type: bool
     default: false
   cluster_timeout:

@@ -36,6 +36,23 @@
       vars:
         cluster_facts: "{{ ansible_facts.cluster_host }}"
 
+    # The backup, the drain and the demotion cover only the swarm of the selected manager.
+    - name: Fail if the host manages another swarm
+      ansible.builtin.fail:
+        msg: >-
+          {{ inventory_hostname }} is a manager of another swarm than {{ cluster_manager }}, so nothing was
+          removed. Reset it with that swarm's inventory. To destroy its state without a backup, run this
+          playbook with --limit {{ inventory_hostname }} -e cluster_force=true
+      any_errors_fatal: true
+      when:
+        - not cluster_force | default(false) | bool
+        - cluster_manager != ''
+        - ansible_facts.cluster_host.swarm.manager
+        - ansible_facts.cluster_host.swarm.cluster_id != ''
+        - >-
+          ansible_facts.cluster_host.swarm.cluster_id
+          not in cluster_probed.results | map(attribute='cluster_id', default='')
+
     - name: Report data that stays on the host
       swarm.cluster.swarm_maintenance:
         node: "{{ item }}"

@@ -128,7 +128,7 @@
         - name: Fetch the backup from the target
           ansible.builtin.command:
             argv: >-
-              {{ ['/usr/local/bin/swarmctl', 'fetch-backup'] + cluster_target_options
+              {{ ['/opt/swarm-agent/current/bin/swarmctl', 'fetch-backup'] + cluster_target_options
                  + ['--backup=' ~ cluster_backup_id | default('latest'), cluster_scratch] }}
           timeout: 3600
           register: cluster_fetched
@@ -165,7 +165,7 @@
         - name: Restore the uploaded images from the target
           ansible.builtin.command:
             argv: >-
-              {{ ['/usr/local/bin/swarmctl', '--socket=/run/swarm-agent/docker.sock', 'image', 'restore']
+              {{ ['/opt/swarm-agent/current/bin/swarmctl', '--socket=/run/swarm-agent/docker.sock', 'image', 'restore']
                  + cluster_target_options }}
           timeout: 86400  # a stalled storage ends the command much earlier
           register: cluster_images_fetched

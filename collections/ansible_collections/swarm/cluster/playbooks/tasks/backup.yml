@@ -58,6 +58,27 @@
         flat: true
       when: cluster_key_here is not ansible.builtin.file
 
+    # The inventory may name the only backup of a lost swarm. A backup has its swarm's ID in plain text.
+    - name: Check that the file to replace is a backup of this swarm
+      ansible.builtin.command:
+        argv:
+          - sh
+          - -c
+          - test ! -s "$1" || LC_ALL=C grep -aq "cluster_id.$2" "$1" || { echo "$1 $3" >&2; exit 1; }
+          - sh
+          - "{{ cluster_backup_here }}"
+          - "{{ cluster_backup_written.cluster_id }}"
+          - is not a backup of this swarm and was kept. Move it, or set cluster_backup to another file
+        expand_argument_vars: false
+      timeout: 300
+      delegate_to: localhost
+      vars:
+        ansible_become: false  # the keyword would lose against the inventory's variable
+      changed_when: false
+      when:
+        - not ansible_check_mode
+        - cluster_backup_here is ansible.builtin.file
+
     - name: Fetch the backup
       ansible.builtin.fetch:
         src: "{{ cluster_scratch }}/backup"

@@ -67,6 +67,23 @@
     state: restarted
   when: cluster_settings.settings | length > 0
 
+# This restarts the engine too, so live-restore must still be in force.
+- name: Give the engine its usual socket
+  when: ansible_facts.cluster_host.engine.socket == '/run/docker-engine.sock'
+  block:
+    - name: Remove the files that move the engine's socket
+      swarm.cluster.swarm_files:
+        files:
+          - {path: /etc/tmpfiles.d/swarm-agent.conf, state: absent}
+          - {path: /etc/systemd/system/docker.socket.d/swarm-agent.conf, state: absent}
+
+    - name: Restore the default Docker socket
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_agent
+        tasks_from: socket.yml
+      vars:
+        swarm_agent_socket: own
+
 # On a reload, the engine applies the keys that are present; a key that was removed stays in force.
 - name: Turn off live-restore if it was turned on for the agent
   swarm.cluster.swarm_engine_settings:
@@ -114,16 +131,29 @@
       - {path: /etc/needrestart/conf.d, state: not_empty}
       - {path: /etc/needrestart, state: not_empty}
       - {path: /etc/swarm-agent, state: absent}
-      - {path: /opt/swarm-agent, state: absent}
-      - {path: /usr/local/bin/swarmctl, state: absent}
+      # The directory may also be the user's clone of this project, with an inventory and backups.
+      - {path: "/opt/swarm-agent/[0-9]*.*+*", state: absent}
+      - {path: /opt/swarm-agent/.swarm-*, state: absent}
+      - {path: /opt/swarm-agent/current, state: absent}
+      - {path: /opt/swarm-agent/current.new, state: absent}
+      - {path: /opt/swarm-agent/last-good.json, state: absent}
+      - {path: /opt/swarm-agent/swarm_agent.cil, state: absent}
+      - {path: /opt/swarm-agent, state: not_empty}
+      - {path: /usr/local/bin/swarmctl, state: absent, marker: /opt/swarm-agent/}
       - {path: /run/swarm-agent, state: absent}
       - {path: /run/wireguard/swarm-wg.sock, state: absent}
       - {path: /run/wireguard, state: not_empty}
       - {path: /var/lib/swarm-agent, state: absent}
+      - path: "/root/.docker/contexts/meta/{{ 'swarm' | ansible.builtin.hash('sha256') }}/meta.json"
+        state: absent
+        marker: the swarm that this host is a member of
       - path: "/root/.docker/contexts/meta/{{ 'swarm' | ansible.builtin.hash('sha256') }}"
+        state: not_empty
+      - path: "/root/.docker/contexts/meta/{{ 'engine' | ansible.builtin.hash('sha256') }}/meta.json"
         state: absent
+        marker: this host's own Docker Engine
       - path: "/root/.docker/contexts/meta/{{ 'engine' | ansible.builtin.hash('sha256') }}"
-        state: absent
+        state: not_empty
       - {path: /root/.docker/contexts/meta, state: not_empty}
       - {path: /root/.docker/contexts, state: not_empty}
       - {path: /root/.docker, state: not_empty}
@@ -147,14 +177,6 @@
       timeout: 900
       when: "'swarm_agent' in cluster_modules.stdout.split()"
       changed_when: true
-
-- name: Restore the default Docker socket
-  ansible.builtin.include_role:
-    name: swarm.cluster.swarm_agent
-    tasks_from: socket.yml
-  vars:
-    swarm_agent_socket: own
-  when: ansible_facts.cluster_host.engine.socket == '/run/docker-engine.sock'
 
 - name: Remove the stale engine socket
   swarm.cluster.swarm_files:

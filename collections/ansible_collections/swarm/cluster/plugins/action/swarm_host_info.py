@@ -61,6 +61,11 @@ def engine_problems(host, guest):
             "the engine at %s has no unit docker.service, as with Ubuntu's snap or Podman: "
             "replace it with the package docker-ce or docker.io" % engine["socket"]
         )
+    if engine.get("conflicts") and not guest:
+        found.append(
+            "dockerd has flags for %s, and would not start with the same keys in daemon.json: remove the flags (systemctl cat docker) "
+            "and restart the engine, or remove the keys from swarm_engine_settings" % ", ".join(engine["conflicts"])
+        )
     if engine["swarm"] not in ("inactive", "") and not guest:
         found.append(
             "the Docker Engine's own swarm mode is %s. To let both swarms share the engine, set swarm_engine_guest to true. Otherwise, move "

@@ -27,7 +27,6 @@ Json = dict[str, Any]
 ENGINE_DIRECTORY = Path("/etc/docker")
 ENGINE_RECORD = Path("/etc/swarm-agent/engine-before.json")
 ENVIRONMENT = Path("/etc/environment")
-ENVIRONMENT_MODE = 0o644
 AGENT = "swarm-agent.service"
 CONFIGURATION = "/etc/swarm-agent/agent.toml"
 UNIT_DIRECTORY = "/etc/systemd/system"
@@ -56,8 +55,7 @@ def _is_subset(part: Json, whole: Json) -> bool:
 
 def compare_environment(line: str, *, present: bool, path: Path = ENVIRONMENT) -> list[str]:
     content = _files.read(path)
-    same_mode = content is None or path.stat().st_mode & 0o7777 == ENVIRONMENT_MODE
-    return [] if same_mode and (line in (content or "").split("\n")) == present else [str(path)]
+    return [] if (line in (content or "").split("\n")) == present else [str(path)]
 
 
 def compare_program(params: Json, units: Json) -> list[str]:

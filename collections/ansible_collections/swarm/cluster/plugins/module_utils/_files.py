@@ -16,6 +16,7 @@ ARGUMENT = {
         "content": {"type": "str"},
         "target": {"type": "path"},
         "mode": {"type": "str", "default": "0644"},
+        "marker": {"type": "str"},
     },
     "required_if": [("state", "file", ("content",)), ("state", "link", ("target",))],
 }
@@ -26,12 +27,30 @@ def read(path: Path) -> str | None:
     return path.read_text(encoding="utf-8", errors="replace") if path.is_file() else None
 
 
+def expand(item: dict[str, Any]) -> list[dict[str, Any]]:
+    """Return an item for each path that the name of an absent item matches, if that is a pattern."""
+    path = Path(item["path"])
+    if item["state"] != "absent" or "*" not in path.name:
+        return [item]
+    return [{**item, "path": str(match)} for match in sorted(path.parent.glob(path.name))]
+
+
+def is_foreign(item: dict[str, Any]) -> bool:
+    """Return whether the path has somebody else's file or link, which lacks the item's marker."""
+    path = Path(item["path"])
+    if not item.get("marker") or not os.path.lexists(path):
+        return False
+    return item["marker"] not in (str(path.readlink()) if path.is_symlink() else read(path) or "")
+
+
 def compare(item: dict[str, Any]) -> tuple[str, str] | None:
-    """Return the present and the desired state as text, or None if they are the same."""
+    """Return the present and the desired state as text, or None if there is nothing to change."""
+    if is_foreign(item):
+        return None
     path, state = Path(item["path"]), item["state"]
     link = os.readlink(path) if path.is_symlink() else None  # noqa: PTH115 - Path would normalise it
     if state == "not_empty":
-        empty = link is None and path.is_dir() and not any(path.iterdir())
+        empty = link is None and path.is_dir() and not os.path.ismount(path) and not any(path.iterdir())
         return (f"{path} is there, empty\n", "") if empty else None
     if state == "absent":
         is_emptied = os.path.ismount(path) and not any(path.iterdir())

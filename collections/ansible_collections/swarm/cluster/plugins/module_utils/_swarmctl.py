@@ -13,7 +13,7 @@ TIMEOUT_S = 3600
 
 def run(module, words, data="", timeout_s=None):
     """``(exit code, standard output, standard error)``."""
-    program = module.get_bin_path("swarmctl", opt_dirs=["/usr/local/bin", "/opt/swarm-agent/current/bin", "/opt/swarm-agent/bin"])
+    program = module.get_bin_path("swarmctl", opt_dirs=["/opt/swarm-agent/current/bin", "/usr/local/bin", "/opt/swarm-agent/bin"])
     if program is None:
         raise ApiError("swarmctl is not installed on this host; site.yml installs it with the agent")
     path, context = _client.Client.of(module).path, module.params.get("context")

@@ -62,6 +62,11 @@ size:
   description: Size of the backup in bytes; 0 if none was made.
   returned: success
   type: int
+cluster_id:
+  description: The ID of the swarm.
+  returned: when a file was written
+  type: str
+  version_added: 0.9.0
 """
 
 import os
@@ -94,7 +99,7 @@ def run(module):
     if module.check_mode:
         return {"changed": True, "size": 0}
     _swarmctl.must_run(module, ["backup", "--key-file", module.params["key_file"], module.params["path"]], module.params["wait_timeout"])
-    return {"changed": True, "size": os.stat(module.params["path"]).st_size}
+    return {"changed": True, "size": os.stat(module.params["path"]).st_size, "cluster_id": (info["Swarm"].get("Cluster") or {}).get("ID", "")}
 
 
 def main():

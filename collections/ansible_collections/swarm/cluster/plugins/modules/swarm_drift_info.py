@@ -65,6 +65,10 @@ options:
         description: Permissions, as an octal number in quotes.
         type: str
         default: "0644"
+      marker:
+        description: A file or link whose contents or target lack this text is the user's, and is kept.
+        type: str
+        version_added: 0.9.0
   engine_settings:
     description: The settings, as for M(swarm.cluster.swarm_engine_settings).
     type: dict

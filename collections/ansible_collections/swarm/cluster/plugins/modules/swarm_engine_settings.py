@@ -12,7 +12,7 @@ description:
   - Internal to this collection's roles and playbooks.
   - Sets keys of C(/etc/docker/daemon.json) and certificate authorities of registries. Other keys stay as they are.
   - The previous values are recorded on the host, so that V(absent) undoes this module's changes and nothing else. Settings that
-    somebody else has changed since are kept.
+    somebody else has changed since are kept, and so are those that select the engine's storage.
 extends_documentation_fragment:
   - swarm.cluster.attributes
 attributes:
@@ -158,6 +158,15 @@ def take_back(settings, record, keep=()):
     return result, dict(record, settings=left)
 
 
+def list_storage_keys(settings: dict, record: dict) -> list[str]:
+    """Return the keys that this module has set and that still select the engine's storage."""
+    return [
+        key
+        for key, note in record["settings"].items()
+        if settings.get(key) == note["set"] and (key in STORAGE_KEYS or (key == "features" and "containerd-snapshotter" in note["set"]))
+    ]
+
+
 def text_of(settings):
     return json.dumps(settings, indent=2, sort_keys=True) + "\n"
 
@@ -254,9 +263,8 @@ class SettingsModule:
     def purge(self, settings, record):
         """Restore what is no longer listed. Returns (the settings, the record without those entries)."""
         keep = set(self.params["settings"])
-        for key, note in record["settings"].items():
-            storage = key in STORAGE_KEYS or (key == "features" and "containerd-snapshotter" in note["set"])
-            if storage and key not in keep and settings.get(key) == note["set"]:
+        for key in list_storage_keys(settings, record):
+            if key not in keep:
                 keep.add(key)
                 self.module.warn(
                     "%s is no longer in swarm_engine_settings, but stays in %s because it selects the engine's "
@@ -291,9 +299,12 @@ class SettingsModule:
         return after, noted
 
     def absent(self, before, record):
-        after, noted = take_back(before, record, self.params["keep"])
+        storage = list_storage_keys(before, record)
+        after, noted = take_back(before, record, [*self.params["keep"], *storage])
         if self.params["keep"]:
             return after, noted
+        for key in storage:
+            self.module.warn("%s stays in %s, because the engine needs it to find its containers, images and volumes" % (key, self.settings_path))
         for path, note in sorted(record["files"].items()):
             if path != self.settings_path and read(path) == note["set"]:
                 self.change(path, note["was"])

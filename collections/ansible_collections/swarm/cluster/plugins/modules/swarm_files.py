@@ -39,6 +39,7 @@ options:
       state:
         description:
           - V(absent) also removes directories, with all their contents. A mount point is emptied.
+            The last part of its path may be a pattern with C(*).
           - V(not_empty) removes a directory if it is empty.
         type: str
         choices: [file, link, absent, not_empty]
@@ -53,6 +54,10 @@ options:
         description: Permissions, as an octal number in quotes.
         type: str
         default: "0644"
+      marker:
+        description: A file or link whose contents or target lack this text is the user's, and is kept.
+        type: str
+        version_added: 0.9.0
 author:
   - The swarm-agent authors (@swarm-agent)
 """
@@ -124,7 +129,9 @@ def main():
     module = AnsibleModule(argument_spec={"files": dict(_files.ARGUMENT, required=True)}, supports_check_mode=True)
     changed, diffs = [], []
     try:
-        for item in module.params["files"]:
+        for item in [match for given in module.params["files"] for match in _files.expand(given)]:
+            if item["state"] != "absent" and _files.is_foreign(item):
+                module.warn("%s does not belong to swarm-agent and was kept. To replace it, remove it and run site.yml again" % item["path"])
             found = _files.compare(item)
             if found is None:
                 continue

@@ -127,7 +127,7 @@ from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _commands, _confinement, _haproxy, _platforms, _ports, _process, _programs, _python
-from ansible_collections.swarm.cluster.plugins.module_utils import _upgrade
+from ansible_collections.swarm.cluster.plugins.module_utils import _engine_flags, _upgrade
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, about_engine
 
 # Each command is tried in a temporary network namespace of its own.
@@ -457,6 +457,9 @@ def main():
     answering = engine(params["engine_socket"])
     units, settings = _process.units(UNITS + (ENGINE_UNIT,)), _process.settings_file()
     planned = {**settings["settings"], **({} if params["guest"] else params["engine_settings"])}
+    process = units[ENGINE_UNIT]["process"]
+    command = read_text("/proc/%d/cmdline" % process["pid"]).split("\0") if process else []
+    answering.update(_engine_flags.inspect(command, answering, settings["settings"], params["engine_settings"]))
     distribution = _platforms.detect()
     facts = {
         "hostname": socket.gethostname(),

@@ -25,14 +25,14 @@
     files: "{{ swarm_agent_files }}"
   register: swarm_agent_written
 
-- name: Configure DOCKER_HOST
+# The file keeps its permissions, because it may hold passwords.
+- name: Configure DOCKER_HOST # noqa: risky-file-permissions
   ansible.builtin.lineinfile:
     path: /etc/environment
     regexp: ^DOCKER_HOST=unix://{{ swarm_agent_api | regex_escape }}$
     line: "{{ omit if swarm_agent_socket != 'context' else 'DOCKER_HOST=unix://' ~ swarm_agent_api }}"
     state: "{{ 'present' if swarm_agent_socket == 'context' else 'absent' }}"
     create: true
-    mode: "0644"
 
 # Agents restart one at a time, and one that loses its engine for long loses its tasks. So both paths must work.
 - name: Link the engine's future socket to its present one

@@ -155,13 +155,16 @@ swarm_agent_files:
   - path: /usr/local/bin/swarmctl
     state: link
     target: "{{ swarm_agent_directory }}/current/bin/swarmctl"
+    marker: "{{ swarm_agent_directory }}/"
   # A docker context is a file whose name is a digest of the context's name. The second one is for use while the agent is down.
   - path: "/root/.docker/contexts/meta/{{ 'swarm' | ansible.builtin.hash('sha256') }}/meta.json"
     state: "{{ 'absent' if swarm_agent_socket == 'own' else 'file' }}"
     content: "{{ swarm_agent_context | format(**swarm_agent_contexts.swarm) }}"
+    marker: "{{ swarm_agent_contexts.swarm.text }}"
   - path: "/root/.docker/contexts/meta/{{ 'engine' | ansible.builtin.hash('sha256') }}/meta.json"
     state: "{{ 'absent' if swarm_agent_socket == 'own' else 'file' }}"
     content: "{{ swarm_agent_context | format(**swarm_agent_contexts.engine) }}"
+    marker: "{{ swarm_agent_contexts.engine.text }}"
   # Where docker.socket listens, and the link at its usual path after a reboot.
   - path: /etc/systemd/system/docker.socket.d/swarm-agent.conf
     state: "{{ 'file' if swarm_agent_socket == 'replace' else 'absent' }}"

@@ -26,6 +26,20 @@
     files: ["{{ swarm_engine_forwarding_file }}"]
   when: swarm_engine_has_backend
 
+# Before the packages, whose scripts may restart the engine.
+# This depends on the settings that the running engine has applied, not on what has changed in this run. So an interrupted run is continued.
+- name: Reload the engine
+  swarm.cluster.swarm_unit:
+    units: [docker.service]
+    state: reloaded
+    engine_record: "{{ swarm_engine_record }}"
+    engine_before: "{{ swarm_engine_taken_up }}"
+    # If the record lacks them, a run that is interrupted here still restarts the engine the next time.
+    engine_reloadable: "{{ [] if swarm_engine_repair else swarm_engine_reloadable }}"
+    engine_socket: >-
+      {{ ansible_facts.cluster_host.engine.socket if ansible_facts.cluster_host.engine.answers else omit }}
+  when: swarm_engine_reload
+
 - name: Install required packages
   swarm.cluster.swarm_packages:
     commands: >-
@@ -52,19 +66,6 @@
   when:
     - swarm_engine_lacking | length > 0
     - not swarm_engine_from_mirror
-
-# This depends on the settings that the running engine has applied, not on what has changed in this run. So an interrupted run is continued.
-- name: Reload the engine
-  swarm.cluster.swarm_unit:
-    units: [docker.service]
-    state: reloaded
-    engine_record: "{{ swarm_engine_record }}"
-    engine_before: "{{ swarm_engine_taken_up }}"
-    # If the record lacks them, a run that is interrupted here still restarts the engine the next time.
-    engine_reloadable: "{{ [] if swarm_engine_repair else swarm_engine_reloadable }}"
-    engine_socket: >-
-      {{ ansible_facts.cluster_host.engine.socket if ansible_facts.cluster_host.engine.answers else omit }}
-  when: swarm_engine_reload
 
 - name: Silence notifications
   ansible.builtin.include_role:

@@ -24,9 +24,9 @@ swarm_engine_check_repository: >-
      and (swarm_engine_repository != 'auto' or swarm_engine_version != '' or swarm_engine_platform.has_repository
           or (not swarm_engine_platform.has_engine and 'dockerd' in ansible_facts.cluster_host.missing)) }}
 
-# Containers must survive a restart of the engine.
-swarm_engine_own_settings:
-  live-restore: true
+# Containers must survive a restart of the engine. It does not start if daemon.json repeats one of its flags.
+swarm_engine_live_restore_flag: "{{ 'live-restore' in ansible_facts.cluster_host.engine.flags | default([]) }}"
+swarm_engine_own_settings: "{{ {} if swarm_engine_live_restore_flag else {'live-restore': true} }}"
 # In an INI inventory, JSON that contains true or false stays a string.
 swarm_engine_stated: >-
   {{ swarm_engine_own_settings
@@ -72,7 +72,7 @@ swarm_engine_major: "{{ (ansible_facts.cluster_host.engine.version | default('0'
 # From Engine 27 on, a reload blanks the addresses in the settings, and CLI 29 then cannot parse /info. Only a
 # restart repairs that, which needs live-restore to keep the containers.
 swarm_engine_repair: >-
-  {{ swarm_engine_major >= 27 and swarm_engine_merged['live-restore'] | default(false) is true
+  {{ swarm_engine_major >= 27 and swarm_engine_merged['live-restore'] | default(swarm_engine_live_restore_flag) is true
      and (ansible_facts.cluster_host.engine.pools_lost
           or swarm_engine_reload
              and (ansible_facts.cluster_host.engine.pools | length > 0
@@ -99,7 +99,8 @@ swarm_engine_switching: >-
   {{ {'features.containerd-snapshotter': swarm_engine_major | int >= 24 and store != engine.containerd_store,
       'storage-driver': after.get('storage-driver', '') not in ['', engine.driver],
       'data-root': after.get('data-root', '') != before.get('data-root', '')
-                   and after.get('data-root', '/var/lib/docker') != engine.root,
+                   and after.get('data-root', '/var/lib/docker') != engine.root
+                   or applied is none and engine.root_pending,
       'userns-remap': after.get('userns-remap', '') != before.get('userns-remap', '')}
      | dict2items | selectattr('value') | map(attribute='key') }}
 # With its nftables backend, the engine does not turn on IP forwarding, and does not start without it.

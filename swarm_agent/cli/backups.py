@@ -92,6 +92,8 @@ def _write_file(path: str, arguments: argparse.Namespace) -> None:
     target = Path(arguments.file)
     if target.is_dir():
         raise Failed(f"{target} is a directory: name the file to write")
+    if target.parent == Path("/dev") or (target.exists() and not target.is_file()):
+        raise Failed(f"{target} is not a regular file, and the backup would replace it: name another file")
     partial = target.with_name(target.name + ".partial")
     if Path(arguments.key_file).resolve() in (target.resolve(), partial.resolve()):
         raise Failed("the backup would overwrite its own key: give --key-file another file")
@@ -104,7 +106,8 @@ def _write_file(path: str, arguments: argparse.Namespace) -> None:
         answer = connection.getresponse()
         if answer.status >= 400:
             raise Failed(describe_refusal(answer.status, answer.read()))
-        with open(os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+        partial.unlink(missing_ok=True)  # it may be a link, or readable by others
+        with open(os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
             while piece := answer.read(PIECE):
                 file.write(piece)
                 size += len(piece)
@@ -136,10 +139,13 @@ def fetch(_path: str, arguments: argparse.Namespace) -> None:
     directory = Path(arguments.directory)
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        earlier = state_archive.list_set_aside(directory)
         with open_repository(arguments, directory) as repository:
             snapshot = asyncio.run(state_archive.fetch(repository, arguments.backup, directory))
     except (OSError, processes.VolumeError) as err:
         raise Failed(f"no backup was fetched: {err}") from err
+    for name in sorted(state_archive.list_set_aside(directory) - earlier):
+        print(f"warning: an existing file was renamed to {directory / name}", file=sys.stderr)
     created = state_archive.format_time(snapshot)
     print(
         f"fetched backup {snapshot.id[:8]} of {created} as {' and '.join(state_archive.FILES)} in {directory}"

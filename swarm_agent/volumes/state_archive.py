@@ -103,6 +103,24 @@ def _unpack(source: IO[bytes], directory: Path) -> None:
             contents = [entry.read() for entry in map(archive.extractfile, FILES) if entry]
     except (tarfile.TarError, KeyError):
         raise VolumeError("the snapshot is not a backup of a swarm's state") from None
-    for name, data in zip(FILES, contents, strict=True):
-        with open(os.open(directory / name, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+    wanted = {directory / name: data for name, data in zip(FILES, contents, strict=True)}
+    existing = list(filter(os.path.lexists, wanted))
+    if not all(path.is_file() and path.read_bytes() == wanted[path] for path in existing):
+        _set_aside(existing, directory)
+    for path, data in wanted.items():
+        path.unlink(missing_ok=True)  # it may be a link, or readable by others
+        with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
             file.write(data)
+
+
+def _set_aside(paths: list[Path], directory: Path) -> None:
+    """Give the files one new suffix. The key may be the only one for many other backups."""
+    number = 1
+    while any(os.path.lexists(directory / f"{name}.~{number}~") for name in FILES):
+        number += 1
+    for path in paths:
+        path.rename(f"{path}.~{number}~")
+
+
+def list_set_aside(directory: Path) -> set[str]:
+    return {path.name for name in FILES for path in directory.glob(f"{name}.~*~")}

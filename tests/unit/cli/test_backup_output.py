@@ -1,0 +1,63 @@
+"""``swarmctl backup`` and ``fetch-backup`` beside files that exist already."""
+
+import os
+import stat
+from argparse import Namespace
+from unittest import mock
+
+import pytest
+
+from swarm_agent.cli import backups
+from swarm_agent.cli.client import Failed
+from swarm_agent.volumes import state_archive
+
+
+def unpack(directory, backup, key):
+    with state_archive.open_buffer() as buffer:
+        state_archive._pack(buffer, backup, key)
+        state_archive._unpack(buffer, directory)
+
+
+def test_fetch_keeps_other_backups_with_their_keys(tmp_path):
+    (tmp_path / "swarm.key").write_text("own key")
+    for number in (1, 2, 2):
+        unpack(tmp_path, b"backup %d" % number, b"key %d" % number)
+    assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {
+        "swarm.key.~1~": "own key",
+        "swarm.backup.~2~": "backup 1",
+        "swarm.key.~2~": "key 1",
+        "swarm.backup": "backup 2",
+        "swarm.key": "key 2",
+    }
+
+
+@pytest.mark.parametrize("before", ["key", "other"])
+def test_fetched_key_is_private_and_follows_no_link(tmp_path, before):
+    (tmp_path / "linked").write_text(before)
+    (tmp_path / "linked").chmod(0o644)
+    (tmp_path / "swarm.key").symlink_to("linked")
+    unpack(tmp_path, b"backup", b"key")
+    assert (tmp_path / "swarm.key").lstat().st_mode == stat.S_IFREG | 0o600
+    assert (tmp_path / "linked").read_text() == before
+
+
+@pytest.fixture
+def back_up(tmp_path, monkeypatch):
+    response = mock.Mock(status=200, length=0, read=mock.Mock(side_effect=[b"backup", b""]))
+    monkeypatch.setattr(backups, "ApiConnection", lambda _: mock.Mock(getresponse=lambda: response))
+    return lambda: backups.backup("", Namespace(file=tmp_path / "out", key_file=tmp_path / "key"))
+
+
+def test_backup_does_not_replace_a_special_file(tmp_path, back_up):
+    os.mkfifo(tmp_path / "out")
+    with pytest.raises(Failed, match="not a regular file"):
+        back_up()
+    assert (tmp_path / "out").is_fifo()
+
+
+def test_backup_does_not_write_into_an_existing_partial_file(tmp_path, back_up):
+    (tmp_path / "linked").write_text("own")
+    (tmp_path / "out.partial").symlink_to("linked")
+    back_up()
+    assert (tmp_path / "out").lstat().st_mode == stat.S_IFREG | 0o600
+    assert (tmp_path / "linked").read_text() == "own"

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from swarm_agent.agent.engine.engine_client import Engine, EngineError
+from swarm_agent.agent.engine.inherited_labels import has_inherited_labels
 from swarm_agent.agent.tasks.container_controller import missing_is_fine
 from swarm_agent.agent.volume_support import POOL_LABEL, is_in_pool
 from swarm_agent.volumes.processes import VolumeError
@@ -125,7 +126,8 @@ class EngineVolumes:
                     MountingContainer(
                         id=found["Id"],
                         name=found["Name"].lstrip("/"),
-                        is_task="com.docker.swarm.task.id" in (listed.get("Labels") or {}),
+                        is_task="com.docker.swarm.task.id" in (listed.get("Labels") or {})
+                        and not await has_inherited_labels(self._engine, listed),
                         running=found["State"]["Running"],
                         writable=any(mount["RW"] for mount in mounts),
                         started_at=found["State"].get("StartedAt", ""),

@@ -129,6 +129,17 @@ def test_container_counts_as_removed_only_when_it_is_gone(run, monkeypatch, tmp_
     assert result.get("failed", False) == stays
 
 
+def test_container_of_a_committed_task_is_kept(run, tmp_path):
+    labels = {name: {"com.docker.swarm.task.id": name} for name in ("rescue", "task")}
+    responses = {
+        "GET /containers/json": [[{"Id": name, "ImageID": "i", "Labels": labels[name]} for name in labels]],
+        "GET /images/i/json": [{"Config": {"Labels": labels["rescue"]}}],
+        **{f"DELETE /containers/{name}": [None] for name in labels},
+    }
+    result = run("swarm_containers", responses, engine_socket=str(tmp_path / "unused"), label="task")
+    assert result["containers"] == ["task"]
+
+
 @pytest.mark.parametrize("has_changed", [False, True])
 def test_lost_leader_does_not_deny_an_earlier_change(monkeypatch, has_changed):
     stale = SimpleNamespace(status=200, getheader={"Swarm-Stale": "7 30"}.get)

@@ -3,6 +3,7 @@
 The swarm's containers carry a label with the cluster's id. One that carries it without belonging to a task of this node is removed, whatever its
 origin: a task removed while the daemon was down, a node that this host was before it lost its state, or a person who copied labels. Containers
 without the label are never touched, unless Docker's node label names this very node. Containers of assigned tasks are handled by ``runner``.
+Labels that a container has only inherited from its image do not count.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any, NamedTuple
 
 from swarm_agent.agent.engine.engine_client import Engine, EngineError
+from swarm_agent.agent.engine.inherited_labels import has_inherited_labels
 from swarm_agent.agent.tasks.container import LABEL_CLUSTER, LABEL_NODE, LABEL_TASK
 from swarm_agent.agent.tasks.host_processes import ContainerProcesses
 from swarm_agent.agent.tasks.survivors import SurvivorCheck
@@ -87,6 +89,7 @@ class Strays:
                 c.get("Created", 0),
             )
             for c in listed
+            if not await has_inherited_labels(self._engine, c)
         ]
 
     async def _delete(self, container: LabelledContainer) -> None:

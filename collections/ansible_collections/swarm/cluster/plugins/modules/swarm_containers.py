@@ -60,6 +60,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _client
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, about_engine
 
 REMOVAL_TIMEOUT_S = 120
+TASK_LABEL = "com.docker.swarm.task.id"
 
 
 def wait_until_gone(engine, container_id, refusal):
@@ -69,6 +70,20 @@ def wait_until_gone(engine, container_id, refusal):
         if time.monotonic() >= deadline:
             raise refusal
         time.sleep(0.5)
+
+
+def has_inherited_labels(engine, container):
+    """Return whether it is a user's container, from an image that ``docker commit`` has made of a task."""
+    task_id = (container.get("Labels") or {}).get(TASK_LABEL)
+    if not task_id:
+        return False
+    try:
+        image = engine.get("/images/%s/json" % container["ImageID"])
+    except ApiError as error:
+        if error.status != 404:
+            raise
+        return False
+    return ((image.get("Config") or {}).get("Labels") or {}).get(TASK_LABEL) == task_id
 
 
 def main():
@@ -84,6 +99,8 @@ def main():
     try:
         filters = {"label": {module.params["label"]: True}}
         for container in engine.get("/containers/json", {"all": "1", "filters": filters}) or ():
+            if has_inherited_labels(engine, container):
+                continue
             name = (container.get("Names") or [container["Id"][:12]])[0].lstrip("/")
             if not module.check_mode:
                 try:

@@ -105,6 +105,7 @@ def _build_step(
         protected=tuple(sorted((running | kept) - {0})) if serves and managed.has_level_7(store) else (),
         names=operation.group,
         existing="keep" if operation.kind == "replicate" else operation.existing,
+        is_new_node=_is_new_node(store, volume, operation, node_id),
         keep_as=operations.make_kept_name(volume, operation),
         backup_id=operation.backup_id,
         backup_of=operation.backup_of,
@@ -142,6 +143,13 @@ def _build_step(
         step = verification.complete_step(volume, step) if operation.kind == "backup" else step
         return replace(step, container=managed.find_container(store, volume))
     return step
+
+
+def _is_new_node(store: Store, volume: ManagedVolume, operation: VolumeOperation, node_id: str) -> bool:
+    node = store.nodes.get(node_id)
+    if operation.kind != "restore" or node is None or node.feature_level < features.LEVEL_11:
+        return False
+    return node_id not in (volume.owner, *(copy.node_id for copy in volume.copies if copy.name == volume.id))
 
 
 def _add_writer(store: Store, step: VolumeStep, node_id: str) -> VolumeStep:

@@ -92,6 +92,7 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     # ``pull`` and ``fetch``), "replace", or "keep" its data as the Docker volume ``keep_as``.
     existing: str = "fail"
     keep_as: str = ""
+    is_new_node: bool = False  # level 11: a restore's target has no known copy, so such a volume is unrelated
     names: tuple[str, ...] = ()
     backup: BackupPolicy | None = None
     backup_id: str = ""

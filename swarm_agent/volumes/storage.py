@@ -128,6 +128,12 @@ class VolumeStorage:
                     "remove it there with docker volume rm, or choose another node"
                 )
             check_plain(volume)
+            users = await self.volumes.list_users(volume) if step.is_new_node else []
+            if names := ", ".join(sorted(user.name for user in users if not user.is_task)):
+                raise VolumeError(
+                    f"this node has an unrelated volume named {step.volume}, which container {names} uses: "
+                    "choose another node with --node, or remove the container"
+                )
         elif step.existing == "fail" and (pool := self._find_in_pool(step.volume)) and pool.live.exists():
             raise VolumeError(
                 f"this node's pool has data of an earlier volume named {step.volume}: "

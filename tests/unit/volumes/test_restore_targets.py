@@ -1,0 +1,54 @@
+"""The steps of a restore, from the leader's plan to a node that has other users."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from swarm_agent.control.volumes import planning
+from swarm_agent.dispatcher.volume_steps import list_steps
+from swarm_agent.objects.labels.volume_options import BackupPolicy
+from swarm_agent.volumes.processes import VolumeError
+from swarm_agent.volumes.storage import VolumeStorage
+from tests.unit.control.test_managed_volumes import MOVES, ManagedSwarm
+
+RESPONSES = {
+    "/volumes/data": {"Name": "data", "Driver": "local", "Mountpoint": "/data"},
+    "/containers/json": [{"Id": "c1", "Mounts": [{"Type": "volume", "Name": "data", "RW": True}]}],
+    "/containers/c1/json": {"Id": "c1", "Name": "/blog-db-1", "State": {"Running": False}},
+}
+
+
+@pytest.fixture
+def plan_fetch(monkeypatch):
+    monkeypatch.setattr(planning, "check_secrets", lambda *_: None)
+
+    def plan(node, level=11):
+        swarm = ManagedSwarm(level=level)
+        swarm.start(MOVES)
+        swarm.report(node, volume_tools=("restic",), volumes=("data",))
+        swarm.write(replace(swarm.node(node), feature_level=level))
+        policy = BackupPolicy(repository="/backups", secret="password")
+        swarm.write(
+            *swarm.planner.plan_restore("data", swarm.node(node), policy, "latest", "data", force=False)
+        )
+        return next(step for step in list_steps(swarm.store, node) if step.action == "fetch")
+
+    return plan
+
+
+def test_restore_does_not_displace_the_volume_of_an_unrelated_container(plan_fetch, tmp_path):
+    async def call(method, path, **_):
+        return RESPONSES[path]
+
+    storage = VolumeStorage(SimpleNamespace(call=call), tmp_path, "")
+    assert asyncio.run(storage.check_replaceable(plan_fetch("n1")))  # the owner
+    with pytest.raises(VolumeError, match="unrelated volume named data, which container blog-db-1 uses"):
+        asyncio.run(storage.check_replaceable(plan_fetch("n2")))
+
+
+def test_node_receives_the_mounts_of_the_service_from_level_11(plan_fetch):
+    assert [mount.source for mount in plan_fetch("n2").writer.mounts] == ["data"]
+    older = plan_fetch("n2", level=10)
+    assert (older.writer, older.is_new_node) == (None, False)

@@ -147,7 +147,12 @@ LEVELS: dict[int, Level] = {
             revision.one_off or bool(revision.devices or revision.http_listeners) or _uses_project(revision)
         ),
     ),
-    LEVEL_11: Level(("restores that put PostgreSQL's data where its service expects it",)),
+    LEVEL_11: Level(
+        (
+            "restores that put PostgreSQL's data where its service expects it",
+            "restores that leave the volume of an unrelated container alone",
+        )
+    ),
 }
 _LABEL_LEVELS = dict.fromkeys(label.level for label in (SOCKET, *OPTIONS.values(), *VERSIONS.values()))
 

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import re
 import urllib.parse
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -62,6 +63,17 @@ def parse_upgrades(text: str) -> dict[str, str]:
     return {line.split()[1]: line.partition("(")[2].split(" ")[0] for line in lines}
 
 
+def refuse_removals(text: str) -> None:
+    """Fail if apt plans to resolve a conflict by removing packages, which the host may be using."""
+    if found := re.search(
+        r"^(?:The following packages will be REMOVED|REMOVING):\n((?: .*\n)+)", text, re.MULTILINE
+    ):
+        raise PackageError(
+            f"apt would remove {', '.join(found[1].split())} because of a conflict, so nothing changed. "
+            "Remove these packages yourself if the host does not need them, and run the playbook again"
+        )
+
+
 def parse_file_name(name: str) -> tuple[str, str]:
     """Returns (package, version) of NAME_VERSION_ARCHITECTURE.deb, in which a colon is escaped."""
     package, _found, rest = name.partition("_")
@@ -113,20 +125,24 @@ class Apt(PackageManager):
 
     def install_archives(self) -> list[str]:
         self._finish_interrupted()
+        protected = self.list_protected()
+        if self.list_installed(self.platform.engine_packages, _HALFWAY):
+            protected -= set(self.platform.engine_packages)  # an interrupted installation needs the rest
+        names = {path: parse_file_name(Path(path).name)[0] for path in self.params["archives"]}
+        wanted = {path: name for path, name in names.items() if name not in protected}
+        if not wanted:
+            return []
         words = ("dpkg", "--install", "--skip-same-version", "--refuse-downgrade", *_KEEP_CONFIGURATION)
-        code, output = call(*words, *self.params["archives"], timeout=self.params["timeout"])
+        code, output = call(*words, *wanted, timeout=self.params["timeout"])
         if code:
             folder = self.params["folder"]
             raise PackageError(f"the packages in {folder} could not be installed: {summarize_errors(output)}")
-        return sorted(parse_file_name(Path(path).name)[0] for path in self.params["archives"])
+        self._finish_interrupted()  # dpkg has skipped what was unpacked and waited for these packages
+        return sorted(wanted.values())
 
     def upgrade(self, names: list[str]) -> None:
         self._finish_interrupted()
-        words = (
-            "--only-upgrade",
-            *(f"--option=Dpkg::Options::={one}" for one in _KEEP_CONFIGURATION),
-            *names,
-        )
+        words = ("--only-upgrade", *names)
         code, output = self._install("--download-only", *words)
         if code:
             raise self._describe_unreachable(output)
@@ -152,6 +168,7 @@ class Apt(PackageManager):
             pinned = "docker-ce" in present and "no installation candidate" in output
             advice = f". {self.platform.advice['docker-ce']}" if pinned else ""
             raise PackageError(f"apt cannot upgrade the engine: {summarize_errors(output)}{advice}")
+        refuse_removals(output)
         return parse_upgrades(output)
 
     def _call_apt(self, *words: str, timeout: int) -> tuple[int, str]:
@@ -160,12 +177,18 @@ class Apt(PackageManager):
             f"Acquire::https::Timeout={self.params['patience']}",
             "Acquire::http::ConnectionAttemptDelayMsec=250",
             "Acquire::Retries=0",
-            "DPkg::Lock::Timeout=300",
+            "DPkg::Lock::Timeout=0",  # it covers only some of apt's locks, and call() waits for all
+            *(f"Dpkg::Options::={one}" for one in _KEEP_CONFIGURATION),
         )
         return call("apt-get", *words, *(f"--option={option}" for option in options), timeout=timeout)
 
     def _install(self, *words: str) -> tuple[int, str]:
-        return self._call_apt("install", "--yes", *words, timeout=self.params["timeout"])
+        code, output = self._call_apt(
+            "install", "--yes", "--no-remove", *words, timeout=self.params["timeout"]
+        )
+        if code:
+            refuse_removals(output)
+        return code, output
 
     def _update(self) -> tuple[int, str]:
         return self._call_apt("update", timeout=LISTS_TIMEOUT_S)

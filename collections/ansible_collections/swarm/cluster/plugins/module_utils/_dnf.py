@@ -89,11 +89,12 @@ class Dnf(PackageManager):
     def install_archives(self) -> list[str]:
         archives = {path: parse_file_name(Path(path).name) for path in self.params["archives"]}
         present = self.list_installed(name for name, _version in archives.values())
+        protected = self.list_protected()
         # Given an older file, dnf would downgrade.
         wanted = {
             path: name
             for path, (name, version) in archives.items()
-            if name not in present or is_newer(version, present[name])
+            if name not in protected and (name not in present or is_newer(version, present[name]))
         }
         if wanted:
             failure = f"the packages in {self.params['folder']} could not be installed"

@@ -4,8 +4,10 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
+import time
 from abc import ABC, abstractmethod
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -19,7 +21,15 @@ if TYPE_CHECKING:
 
 # Package lists arrive in pieces, so even a slow connection finishes within this time.
 LISTS_TIMEOUT_S = 180
+LOCK_TIMEOUT_S = 300
+LOCK_INTERVAL_S = 2.0
 KERNELS = Path("/lib/modules")
+# The errors of apt, dpkg, dnf 5 and rpm for a lock that another process holds. dnf 4 waits for its own locks.
+_LOCKED = re.compile(
+    r"^E: Could not get lock .*|^dpkg: error: .* locked by another process.*"
+    r"|Failed to obtain rpm transaction lock.*|can't create transaction lock on .*temporarily unavailable.*",
+    re.MULTILINE,
+)
 
 
 class PackageError(Exception):
@@ -33,7 +43,25 @@ def choose(missing: list[str], candidates: Commands, known: set[str]) -> tuple[l
 
 
 def call(*words: str, timeout: int = 60) -> tuple[int, str]:
-    """Returns (exit code, output). A command that takes too long is killed, with its children."""
+    """Returns (exit code, output). A command that takes too long is killed, with its children.
+
+    It is repeated while another package manager has a lock, as cloud-init does on a new server.
+    """
+    deadline = time.monotonic() + LOCK_TIMEOUT_S
+    while True:
+        code, output = _call_once(words, timeout)
+        locked = _LOCKED.search(output)
+        if not code or not locked:
+            return code, output
+        if time.monotonic() >= deadline:
+            raise PackageError(
+                f"another package manager is still running after {LOCK_TIMEOUT_S} s ({locked[0].strip()}). "
+                "Run the playbook again when it has finished"
+            )
+        time.sleep(LOCK_INTERVAL_S)
+
+
+def _call_once(words: tuple[str, ...], timeout: int) -> tuple[int, str]:
     done = subprocess.run(
         ["timeout", "--kill-after=10", str(timeout), *words],
         stdin=subprocess.DEVNULL,
@@ -100,6 +128,15 @@ class PackageManager(ABC):
         for name, packages in self.params["kernel_modules"].items():
             candidates[name] = [package.replace("{kernel}", os.uname().release) for package in packages]
         return candidates
+
+    def list_protected(self) -> set[str]:
+        """The packages in ``archives`` to skip: they would start, restart or replace a server unasked."""
+        protected = {name for names in self.platform.proxy.values() for name in names}
+        if shutil.which("dockerd") and not self.params["latest"]:
+            protected.update(self.platform.engine_packages)
+        candidates = self.list_candidates()
+        needed = {name for command in find_missing(self.params) for name in candidates[command]}
+        return protected - needed.difference(self.list_installed(protected))
 
     def select(self, missing: list[str]) -> tuple[list[str], list[str]]:
         candidates = self.list_candidates()

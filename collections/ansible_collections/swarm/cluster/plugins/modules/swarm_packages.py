@@ -13,6 +13,7 @@ description:
   - Installs packages for the commands that a host lacks. A host that has them all is left unchanged, whatever its packages are called.
   - With apt, the host's package lists are updated only if they lack a package, or the mirror no longer has the version that they name, or if
     there is something to upgrade, in check mode, too.
+  - Waits up to five minutes for the locks of another package manager. Fails if apt would remove a package.
   - Fails if a command's release is too old for C(swarm-agent).
   - All waits for a mirror have a time limit, and a mirror that does not respond is named.
 extends_documentation_fragment:

@@ -173,6 +173,12 @@ def test_only_the_pinned_python_is_cached(channel, tmp_path, offline):
 
 
 @pytest.mark.usefixtures("channel")
+def test_proxies_are_not_looked_up_in_the_forked_worker(tmp_path, monkeypatch):
+    monkeypatch.setattr("urllib.request.getproxies", lambda: pytest.fail("macOS would kill this process"))
+    assert _portable_python.gather_python("x86_64", tmp_path, None).is_file()
+
+
+@pytest.mark.usefixtures("channel")
 def test_slow_download_ends(tmp_path, monkeypatch):
     monkeypatch.setattr(_portable_python, "DOWNLOAD_TIMEOUT_S", -1)
     with pytest.raises(AnsibleActionFail, match="not finished"):

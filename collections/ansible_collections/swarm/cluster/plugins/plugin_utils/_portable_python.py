@@ -5,14 +5,15 @@ from __future__ import annotations
 
 import fcntl
 import hashlib
-import http.client
 import io
+import os
+import sys
 import tarfile
-import time
+import tempfile
 from pathlib import Path
 
 from ansible.errors import AnsibleActionFail
-from ansible.module_utils.urls import open_url
+from ansible_collections.swarm.cluster.plugins.module_utils import _commands
 
 CHANNEL = "https://conda.anaconda.org/conda-forge"
 LOCK = Path(__file__).resolve().parents[2] / "roles/swarm_agent/files/python.lock"
@@ -20,6 +21,13 @@ SUBDIRECTORIES = {"x86_64": "linux-64", "aarch64": "linux-aarch64"}
 READ_TIMEOUT_S = 30
 DOWNLOAD_TIMEOUT_S = 600
 _OFFLINE = "docs/install.md explains under Offline how to download it elsewhere for swarm_agent_wheels"
+_DOWNLOADER = """
+import sys
+url, path, timeout, *sys.path = sys.argv[1:]
+from ansible.module_utils.urls import open_url
+with open_url(url, timeout=float(timeout)) as response, open(path, "wb") as file:
+    file.write(response.read())
+"""
 
 
 def digest_lock() -> str:
@@ -38,19 +46,22 @@ def list_packages(machine: str) -> dict[str, str]:
 
 
 def _download(name: str) -> bytes:
-    deadline, data = time.monotonic() + DOWNLOAD_TIMEOUT_S, bytearray()
-    try:
-        with open_url(f"{CHANNEL}/{name}", timeout=READ_TIMEOUT_S) as response:
-            while chunk := response.read1(2**16):
-                data += chunk
-                if time.monotonic() > deadline:
-                    raise TimeoutError(f"not finished after {DOWNLOAD_TIMEOUT_S} s")
-    except (OSError, http.client.HTTPException) as error:
-        raise AnsibleActionFail(
-            f"this host needs the portable Python, but the controller cannot download {CHANNEL}/{name}: "
-            f"{error}. Check the connection; {_OFFLINE}"
-        ) from None
-    return bytes(data)
+    """Download in a new process: macOS kills a forked worker of Ansible when it looks up the proxies."""
+    url = f"{CHANNEL}/{name}"
+    with tempfile.NamedTemporaryFile() as file:
+        command = [sys.executable, "-c", _DOWNLOADER, url, file.name, READ_TIMEOUT_S, *sys.path]
+        try:
+            done = _commands.run(command, DOWNLOAD_TIMEOUT_S, env=os.environ)
+        except _commands.CommandTimeout:
+            cause = f"not finished after {DOWNLOAD_TIMEOUT_S} s"
+        else:
+            if done.returncode == 0:
+                return file.read()
+            cause = done.stderr.strip().rpartition("\n")[2] or f"exit code {done.returncode}"
+    raise AnsibleActionFail(
+        f"this host needs the portable Python, but the controller cannot download {url}: "
+        f"{cause}. Check the connection; {_OFFLINE}"
+    )
 
 
 def _read(name: str, directory: Path) -> bytes:

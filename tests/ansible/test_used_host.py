@@ -4,8 +4,9 @@ import json
 
 import pytest
 import yaml
-from ansible.template import trust_as_template
-from ansible_collections.swarm.cluster.plugins.module_utils import _engine_flags
+from ansible.template import Templar, trust_as_template
+from ansible_collections.swarm.cluster.plugins.module_utils import _engine_flags, _haproxy, _platforms
+from ansible_collections.swarm.cluster.plugins.modules import swarm_firewall
 
 from tests.ansible.test_checks import FIT, problems
 from tests.ansible.test_engine_storage import CLASSIC, STORE, build_templar
@@ -102,3 +103,36 @@ def test_data_root_that_the_user_has_not_applied_yet_is_a_switch(tmp_path, name,
     engine = {**CLASSIC, "root": str(tmp_path / "old"), "taken_up": {"settings": None}}
     templar = build_templar(engine | _engine_flags.inspect([], engine, stored, {}), stored, {})
     assert templar.evaluate_expression(trust_as_template("swarm_engine_switching")) == switching
+
+
+def test_unit_of_a_self_built_haproxy_is_not_replaced(tmp_path, monkeypatch):
+    monkeypatch.setattr(_haproxy, "PROGRAM", tmp_path / "haproxy")
+    monkeypatch.setattr(_haproxy, "PACKAGE_UNIT", tmp_path / "haproxy.service")
+    assert _haproxy.list_problems(_haproxy.inspect(_platforms.Platform(), [])) == []
+    (tmp_path / "haproxy.service").touch()
+    (problem,) = _haproxy.list_problems(_haproxy.inspect(_platforms.Platform(), []))
+    assert f"would replace {tmp_path}/haproxy.service" in problem
+
+
+@pytest.mark.parametrize("action", ["deny", "limit", "allow log"])
+def test_users_ufw_rule_for_the_same_ports_is_not_replaced(monkeypatch, action):
+    monkeypatch.setattr(swarm_firewall.shutil, "which", str)
+    monkeypatch.setattr(swarm_firewall, "run", lambda *_, **__: f"Status: active\nufw {action} 80,443/tcp\n")
+    params = {"sources": [], "ports": [], "public_ports": ["80/tcp", "443/tcp"], "exclusive": False}
+    for state in ("present", "absent"):
+        assert list(swarm_firewall.plan_ufw({**params, "state": state})) == []
+
+
+@pytest.mark.parametrize(
+    ("group", "refused"), [(None, False), (["x", "998", ""], False), (["x", "1001", ""], True)]
+)
+def test_ssh_account_does_not_share_another_accounts_primary_group(group, refused):
+    entries = [
+        {"getent_passwd": {"deploy": None}},
+        {"getent_group": {"deploy": group}},
+        {"getent_passwd": {"ci": ["x", "1000", "1001", "", "/home/ci", "/bin/sh"]}},
+    ]
+    results = {"results": [{"ansible_facts": entry} for entry in entries]}
+    templar = Templar(variables={"swarm_agent_ssh_account": "deploy", "swarm_agent_entries": results})
+    check = read_tasks("roles/swarm_agent/tasks/ssh_account.yml")["Check the SSH account's name"]
+    assert templar.evaluate_conditional(trust_as_template(check["when"][-1])) == refused

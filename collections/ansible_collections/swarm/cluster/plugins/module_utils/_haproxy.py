@@ -13,7 +13,9 @@ from ansible_collections.swarm.cluster.plugins.module_utils._packages import cal
 PORTS = [80, 443]
 PROGRAM = Path("/usr/sbin/haproxy")
 UNIT_FILE = Path("/etc/systemd/system/swarm-agent-proxy.service")
-CUSTOM_UNIT = Path("/etc/systemd/system/haproxy.service")  # as for an HAProxy that was built from source
+# Where an HAProxy that was built from source may have its unit. The package would overwrite the last one.
+CUSTOM_UNITS = [Path(prefix, "systemd/system/haproxy.service") for prefix in ("/etc", "/usr/local/lib")]
+PACKAGE_UNIT = Path("/lib/systemd/system/haproxy.service")
 # These read the host's package lists as they are, and do not wait for a mirror.
 _CANDIDATE_COMMANDS = {
     "apt": "apt-cache policy",
@@ -32,7 +34,8 @@ def read_state() -> dict[str, Any]:
     return {
         "installed": UNIT_FILE.exists(),
         "present": PROGRAM.exists(),
-        "custom_unit": CUSTOM_UNIT.is_file(),
+        "custom_unit": any(path.is_file() for path in CUSTOM_UNITS),
+        "conflicting_unit": PACKAGE_UNIT.is_file() and not PROGRAM.exists(),
     }
 
 
@@ -54,6 +57,11 @@ def list_problems(proxy: dict[str, Any]) -> list[str]:
     problems = _programs.list_problems({"haproxy": ".".join(map(str, proxy["version"]))})
     if not proxy["present"]:
         problems = [f"its mirrors' {problem}" for problem in problems]
+    if proxy.get("conflicting_unit"):
+        problems.append(
+            f"the package haproxy would replace {PACKAGE_UNIT}, which runs another HAProxy: move it to "
+            "/etc/systemd/system and run systemctl reenable haproxy"
+        )
     for port, user in sorted({one["port"]: one for one in proxy["users"]}.items()):
         cause = (
             "a service publishes it: remove the port from that service"

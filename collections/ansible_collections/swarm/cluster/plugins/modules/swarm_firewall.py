@@ -93,10 +93,12 @@ COMMENT = "swarm-agent"
 PRIORITY = 2377
 TIMEOUT_S = 120
 RULES_PER_COMMAND = 100
+# ufw replaces a rule that differs from a new one only in its action, so all actions count as present.
+UFW_ACTION = r"^ufw (?:allow|deny|reject|limit)(?: log| log-all)?"
 UFW_RULE = re.compile(
-    r"^ufw allow from (\S+) to any port ([\d,]+) proto (tcp|udp)(?: comment '(.*)')?$", re.MULTILINE
+    rf"{UFW_ACTION} from (\S+) to any port ([\d,]+) proto (tcp|udp)(?: comment '(.*)')?$", re.MULTILINE
 )
-UFW_PUBLIC_RULE = re.compile(r"^ufw allow ()([\d,]+)/(tcp|udp)(?: comment '(.*)')?$", re.MULTILINE)
+UFW_PUBLIC_RULE = re.compile(rf"{UFW_ACTION} ()([\d,]+)/(tcp|udp)(?: comment '(.*)')?$", re.MULTILINE)
 ANYONE = ""  # the source of a public port's rule
 OUTSIDE = "192.0.2.1"  # reserved for documentation, so only the default route matches it
 RICH_RULE = re.compile(

@@ -3,10 +3,14 @@
 # Accounts of this role are recognised by their comment, so that no other account is changed or removed.
 - name: Look up the SSH account and its group
   ansible.builtin.getent:
-    database: "{{ item }}"
-    key: "{{ swarm_agent_ssh_account }}"
+    database: "{{ item.database }}"
+    service: "{{ item.service | default(omit) }}"
+    key: "{{ omit if item.service is defined else swarm_agent_ssh_account }}"
     fail_key: false
-  loop: [passwd, group]
+  loop:
+    - {database: passwd}
+    - {database: group}
+    - {database: passwd, service: files}  # a group does not list the accounts whose primary group it is
   register: swarm_agent_entries
   when: swarm_agent_ssh_account != ''
 
@@ -22,6 +26,8 @@
       swarm_agent_ssh_account is not match('[a-z_][a-z0-9_-]{0,30}$')
       or swarm_agent_entries.results[0].ansible_facts.getent_passwd[swarm_agent_ssh_account] is not none
       or (swarm_agent_entries.results[1].ansible_facts.getent_group[swarm_agent_ssh_account] or [''])[-1] != ''
+      or (swarm_agent_entries.results[1].ansible_facts.getent_group[swarm_agent_ssh_account] or ['', ''])[1]
+         in swarm_agent_entries.results[2].ansible_facts.getent_passwd.values() | map(attribute=2, default='-')
 
 - name: Remove a former SSH account
   ansible.builtin.user:

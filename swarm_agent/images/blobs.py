@@ -3,7 +3,7 @@
 1. A blob grows in ``partial/``. It moves to ``sha256/`` once its digest is verified and it is synced.
 2. Writers of the same blob share its partial file, and skip the bytes that it already has. So a stalled
    upload blocks nobody, and an interrupted one resumes.
-3. A write that would leave less than ``IMAGE_RESERVE`` free is refused.
+3. A write that would leave less than ``IMAGE_RESERVE`` free is refused. A small upload may leave less.
 4. A blob that fails its verification is deleted.
 """
 
@@ -180,15 +180,20 @@ class BlobStore:
         async with self._deleting:
             pass
 
-    async def check_space(self, needed: int) -> None:
-        """Raise ImageDiskFull unless so many more bytes fit."""
+    async def check_space(self, needed: int, total: int = 0) -> None:
+        """Raise ImageDiskFull unless so many more bytes fit. ``total``: of their upload."""
         if needed > 0:
-            await self._disk.run(self._check_space, needed)
+            await self._disk.run(self._check_space, needed, total or needed)
 
-    def _check_space(self, needed: int) -> None:
-        if self._disk.measure_free() - needed < limits.IMAGE_RESERVE:
+    async def is_under_pressure(self) -> bool:
+        """Return whether the free space is close to the reserve."""
+        return await self._disk.run(self._disk.measure_free) < 2 * limits.IMAGE_RESERVE
+
+    def _check_space(self, needed: int, total: int) -> None:
+        reserve = limits.SMALL_UPLOAD_RESERVE if total <= limits.SMALL_UPLOAD else limits.IMAGE_RESERVE
+        if self._disk.measure_free() - needed < reserve:
             raise ImageDiskFull(
-                f"no space for the image in {self._disk.folder}: {format_bytes(limits.IMAGE_RESERVE)} must "
+                f"no space for the image in {self._disk.folder}: {format_bytes(reserve)} must "
                 "stay free for the swarm's state. Free some space, or remove images with swarmctl image rm"
             )
 
@@ -215,7 +220,7 @@ class BlobStore:
         self, digest: str, partial: _PartialBlob, offset: int, batch: bytearray, size: int
     ) -> bool:
         def append() -> os.stat_result | None:
-            self._check_space(len(batch))
+            self._check_space(len(batch), size)
             return _stat(self._locate(digest)) if partial.write(offset, batch, size) else None
 
         status = await self._disk.run(append)

@@ -2,7 +2,7 @@
 
 Each pass, on a state that is up to date:
 
-1. On the leader, remove the images that ``retention`` lets go.
+1. On the leader, remove the images that ``retention`` lets go. A manager that lacks space asks for that too.
 2. Delete the blobs that it lets go.
 3. Report the images of which this manager has lost a blob.
 4. Fetch what is missing, and report each image that is complete or does not fit.
@@ -23,6 +23,7 @@ from swarm_agent.images.disk import ImageDiskFull
 from swarm_agent.images.sources import ImageSources
 from swarm_agent.objects.commands import ExpireImages, ReportImageCopy
 from swarm_agent.objects.errors import SwarmError, Unavailable
+from swarm_agent.objects.features import LEVEL_11
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.rpc.messages import Order
 from swarm_agent.store import Change
@@ -76,8 +77,7 @@ class ImageKeeper:
     async def _reconcile(self) -> str:
         """Return the first error of a fetch, or ""."""
         await self._context.read_barrier()
-        if self._context.is_leader() and retention.list_expired(self._store, self._context.now()):
-            await self._execute(ExpireImages())
+        await self._expire(pressure=await self._blobs.is_under_pressure())
         images = sorted(self._store.images.all(), key=lambda image: (len(image.holders), -image.pushed_at))
         held, partial = await self._blobs.inspect()
         await self._collect([*held, *partial])
@@ -88,6 +88,20 @@ class ImageKeeper:
         errors = [await self._fetch(image) for image in lacking]
         await self._scrub(list(held))
         return next(filter(None, errors), "")
+
+    async def free_space(self) -> None:
+        """Delete what yields to pressure, for an upload that does not fit."""
+        await self._expire(pressure=True)
+        await self._context.read_barrier()
+        held, partial = await self._blobs.inspect()
+        await self._collect([*held, *partial])
+
+    async def _expire(self, *, pressure: bool) -> None:
+        if pressure:
+            self._copies.leases.drop_idle(self._clock())
+        may_ask = self._context.is_leader() or (pressure and self._store.level >= LEVEL_11)
+        if may_ask and retention.list_expired(self._store, self._context.now(), pressure=pressure):
+            await self._execute(ExpireImages(pressure))
 
     async def _collect(self, digests: list[str]) -> None:
         if not self._leased_found:

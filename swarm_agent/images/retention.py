@@ -7,6 +7,7 @@
 4. It also stays for ``LEASE_S`` after an upload has asked for it or written to it, unless that upload has
    been committed. Leases are in memory, so a manager that starts gives one to every blob it finds.
 5. The copies of upstream images go at once when the swarm stops keeping them.
+6. While a manager lacks space, ``PRESSURE_GRACE`` and ``PRESSURE_LEASE_S`` apply in rules 2 and 4.
 """
 
 from __future__ import annotations
@@ -30,6 +31,8 @@ from swarm_agent.store import View
 
 LEASE_S = 3600.0
 GRACE = 3600 * defaults.SECOND
+PRESSURE_LEASE_S = 600.0
+PRESSURE_GRACE = 120 * defaults.SECOND
 MAX_LEASES = 10_000
 
 
@@ -43,8 +46,9 @@ def list_references(view: View) -> Iterator[tuple[str, str]]:
         yield from ((normalize(image), "") for image in list_images(spec))
 
 
-def list_expired(view: View, now: int) -> list[StoredImage]:
-    old = [image for image in view.images.all() if not image.tags and now - image.pushed_at >= GRACE]
+def list_expired(view: View, now: int, *, pressure: bool = False) -> list[StoredImage]:
+    grace = PRESSURE_GRACE if pressure else GRACE
+    old = [image for image in view.images.all() if not image.tags and now - image.pushed_at >= grace]
     used = {reference for reference, _ in list_references(view)} if old else ()
     expired = {image.id for image in old if image.id not in used}
     keeps = keeps_upstream(view)
@@ -114,6 +118,11 @@ class BlobLeases:
 
     def release(self, committed: AbstractSet[str]) -> None:
         self._ends = {lease: end for lease, end in self._ends.items() if not lease <= committed}
+
+    def drop_idle(self, now_s: float) -> None:
+        """End the leases that were not renewed within ``PRESSURE_LEASE_S``."""
+        limit = now_s + LEASE_S - PRESSURE_LEASE_S
+        self._ends = {lease: end for lease, end in self._ends.items() if end > limit}
 
     def list_leased(self, now_s: float) -> frozenset[str]:
         self._ends = {lease: end for lease, end in self._ends.items() if end > now_s}

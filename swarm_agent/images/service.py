@@ -16,11 +16,12 @@ from swarm_agent.http.server import HttpError
 from swarm_agent.images import catalog, manifests
 from swarm_agent.images.blobs import PIECE, BlobInventory, BlobStore
 from swarm_agent.images.copies import TRUST_S, BlobCopies, ImageContext, request_copy
-from swarm_agent.images.disk import STAGING, BlobDisk
+from swarm_agent.images.disk import STAGING, BlobDisk, ImageDiskFull
 from swarm_agent.images.keeper import ImageKeeper
 from swarm_agent.images.local_source import LocalSource
 from swarm_agent.images.manifests import OciDescriptor, OciManifest
 from swarm_agent.images.sources import ImageSources, RemoteSource
+from swarm_agent.objects import limits
 from swarm_agent.objects.errors import NotFound, PermissionDenied, SwarmError
 from swarm_agent.objects.stored.image_records import ImagePlatform, StoredImage
 from swarm_agent.rpc.grpc import Method
@@ -117,16 +118,19 @@ class ImageService:
         elsewhere = {digest: known[digest] for digest in blobs if digest in known}
         sizes = {**blobs, **elsewhere, **held}
         manifests.check_blobs(sizes)
-        await self._blobs.check_space(
-            sum(max(0, sizes[d] - partial.get(d, 0)) for d in blobs if d not in held)
-        )
+        needed = sum(max(0, sizes[d] - partial.get(d, 0)) for d in blobs if d not in held)
+        try:
+            await self._blobs.check_space(needed)
+        except ImageDiskFull:
+            await self._keeper.free_space()
+            await self._blobs.check_space(needed)
         # A file of the wrong size is truncated.
         intact = {digest: size for digest, size in held.items() if blobs[digest] in (0, size)}
         return BlobInventory(elsewhere | intact, partial)
 
     async def check_space(self) -> None:
         """Raise ImageDiskFull if only the reserve is free."""
-        await self._blobs.check_space(1)
+        await self._blobs.check_space(1, total=limits.SMALL_UPLOAD + 1)
 
     async def receive(self, digest: str, size: int, offset: int, pieces: AsyncIterator[bytes]) -> int:
         """Store bytes of a blob, and return the next offset. Another manager copies them meanwhile."""
@@ -137,7 +141,7 @@ class ImageService:
         if await self._blobs.verify(digest, TRUST_S):
             _check_size(digest, size, (await self._blobs.inspect([digest])).held.get(digest, size))
             return size
-        await self._blobs.check_space(size - offset)
+        await self._blobs.check_space(size - offset, size)
         if size > PIECE and digest not in self._tasks and (peers := self.copies.list_peers()):
             self._tasks[digest] = asyncio.create_task(self._copy_early(peers[0], digest, size))
         return await self._blobs.write(digest, size, offset, self._renew_lease(digest, pieces))

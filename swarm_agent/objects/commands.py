@@ -248,6 +248,8 @@ class ReportImageCopy(Command, frozen=True):
 class ExpireImages(Command, frozen=True):
     """Remove the images that nothing keeps."""
 
+    pressure: bool = False  # the sender lacks space (feature level 11, unless it is the leader)
+
 
 # --- certificates of routes (feature level 8) -----------------------------------------------------------
 class ConfigureAcme(Command, frozen=True):

@@ -123,6 +123,8 @@ IMAGE_BYTES: Final = 20 << 30  # of all blobs of an image
 IMAGE_BLOBS: Final = 1000
 IMAGE_DOCUMENT: Final = 4 * MIB  # a manifest, index or configuration
 IMAGE_RESERVE: Final = 1 << 30  # bytes that blobs leave free for Raft
+SMALL_UPLOAD: Final = 32 << 20  # bytes; such an upload may be the fix for a filling disk, ...
+SMALL_UPLOAD_RESERVE: Final = 128 << 20  # ... so it leaves only so many free
 
 # --- between managers ------------------------------------------------------------------------------------------------------
 RAFT_FRAME: Final = 16 * MIB

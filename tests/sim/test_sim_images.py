@@ -285,10 +285,38 @@ def test_interrupted_upload_resumes_after_a_restart_and_is_copied_meanwhile():
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("cause", ["leader", "follower", "upload"])
+def test_only_unneeded_images_yield_to_pressure(cause):
+    async def story(cluster):
+        m1, m2 = cluster["m1"], cluster["m2"]
+        previous, current, unused, tagged = (MadeImage(make_layer(n)) for n in range(4))
+        await cluster.create("web", image=await push(m1, NAME, previous))
+        await cluster.until_running("web", 1)
+        service = await m1.api("GET", "/services/web")
+        service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] = await push(m1, NAME, current)
+        await m1.api("POST", f"/services/web/update?version={service['Version']['Index']}", service["Spec"])
+        await push(m1, NAME, unused)
+        await push(m1, NAME, tagged)
+        await asyncio.sleep(130)
+        assert has_intact(m1, unused)
+        host = m2 if cause == "follower" else m1
+        if cause == "upload":
+            host.image_space = 0
+            await expect_error(507, "must stay free", find_missing(host, FIRST))
+        else:
+            host.image_space = 450 << 20
+            await asyncio.sleep(65)
+        assert not locate(host, make_layer(2)).exists()
+        assert all(has_intact(host, image) for image in (previous, current, tagged))
+
+    play(story, managers=2, workers=0)
+
+
+@pytest.mark.slow
 def test_full_disks_refuse_uploads_and_are_findings_until_there_is_space():
     async def story(cluster):
         m1, m2, m3 = (cluster[name] for name in ("m1", "m2", "m3"))
-        m2.image_space = m3.image_space = limits.IMAGE_RESERVE + 5000
+        m2.image_space = m3.image_space = limits.SMALL_UPLOAD_RESERVE + 5000
         await expect_error(507, "must stay free", find_missing(m2, FIRST))
         await expect_error(507, "must stay free", put_blob(m2, BASE))
         await expect_error(503, "m3: no space for the image", push(m1, NAME, FIRST))

@@ -68,6 +68,8 @@ REACHED = {
     "IMAGE_BYTES": "tests/sim/test_sim_images.py::test_bad_input_is_rejected_with_its_cause",
     "IMAGE_BLOBS": "tests/sim/test_sim_images.py::test_bad_input_is_rejected_with_its_cause",
     "IMAGE_DOCUMENT": "tests/sim/test_sim_images.py::test_bad_input_is_rejected_with_its_cause",
+    "SMALL_UPLOAD": "tests/unit/images/test_blobs.py::test_small_upload_may_use_the_reserve",
+    "SMALL_UPLOAD_RESERVE": "tests/unit/images/test_blobs.py::test_small_upload_may_use_the_reserve",
     "IMAGE_RESERVE": "tests/unit/images/test_blobs.py::test_reserve_stays_free",
     "UNITS_A_SECOND": f"{HERE}::test_the_pace_of_a_node",
     "UNITS_AT_ONCE": f"{HERE}::test_the_pace_of_a_node",

@@ -120,9 +120,9 @@ async def report(backend: Leader, command: ReportImageCopy) -> Response:
     return Response(204)
 
 
-async def expire(backend: Leader, command: ExpireImages) -> Response:  # noqa: ARG001
+async def expire(backend: Leader, command: ExpireImages) -> Response:
     def decide() -> list[Put | Delete]:
-        expired = retention.list_expired(backend.store, backend.now())
+        expired = retention.list_expired(backend.store, backend.now(), pressure=command.pressure)
         return [Delete("storedimage", image.id, image.version) for image in expired]
 
     await write_until(backend, "images", decide)

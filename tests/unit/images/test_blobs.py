@@ -41,7 +41,21 @@ def write(store, start=0, end=None, data=DATA):
     return store.write(DIGEST, len(DATA), start, split(data[start:end]))
 
 
-def test_reserve_stays_free(disk):
+def test_small_upload_may_use_the_reserve(disk):
+    store = BlobStore(disk)
+    disk.measure_free = lambda: limits.SMALL_UPLOAD_RESERVE + limits.SMALL_UPLOAD
+    assert asyncio.run(write(store)) == len(DATA)
+    asyncio.run(store.check_space(limits.SMALL_UPLOAD))
+    with pytest.raises(ImageDiskFull, match="1 GiB must stay free"):
+        asyncio.run(store.check_space(limits.SMALL_UPLOAD + 1))
+    disk.measure_free = lambda: limits.SMALL_UPLOAD_RESERVE
+    with pytest.raises(ImageDiskFull, match="128 MiB must stay free"):
+        asyncio.run(store.check_space(1))
+
+
+def test_reserve_stays_free(disk, monkeypatch):
+    monkeypatch.setattr(limits, "SMALL_UPLOAD", 2 * PIECE)
+
     def measure_free():
         return limits.IMAGE_RESERVE + 2 * PIECE - sum(p.stat().st_size for p in disk.folder.glob("*/*"))
 

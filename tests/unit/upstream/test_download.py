@@ -197,6 +197,7 @@ def test_failure_names_its_cause(registry, monkeypatch, fault, error):
         (registry.folder / digest_of(LAYER)).write_bytes(LAYER[::-1])
     elif fault == "full":
         monkeypatch.setattr(limits, "IMAGE_RESERVE", 1 << 60)
+        monkeypatch.setattr(limits, "SMALL_UPLOAD_RESERVE", 1 << 60)
     with pytest.raises(SwarmError, match=error):
         copy(registry, image, info={} if fault == "secure" else INFO)
     assert digest_of(LAYER) not in read_stored(registry)

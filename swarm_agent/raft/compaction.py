@@ -98,7 +98,9 @@ class Compaction:
 
     def keep(self, meta: SnapshotMeta, view: Iterable[bytes]) -> None:
         """Save the owner's state at ``meta`` and drop the entries it covers, unless another snapshot is in progress."""
-        if not self._driver.closed and not self._busy and meta.index > self.snapshot_index:
+        if not self._disk.has_space():
+            log.warning("skipping a snapshot, because the disk is nearly full")
+        elif not self._driver.closed and not self._busy and meta.index > self.snapshot_index:
             self._snapshotting = True
             self._driver.spawn(self._keep(meta, view))
 

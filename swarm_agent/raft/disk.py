@@ -16,8 +16,11 @@ from pathlib import Path
 from typing import Protocol, TypeVar
 
 from swarm_agent.raft.errors import LogCorrupt
+from swarm_agent.system import disk_reserve
 
 T = TypeVar("T")
+
+LOG_RESERVE = 16 << 20  # bytes that the log can still grow on a full disk
 
 
 class Disk(Protocol):
@@ -43,6 +46,14 @@ class Disk(Protocol):
 
     def truncate(self, name: str, size: int) -> None: ...
 
+    def reserve(self, name: str, size: int) -> None:
+        """Set space aside for about ``size`` more bytes of a file, if the disk has it. 0 releases the space."""
+        ...
+
+    def has_space(self) -> bool:
+        """Return whether a snapshot and a new segment with its reserve are likely to fit. This is quick enough for the loop."""
+        ...
+
     def rename(self, old: str, new: str) -> None:
         """Atomic; replaces ``new``."""
         ...
@@ -67,6 +78,7 @@ class RealDisk:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._directory = directory
         self._files: dict[str, int] = {}
+        self._reserve_due: dict[str, int] = {}  # bytes that a file may grow before its reserve is refilled
         self._worker = ThreadPoolExecutor(max_workers=1, thread_name_prefix="raft-disk")
 
     def names(self) -> list[str]:
@@ -83,6 +95,8 @@ class RealDisk:
 
     def append(self, name: str, data: bytes) -> None:
         fd = self._open(name)
+        if name in self._reserve_due:
+            self._reserve_due[name] -= len(data)
         view = memoryview(data)
         while view:
             view = view[os.write(fd, view) :]
@@ -91,7 +105,29 @@ class RealDisk:
         os.fdatasync(self._open(name))
 
     def truncate(self, name: str, size: int) -> None:
-        os.ftruncate(self._open(name), size)
+        fd = self._open(name)
+        reserved = disk_reserve.measure_preallocated(fd)
+        os.ftruncate(fd, size)  # also frees the reserve
+        disk_reserve.preallocate(fd, reserved)
+        self._reserve_due.pop(name, None)
+
+    def reserve(self, name: str, size: int) -> None:
+        fd = self._open(name)
+        if not size:
+            self._reserve_due.pop(name, None)
+            os.ftruncate(fd, os.fstat(fd).st_size)
+        elif self._reserve_due.get(name, 0) <= 0:
+            status = os.fstatvfs(fd)
+            if disk_reserve.has_space_for(status, size):
+                size = disk_reserve.limit_reserve(status, size)
+                if disk_reserve.preallocate(fd, size):
+                    self._reserve_due[name] = size // 16
+
+    def has_space(self) -> bool:
+        try:
+            return disk_reserve.has_space_for(os.statvfs(self._directory), LOG_RESERVE, times=4)
+        except OSError:
+            return True  # the next write reports the error
 
     def rename(self, old: str, new: str) -> None:
         self._forget(new)
@@ -125,6 +161,7 @@ class RealDisk:
         return self._files[name]
 
     def _forget(self, name: str) -> None:
+        self._reserve_due.pop(name, None)
         fd = self._files.pop(name, None)
         if fd is not None:
             with contextlib.suppress(OSError):

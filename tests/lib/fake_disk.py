@@ -254,6 +254,12 @@ class FakeProcessDisk:
         self._step_or_die("sync_dir")
         self._platter.sync_dir()
 
+    def reserve(self, name: str, size: int) -> None:
+        """Like a file system that cannot preallocate."""
+
+    def has_space(self) -> bool:
+        return True  # so that every kind of write meets the full disk
+
     async def run(self, fn: Callable[[], T]) -> T:
         """In order, one at a time, each after some latency; a dead process's calls never return."""
         loop = asyncio.get_running_loop()

@@ -10,6 +10,8 @@ this segment.
 An invalid record at the very end is either a write that was cut short, which nobody has relied on, or damage to a durable one. The file ``synced``
 tells the two apart (``Witness``): it says up to where the log was durable.
 
+The last segment has a reserve of disk space. On a nearly full disk it stays the last one, however large it gets.
+
 Every method blocks: call them on the disk's worker.
 """
 
@@ -23,7 +25,7 @@ from typing import NamedTuple
 import msgspec
 
 from swarm_agent.raft.core.messages import Entry, HardState, SnapshotMeta
-from swarm_agent.raft.disk import Disk
+from swarm_agent.raft.disk import LOG_RESERVE, Disk
 from swarm_agent.raft.errors import LogCorrupt, LogError, WrongOwner
 from swarm_agent.raft.log.records import (
     Codec,
@@ -121,13 +123,14 @@ class Log:
         """Write a batch, which is durable on return. Entries may begin anywhere up to the end of the log and overwrite what follows."""
         with self._one_failure_is_enough():
             current = self._segments[-1]
-            if current.size >= self._segment_bytes:
+            if current.size >= self._segment_bytes and self._disk.has_space():
                 self._rotate(fresh=False)
                 current = self._segments[-1]
             payload = msgspec.msgpack.encode((hard_state, entries))
             self._write(current, current.name, _BATCH, payload)
             self._disk.sync(current.name)
             self._witness.saw(current.number, current.size)
+            self._disk.reserve(current.name, LOG_RESERVE)
         self._hard_state = hard_state
         if entries:
             self._holds(entries)
@@ -220,6 +223,9 @@ class Log:
         self._disk.rename(temporary, segment.name)
         self._disk.sync_dir()
         self._witness.saw(number, segment.size)
+        self._disk.reserve(segment.name, LOG_RESERVE)
+        if self._segments:
+            self._disk.reserve(self._segments[-1].name, 0)
         self._segments.append(segment)
         self._stale = False
 

@@ -12,10 +12,11 @@ import struct
 import zlib
 from typing import Final
 
-from swarm_agent.raft.disk import Disk
+from swarm_agent.raft.disk import LOG_RESERVE, Disk
 
 NAME: Final = "synced"
 MOST_BYTES: Final = 64 << 10  # then the file is started again
+RESERVE: Final = LOG_RESERVE // 4  # a batch is over four times as large as its record here
 
 _RECORD: Final = struct.Struct("<IQI")
 _BODY: Final = struct.Struct("<IQ")
@@ -31,7 +32,8 @@ class Witness:
 
     def saw(self, segment: int, size: int) -> None:
         """A segment is durable up to this size."""
-        if self._size >= MOST_BYTES or self._size % _RECORD.size:  # or a crash has cut a record
+        is_due = self._size >= MOST_BYTES and self._disk.has_space()  # truncating would risk the reserve
+        if is_due or self._size % _RECORD.size:  # or a crash has cut a record
             self._disk.truncate(NAME, 0)
             self._size = 0
         self._disk.append(NAME, _RECORD.pack(segment, size, zlib.crc32(_BODY.pack(segment, size))))
@@ -40,6 +42,7 @@ class Witness:
             self._disk.sync_dir()
             self._is_new = False
         self._size += _RECORD.size
+        self._disk.reserve(NAME, RESERVE)
 
     def last(self) -> tuple[int, int]:
         """What was seen last: a segment's number and its size; (0, 0) if nothing is known."""

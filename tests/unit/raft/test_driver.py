@@ -29,7 +29,7 @@ from swarm_agent.raft import (
 )
 from swarm_agent.raft.core import Append, AppendReply
 from swarm_agent.raft.driver import Driver
-from tests.lib.fake_disk import DiskFaults
+from tests.lib.fake_disk import DiskFaults, FakeProcessDisk
 from tests.lib.raft_cluster import RaftCluster, until
 from tests.lib.virtual_loop import VirtualLoop, run
 
@@ -257,6 +257,18 @@ def test_stopping_lets_accepted_proposals_finish() -> None:
         await asyncio.sleep(0)
         await cluster.hosts[0].stop()
         assert all(isinstance(result, int) for result in await asyncio.gather(*accepted))
+
+    run(main())
+
+
+def test_snapshots_wait_for_disk_space(monkeypatch) -> None:
+    async def main() -> None:
+        leader = await RaftCluster(7, 1, snapshot_interval=50).start()
+        for has_space in (False, True):
+            monkeypatch.setattr(FakeProcessDisk, "has_space", lambda _, result=has_space: result)
+            await asyncio.gather(*(leader.propose(b"%04d" % i) for i in range(60)))
+            await asyncio.sleep(1)
+            assert bool(leader.status().snapshot_index) == has_space
 
     run(main())
 

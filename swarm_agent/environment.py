@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from swarm_agent.agent.checks.disk_usage import DiskSurvey, SurveyDisks
 from swarm_agent.agent.checks.path_check import InspectPath, inspect_path
 from swarm_agent.agent.checks.port_report import Connect, connect
 from swarm_agent.agent.disk_room import Room
@@ -98,6 +99,9 @@ class Environment:
 
     room: Callable[[Path], Room] = Room
     """Checks whether this host can write its state; takes the state directory."""
+
+    disk_survey: Callable[[Path], SurveyDisks] = lambda state_dir: DiskSurvey(state_dir).run
+    """Finds what fills this host's disks."""
 
     engine_disks: Callable[[], ReadDisks] = lambda: EngineDiskReader().read
     """Reads the free space of the engine's disks."""

@@ -1,11 +1,13 @@
 """Checks whether this host can write to its state directory.
 
-While it cannot, the host takes no tasks and runs no manager side. The check uses the file system's statistics. These do not show some reasons
+While it cannot, the host takes no tasks and runs no manager side, unless it is the only manager and the disk is merely full.
+The check uses the file system's statistics. These do not show some reasons
 for failure (a quota, a failing disk), so after a failed write only a successful test write ends the trouble.
 """
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import logging
 import os
@@ -13,6 +15,8 @@ import queue
 import threading
 from collections.abc import Callable
 from pathlib import Path
+
+from swarm_agent.system import disk_reserve
 
 log = logging.getLogger(__name__)
 
@@ -46,6 +50,21 @@ class Room:
         self._failed = ""  # reason of the last failed write, until a test write succeeds
         self._result: queue.SimpleQueue[str] | None = None  # of the test write in progress
         self.trouble = ""
+        self._released = False  # whether ballast was released for the present need
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the trouble is a lack of space, so that files can still grow into their reserves."""
+        return self.trouble.startswith((os.strerror(errno.ENOSPC), os.strerror(errno.EDQUOT)))
+
+    async def adjust_ballast(self, need: str) -> None:
+        """Release ballast once for each ``need``, which names what may lack space. With "", refill it."""
+        folder = self._folder / "net"  # netd releases it at boot
+        if not need:
+            self._released = False
+            await asyncio.to_thread(disk_reserve.fill_ballast, folder)
+        elif not self._released:
+            self._released = await asyncio.to_thread(disk_reserve.release_ballast, folder, need)
 
     def failed(self, err: OSError) -> bool:
         """Report a failed write. Returns whether the disk is the reason (full, read-only, over quota, or an I/O error)."""

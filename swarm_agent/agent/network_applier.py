@@ -45,6 +45,7 @@ class NetworkApplier:
         self._paid_until = 0.0  # when the changes so far would have been applied, one for each interval
         self._applied = asyncio.Event()
         self._engine_due = asyncio.Event()
+        self._retrying: asyncio.TimerHandle | None = None
         self._began: float | None = None  # when the change in progress began, in the event loop's time
 
     def take(self, view: NetworkView) -> None:
@@ -121,7 +122,7 @@ class NetworkApplier:
                 if gone - avoided:
                     await self._network.reroute_unanswered()
                 avoided = gone
-            except SwarmError as err:
+            except (SwarmError, OSError) as err:  # such as a full disk
                 log.error("%s", err)
                 self._retry()
             except Exception:  # a bug with one view must not end this loop
@@ -151,7 +152,9 @@ class NetworkApplier:
         return (Trouble(code="NETWORK_BROKEN", entry="latest change of the networks", what=what),)
 
     def _retry(self) -> None:
-        asyncio.get_running_loop().call_later(RETRY_S, self._news.set)
+        if self._retrying is not None:  # or each new view would add its own series of retries
+            self._retrying.cancel()
+        self._retrying = asyncio.get_running_loop().call_later(RETRY_S, self._news.set)
 
     async def look_at_ports(self) -> None:
         """Apply the view again if a program of this host has begun or ceased to use a published port."""

@@ -17,6 +17,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from swarm_agent.control.diagnostics import doctor, mutes, ranking, resource_pressure
+from swarm_agent.control.diagnostics.disk_consumers import add_consumers
 from swarm_agent.control.diagnostics.findings import CODES, Finding, finding
 from swarm_agent.control.diagnostics.node_reports import NodeReports
 from swarm_agent.control.scheduler.usage import ClusterUsage
@@ -166,7 +167,7 @@ class Doctor:
                 self._reports.record_silence(node.id, self._clock())
         self._reports.compare_states({node_id: found.state for node_id, found in examined.items()})
         self.examined_at = self._now() / SECOND
-        return Diagnosis((await self.refresh()).findings, examined)
+        return Diagnosis(add_consumers(self._store, (await self.refresh()).findings, examined), examined)
 
     def counts(self) -> dict[str, int]:
         """Count the findings that are not muted, by code."""

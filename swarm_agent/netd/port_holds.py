@@ -60,7 +60,10 @@ class Holds:
             self._inodes |= {
                 key: os.fstat(held.fileno()).st_ino for key, held in made.items() if key[0] == "udp"
             }
-            self._write()
+            if not self._write():  # the next call tries again
+                for key in [key for key in made if key[0] == "udp"]:
+                    self._let_go(key)
+                    del made[key]
         for key, held in made.items():
             try:
                 held.bind(("", key[1]))
@@ -103,11 +106,17 @@ class Holds:
         self._held.pop(key).close()
         self._inodes.pop(key, None)
 
-    def _write(self) -> None:
+    def _write(self) -> bool:
+        """Return whether the file is up to date. A full disk must not end the process that serves DNS."""
         entry = HoldsEntry(tuple(sorted(self._inodes.values())), reads_logs=True)
         written = self._journal.get_holds()
         if written != entry or not written.reads_logs:
-            self._journal.put_holds(entry)
+            try:
+                self._journal.put_holds(entry)
+            except OSError as error:
+                log.debug(f"cannot record the held ports: {error}")
+                return False
+        return True
 
     def _complain(self, wanted: int) -> None:
         if not self._complained:

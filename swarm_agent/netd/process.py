@@ -38,6 +38,7 @@ from swarm_agent.network.dns.resolver import Zone
 from swarm_agent.network.kernel.veth import Sweeper
 from swarm_agent.network.state_files import DEFAULT_FOLDER, FOLDERS, StateFiles
 from swarm_agent.system import heap
+from swarm_agent.system.disk_reserve import release_ballast
 from swarm_agent.system.service_manager import notify
 from swarm_agent.system.waiting import wait_for_event
 
@@ -166,6 +167,7 @@ class Netd:
         self._changed.set()
 
     async def run(self) -> None:
+        release_ballast(self._journal.folder, "the Docker Engine may be about to start")
         self._journal.prepare()
         worker = ThreadPoolExecutor(1, thread_name_prefix="ports")
         server = PluginServer(Plugin(self._journal), worker, self._container_dns)

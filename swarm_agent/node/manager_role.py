@@ -68,6 +68,7 @@ class ManagerRole:
         self._pauses = generate_backoff(FAILED_RETRY_S, LONGEST_RETRY_S)
         self._works_since: float | None = None
         self._damaged = False  # whether the log on disk cannot be used
+        self._raft_members = 0  # when the manager last worked; 0: it has not worked yet
 
     # --- conditions ------------------------------------------------------------------------------------------------
     def conditions(self) -> Conditions:
@@ -81,7 +82,7 @@ class ManagerRole:
             let_go=status is not None and status.removed,
             outgrown=bool(self._outgrown or (manager is not None and manager.store.refused)),
             side_failed=status is not None and status.role == "stopped",
-            no_room=bool(self._room.trouble),
+            no_room=self._lacks_room(),
         )
 
     def follow(self, node: Node) -> None:
@@ -111,6 +112,8 @@ class ManagerRole:
         if status.role == "stopped" and not status.removed and not manager.store.refused:
             self._say(f"raft member stopped: {status.failure}")
             self._damaged = self._damaged or status.damaged
+        if manager.replica.works:
+            self._raft_members = len(status.members)
         self._note_recovery(manager)
         self._wake()
 
@@ -350,8 +353,18 @@ class ManagerRole:
             log.warning("cannot record that this manager has a log: %s", err)
 
     # --- trouble ---------------------------------------------------------------------------------------------------
+    def _lacks_room(self) -> bool:
+        """Return whether the disk stops the manager. The only one continues on the reserve of its log."""
+        return bool(self._room.trouble) and not (self._room.is_full and self._is_only_manager())
+
+    def _is_only_manager(self) -> bool:
+        if self._raft_members:
+            return self._raft_members == 1
+        membership = self._node_files.membership
+        return all(one.node_id == membership.node_id for one in membership.managers)
+
     def _must_have_room(self) -> None:
-        if self._room.look():
+        if self._room.look() and self._lacks_room():
             raise Unavailable(f"cannot write: {self._room.trouble}")
 
     def _say(self, trouble: str) -> None:

@@ -99,6 +99,7 @@ class LocalMember:
             self.session.report_check,
             supervisor,
             self._list_failures,
+            environment.disk_survey(node_files.state_dir),
         )
         self.session.build_check_report = self._checks.build_report
         orders.attach(
@@ -143,6 +144,7 @@ class LocalMember:
             "peer monitor": lambda: self.views.peer_monitor.run(self._environment.unanswered),
             "node description": self._describer.run,
             "state directory check": lambda: self.monitor.run(self.node_files.hints, self.in_session),
+            "disk reserve": lambda: self.monitor.keep_ballast(self.workload.worker.is_removal_stuck),
             "volume events": self._describer.watch_volumes,
             "host ports": self._describer.watch_ports,
             "host path checks": self.workload.paths.run,

@@ -14,6 +14,7 @@ from swarm_agent.objects.stored import conditions
 from swarm_agent.system import ticks
 
 LOOK_EVERY_S = 1.0
+BALLAST_EVERY_S = 5.0
 
 
 class StateMonitor:
@@ -36,6 +37,17 @@ class StateMonitor:
             self.check_room()
             self.report()
             await asyncio.sleep(ticks.compute_delay(LOOK_EVERY_S))
+
+    async def keep_ballast(self, is_removal_stuck: Callable[[], bool]) -> None:
+        """Keep space for the engine, which needs some to start and may need some to remove a container."""
+        while True:
+            need = ""
+            if self._conditions.get(conditions.ENGINE_UNAVAILABLE):
+                need = "the Docker Engine is unavailable"
+            elif is_removal_stuck():
+                need = "a container cannot be removed"
+            await self._room.adjust_ballast(need)
+            await asyncio.sleep(ticks.compute_delay(BALLAST_EVERY_S))
 
     def check_room(self) -> None:
         """Check the disk space. File systems send no events; this poll serves all parts of the host."""

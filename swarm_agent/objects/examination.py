@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from enum import StrEnum
 
 from swarm_agent.objects.base import Part
 
@@ -52,6 +53,27 @@ class PortReport(Part, frozen=True, kw_only=True):
     listeners: dict[str, str] = {}  # where those that accept none do listen (feature level 7)
 
 
+class ConsumerKind(StrEnum):
+    SERVICE_LOGS = "service logs"
+    SERVICE_FILES = "service files"
+    CONTAINER_LOGS = "container logs"
+    CONTAINER_FILES = "container files"
+    VOLUME = "volume"
+    ENGINE = "engine"
+    IMAGE_STORE = "image store"
+    STATE = "state"
+    PATH = "path"
+
+
+class DiskConsumer(Part, frozen=True, kw_only=True):
+    """Something that takes much of a nearly full disk."""
+
+    kind: str  # a ConsumerKind, or one of a newer release
+    name: str
+    size: int
+    partial: bool = False  # there was no time to count all its files
+
+
 class Examination(Part, frozen=True, kw_only=True):
     clock: int = 0  # of the node, nanoseconds since the epoch
     troubles: tuple[Trouble, ...] = ()
@@ -59,6 +81,7 @@ class Examination(Part, frozen=True, kw_only=True):
     state: str = ""  # of a manager: the digest of its state; "" if it was not known in time
     state_index: int = 0  # the log entry of that digest, in a report that was not requested
     port: PortReport | None = None  # of the port that was asked about
+    disk_consumers: tuple[DiskConsumer, ...] = ()  # largest first; only on request. Older leaders ignore it
 
 
 def abridged(troubles: Iterable[Trouble]) -> tuple[Trouble, ...]:

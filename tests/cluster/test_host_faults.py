@@ -107,8 +107,8 @@ def test_a_full_disk_stops_writes_with_a_reason_and_loses_nothing(lab: Lab) -> N
         return str(answer)
 
     text = until(refused, "a refused write")
-    assert text
-    until(lambda: "No space left" in str(host.call_api("GET", "/services")), "the reason")
+    assert "No space left" in text
+    assert len(host.get("/services")) == 1
     ready = host.space.run("curl", "-s", "-w", "%{http_code}", "http://127.0.0.1:9323/readyz")
     assert ready.endswith("503")
     assert "No space left" in ready

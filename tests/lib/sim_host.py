@@ -350,6 +350,9 @@ class SimRoom(Room):
         self.trouble = "No space left on device" if self._host.disk_is_full() else ""
         return self.trouble
 
+    async def adjust_ballast(self, need: str) -> None:
+        """The simulated engine needs no space."""
+
 
 async def _serve(daemon: Daemon, request: Request) -> tuple[int, bytes]:
     try:
@@ -399,6 +402,7 @@ class Process:
             engine_disks=lambda: host.engine.read_disks,
             processes=FakeProcesses(host.engine, self.engine),
             usage=lambda _: SimUsage(host),
+            disk_survey=lambda _: lambda: asyncio.sleep(0, ()),
             room=lambda folder: SimRoom(host, folder),
             port_is_free=lambda protocol, port: True,
             connections=SimClients(),

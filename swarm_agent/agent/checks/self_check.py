@@ -25,7 +25,7 @@ from swarm_agent.network.host.paths import PathCheck
 from swarm_agent.network.host.probe import Echoes
 from swarm_agent.network.kernel.bound_sockets import ReadSockets
 from swarm_agent.network.model.contract import NodeNetwork
-from swarm_agent.objects.examination import Examination, PortReport, Trouble, abridged
+from swarm_agent.objects.examination import DiskConsumer, Examination, PortReport, Trouble, abridged
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.rpc.messages import ExaminationWanted
@@ -103,7 +103,9 @@ class SelfCheck:
         changed: Callable[[], None],
         supervisor: Supervisor,
         list_failures: Callable[[], Iterable[FeatureFailure]],
+        survey_disks: Callable[[], Awaitable[tuple[DiskConsumer, ...]]],
     ) -> None:
+        self._survey_disks = survey_disks
         self._environment = environment
         self._network = network
         self._views = views
@@ -196,9 +198,10 @@ class SelfCheck:
 
     async def examine(self, wanted: ExaminationWanted) -> Examination:
         """Check everything, repair what can be repaired, and measure the paths to all peers."""
-        paths, port, _ = await asyncio.gather(
+        paths, port, consumers, _ = await asyncio.gather(
             self._paths.measure(self._views.told),
             self._report_port(wanted.port),
+            self._survey_disks(),
             asyncio.gather(*map(self._check_thoroughly, self._checks)),
         )
         clock, state = self._environment.now(), ""
@@ -207,7 +210,14 @@ class SelfCheck:
                 async with slowness.timeout(STATE_DIGEST_S):
                     state = await digests.at(wanted.request_id)
         self._resend_at = 0.0  # the leader replaces the last report by this result
-        return Examination(clock=clock, troubles=self._list_troubles(), paths=paths, state=state, port=port)
+        return Examination(
+            clock=clock,
+            troubles=self._list_troubles(),
+            paths=paths,
+            state=state,
+            port=port,
+            disk_consumers=consumers,
+        )
 
     async def _check_thoroughly(self, check: _Confirmed) -> None:
         with self._supervisor.contain(SELF_CHECK):  # without a response, the node would count as silent

@@ -284,6 +284,9 @@ class Worker:
         """Where this node's tasks differ from ``wanted``, the desired states of those that the leader has assigned to it."""
         return [] if self._leaving else container_check.with_leader(wanted, self.runners, self._again)
 
+    def is_removal_stuck(self) -> bool:
+        return any(runner.stuck is not None for runner in self._ending.values())
+
     async def examine(self, *, thorough: bool = True) -> tuple[Trouble, ...]:
         """What is wrong with the containers of this node, and what other programs did to them within the last hour.
 

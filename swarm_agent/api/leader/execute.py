@@ -9,6 +9,7 @@ from typing import Any, cast
 
 from swarm_agent.access.authentication import authenticate
 from swarm_agent.api.backend import Backend, Leader, Reader
+from swarm_agent.api.full_disk import check_space
 from swarm_agent.api.identities.scoped_backend import ScopedBackend, get_unscoped
 from swarm_agent.api.leader import (
     attachment_writes,
@@ -154,6 +155,7 @@ async def _carry_out(backend: Backend, order: Order) -> Response:
     command, identity = order.command, None
     if order.credential is not None:
         identity = authenticate(backend.store, order.credential, backend.now())
+    check_space(backend.store, command)
     if identity is None or identity.is_admin:
         return await EXECUTE[type(command)](cast("Leader", _Acting(backend, order.by)), command)
     if type(command) in QUESTIONS:

@@ -53,7 +53,7 @@ NODE_CODES: Final[dict[str, Code]] = {
         CRITICAL,
         "It cannot write its state and accepts no tasks",
         "the node is unschedulable until this is fixed",
-        "on {node}: df -h /var/lib/swarm-agent; dmesg",
+        "swarmctl doctor names what fills a full disk; on {node}: df -h /var/lib/swarm-agent; dmesg",
     ),
     "ENGINE_AWAY": Code(
         CRITICAL,
@@ -71,14 +71,13 @@ NODE_CODES: Final[dict[str, Code]] = {
         CRITICAL,
         "A disk of its engine is full or read-only",
         "the node gets no new tasks, and its running tasks may be unable to write",
-        "on {node}: df -h; df -i; dmesg; docker image prune --all frees the space of unused images",
+        "swarmctl doctor names what fills a full disk; on {node}: df -h; df -i; dmesg",
     ),
     "DISK_FILLING": Code(
         WARNING,
         "A disk of its engine has less than 10% and less than 20 GiB free",
         "once the disk is full, the node gets no new tasks and running ones cannot write",
-        "on {node}: docker --context engine system df; docker image prune --all frees the space of "
-        "unused images",
+        "swarmctl doctor names the largest logs, volumes and directories; on {node}: df -h",
     ),
     "VOLUME_POOL_FULL": Code(
         WARNING,

@@ -204,6 +204,20 @@ def test_a_held_port_is_in_use_for_others_and_refuses_connections(tmp_path: Path
             assert _refused(other.bind, ("", port))
 
 
+def test_full_disk_does_not_end_netd(tmp_path, monkeypatch) -> None:
+    def fail(entry):
+        raise OSError(28, "No space left on device")
+
+    journal = StateFiles(tmp_path)
+    holds = Holds(journal)
+    with monkeypatch.context() as patch:
+        patch.setattr(journal, "put_holds", fail)
+        holds.keep()
+    assert not (tmp_path / "holds.json").exists()
+    holds.keep()
+    assert (tmp_path / "holds.json").exists()
+
+
 def _refused(call: Callable[..., object], *arguments: object) -> bool:
     try:
         call(*arguments)

@@ -28,11 +28,13 @@ class Manager:
 
     broken = ""  # why none can be started
     started = 0
+    members = ("n1", "n2", "n3")
 
     def __init__(self, settings: Any, *rest: object) -> None:
         self.settings = settings
         self.replica = self
         self.status = SimpleNamespace(removed=False, failure="", role="leader", damaged=False)
+        self.status.members = self.members
         self.store = SimpleNamespace(refused="")
         self.is_leader = True
         self.works = True
@@ -68,6 +70,7 @@ class Disk:
     """What there is of room."""
 
     trouble = ""
+    is_full = True
 
     def look(self) -> str:
         return self.trouble
@@ -89,6 +92,7 @@ class NodeFiles:
             advertise_host="",
             data_addr="",
             has_log=False,
+            managers=[SimpleNamespace(node_id=one) for one in Manager.members],
         )
         self.hints = SimpleNamespace(hosts=())
         self.logs_dropped = 0
@@ -389,6 +393,20 @@ async def test_one_without_room_hands_over_and_stays_away(monkeypatch: pytest.Mo
     host.room.trouble = ""
     host.side.room_changed()
     await host.until(lambda: host.side.manager is not None and not host.side.trouble)
+    await host.end()
+
+
+@story
+async def test_only_manager_runs_on_a_full_disk_but_not_on_a_read_only_one(monkeypatch) -> None:
+    monkeypatch.setattr(Manager, "members", ("n1",))
+    host = Host()
+    host.room.trouble = "No space left on device: /state"
+    host.life.post(Event.FOUND_MEMBER)
+    await host.until(lambda: host.side.manager is not None)
+    assert not host.side.conditions().no_room
+    host.room.trouble, host.room.is_full = "Read-only file system: /state", False
+    host.side.room_changed()
+    await host.until(lambda: host.side.manager is None)
     await host.end()
 
 

@@ -54,7 +54,7 @@ def _installed(hosts, run):
 
 
 def test_backup_replaces_only_a_backup_of_its_own_swarm(run, tmp_path):
-    file = tmp_path / "the $HOME backup"
+    file = tmp_path / "today's backup"
     for _ in range(2):
         done = run("backup", [USED], cluster_backup=str(file), cluster_images=False)
         assert done.code == 0, done.said

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from swarm_agent.compose.budget import count_bytes
-from swarm_agent.compose.env_file import parse_env_file, parse_raw_env_file
+from swarm_agent.compose.env_file import SharedEnvFile, parse_env_file, parse_raw_env_file
 from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.mounts import mounts
 from swarm_agent.compose.names import StackNames
@@ -77,9 +77,10 @@ def _environment(service: ComposeFields) -> tuple[str, ...]:
     """``NAME=value``, sorted, as the docker command sends it. A name without a value takes the one of the client, if that has one."""
     found: dict[str, str | None] = {}
     client = service.reading.sources.environment
+    own = service.pairs("environment") or {}
     for item in service.items("env_file"):
-        found |= {name: value for name, value in _env_file(item).items() if value is not None}
-    found |= service.pairs("environment") or {}
+        found |= _env_file(item, own, found)
+    found |= own
     inherited = sum(len(client.get(name, "")) for name, value in found.items() if value is None)
     service.reading.output.charge(service.place, 0, inherited)
     return tuple(
@@ -90,7 +91,10 @@ def _environment(service: ComposeFields) -> tuple[str, ...]:
     )
 
 
-def _env_file(item: ComposeFields) -> dict[str, str | None]:
+def _env_file(
+    item: ComposeFields, own: Mapping[str, str | None], earlier: Mapping[str, str | None]
+) -> dict[str, str]:
+    """Read a file. Its variables come from the client, then ``own``, its own lines and ``earlier``."""
     path = item.text("path") or ""
     required = item.truth("required")
     form = item.text("format")
@@ -98,29 +102,37 @@ def _env_file(item: ComposeFields) -> dict[str, str | None]:
     if form not in (None, "raw"):
         item.error("format", f"{form!r} is no format: leave it out, or write raw")
     reading, variables = item.reading, item.reading.sources.environment
-    if (found := reading.env_files.get((path, form))) is not None:
-        size = count_bytes("".join(found)) + count_bytes("".join(filter(None, found.values())))
-        reading.output.charge(item.place, len(found), size)
-        return found
     try:
-        text = reading.text(path, item.place, required=required is not False)
-        if text is None:
-            return {}
+        if (path, form) not in reading.env_files:
+            text = reading.text(path, item.place, required=required is not False, keep_crlf=form != "raw")
+            if text is None:
+                return {}
+            reading.env_files[path, form] = SharedEnvFile(text)
+        file = reading.env_files[path, form]
+        reading.input.charge_copy(item.place, len(file.names))
+        key = file.select(own), file.select(earlier)
+        if (found := file.results.get(key)) is not None:
+            size = count_bytes("".join(found)) + count_bytes("".join(found.values()))
+            reading.output.charge(item.place, len(found), size)
+            return found
+        reading.input.charge(item.place, 0, len(file.text) if file.was_parsed else 0)
+        file.was_parsed = True
         if form == "raw":
-            found = parse_raw_env_file(text, path, variables, reading.input)
+            values = parse_raw_env_file(file.text, path, variables, reading.input)
         else:
-            found = parse_env_file(text, path, variables, reading.warn_of_line, reading.input)
+            known = {**dict(key[0]), **variables}
+            values = parse_env_file(file.text, path, known, reading.warn_of_line, reading.input, dict(key[1]))
     except ComposeError as err:
         reading.error(err.place, item.path, err.message)
         return {}
-    reading.env_files[path, form] = found
-    return found
+    file.results[key] = {name: value for name, value in values.items() if value is not None}
+    return file.results[key]
 
 
 def _label_files(service: ComposeFields) -> dict[str, str]:
     out: dict[str, str] = {}
     for item in service.items("label_file"):
-        out |= {name: value or "" for name, value in _env_file(item).items()}
+        out |= _env_file(item, out, {})
     return out
 
 

@@ -1,18 +1,56 @@
-"""Files with lines like ``NAME=value``: ``env_file``, ``label_file`` and ``.env``."""
+"""Files with lines like ``NAME=value``: ``env_file``, ``label_file`` and ``.env``.
+
+The syntax is that of ``docker compose``, including its oddities, because a password must not change when a
+project moves to a swarm.
+"""
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections import ChainMap
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from typing import NamedTuple
 
 from swarm_agent.compose.budget import ExpansionBudget
 from swarm_agent.compose.interpolation import VariableScope, substitute
 from swarm_agent.compose.nodes import ComposeError, Place
 
-_LINE = re.compile(r"[ \t]*(?:export[ \t]+)?([^\s=:#'\"]+)[ \t]*(?:([=:])[ \t]*)?")
-_ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$$"}
-_QUOTED = {"'": re.compile(r"'([^']*+)'"), '"': re.compile(r'"((?:[^"\\]++|\\.)*+)"', re.DOTALL)}
+_BLANK = r"[ \t\v\f\r\x85\xa0]"
+_GAP = re.compile(r"(?:\s++|#[^\n]*+)*+")
+_NAME = re.compile(rf"(?:export{_BLANK}+)?([^\s=:#'\"]++)[^\S\n]*+(?:([=:]){_BLANK}*+|(?=\n)|\Z)")
+_STRICT_NAME = re.compile(r"[\w.\[\]-]+")
+# Unlike Python, Go does not count \x1c to \x1f as white space.
+_SPACES = " \t\v\f\r\x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(map(chr, range(0x2000, 0x200B)))
+_REFERENCE = re.compile(r"\$\{?([_a-zA-Z][_a-zA-Z0-9]*)")
+_ESCAPE = re.compile(r'\\([abfnrtv$"\\]|0[0-9]{0,3})')
+_ESCAPES = {**dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)), "$": "$$"}
+_QUOTED = {quote: re.compile(rf"{quote}((?:[^{quote}\\]++|\\.)*+){quote}", re.DOTALL) for quote in "'\""}
+_QUOTED_LITERALLY = _QUOTED | {"'": re.compile(r"'([^']*+)'")}
+
+_Selection = tuple[tuple[str, str], ...]
+
+
+class SharedEnvFile:
+    """A file that many services may use. It is parsed again only if a variable that it refers to differs."""
+
+    def __init__(self, text: str) -> None:
+        self.text = text
+        self.names = {match[1] for match in _REFERENCE.finditer(text)}
+        self.was_parsed = False
+        self.results: dict[tuple[_Selection, _Selection], dict[str, str]] = {}
+
+    def select(self, variables: Mapping[str, str | None]) -> _Selection:
+        """Return the variables that the file refers to."""
+        return tuple((name, value) for name in self.names if (value := variables.get(name)) is not None)
+
+
+class _Entry(NamedTuple):
+    place: Place
+    name: str
+    quote: str
+    text: str | None  # as written, or None for a name alone
+    follows_quote: bool  # on the same line
 
 
 def parse_env_file(
@@ -21,45 +59,39 @@ def parse_env_file(
     variables: Mapping[str, str],
     warn: Callable[[Place, str], None],
     budget: ExpansionBudget,
+    defaults: Mapping[str, str] | None = None,
 ) -> dict[str, str | None]:
     """The values by name. A name alone takes its value from ``variables``, or else is None.
 
-    Quotes are removed and ``'...'`` is taken literally. In other values, variables are replaced by those of
-    ``variables`` and of earlier lines. ``warn``: called for a value with a variable that is not set.
+    Quotes are removed. Except in single quotes, variables are replaced by those of ``variables``, of earlier
+    lines and of ``defaults``. ``warn``: called for a value that has probably lost a part.
 
     Raises:
         ComposeError: with the line, and never with a part of a value.
     """
     budget.charge(Place(file, 1), text.count("\n"))
     found: dict[str, str | None] = {}
-    earlier: dict[str, str] = {}
-    budget.charge_copy(Place(file, 1), len(variables))
+    earlier = dict(defaults or {})
+    budget.charge_copy(Place(file, 1), len(variables) + len(earlier))
     known = ChainMap(dict(variables), earlier)
-    at, start, line = 0, 0, 1
-    while at < len(text):
-        line += text.count("\n", start, at)
-        start, end = at, _end_of_line(text, at)
-        at = end + 1
-        if text[start:end].strip()[:1] in ("", "#"):
-            continue
-        place = Place(file, line)
-        name = _LINE.match(text, start, end)
-        if name is None or (not name[2] and text[name.end() : end].strip()):
-            raise ComposeError(place, "write NAME=value")
-        if not name[2]:
-            found[name[1]] = variables.get(name[1], found.get(name[1]))
-            budget.charge(place, 0, len(found[name[1]] or ""))
+    for place, name, quote, written, follows_quote in _split_entries(text, file, budget):
+        if follows_quote:
+            warn(place, "the text after the closing quote is not part of the value; escape quotes with \\")
+        if written is None:
+            found[name] = variables.get(name, found.get(name))
+            budget.charge(place, 0, len(found[name] or ""))
             continue
         unset: list[str] = []
         try:
-            value, at = _value(text, name.end(), VariableScope(known, unset.append, budget, place))
+            found[name] = earlier[name] = _expand(
+                written, quote, VariableScope(known, unset.append, budget, place)
+            )
         except ValueError as err:
-            raise ComposeError(place, f"{name[1]}: {err}") from err
-        found[name[1]] = earlier[name[1]] = value
-        if unset:  # not named: it may be the rest of a password
+            raise ComposeError(place, f"{_describe(name, follows_quote=follows_quote)}{err}") from err
+        if unset and not follows_quote:  # not named: it may be the rest of a password
             warn(
                 place,
-                f"{name[1]}: a variable in the value is not set and counts as empty; "
+                f"{name}: a variable in the value is not set and counts as empty; "
                 "to keep the dollar sign, put the value in single quotes",
             )
     return found
@@ -87,21 +119,64 @@ def _end_of_line(text: str, at: int) -> int:
     return len(text) if end < 0 else end
 
 
-def _value(text: str, at: int, scope: VariableScope) -> tuple[str, int]:
-    """The value that begins at ``at``, and where the next line begins."""
-    quote = text[at : at + 1]
-    if quote not in _QUOTED:
-        end = _end_of_line(text, at)
-        plain = text[at - 1 : end].partition(" #")[0][1:].rstrip()  # only a space begins a comment
-        return substitute(plain, scope), end + 1
-    quoted = _QUOTED[quote].match(text, at)
-    if quoted is None:
-        raise ValueError(f"the closing {quote} is missing")
-    end = _end_of_line(text, quoted.end())
-    if text[quoted.end() : end].strip()[:1] not in ("", "#"):
-        raise ValueError(f"text follows the closing {quote}")
+def _describe(name: str, *, follows_quote: bool) -> str:
+    """Return the prefix of an error. A name that follows a quote may be the rest of a password."""
+    return "" if follows_quote else f"{name}: "
+
+
+def _split_entries(text: str, file: str, budget: ExpansionBudget) -> list[_Entry]:
+    r"""Split as Compose does, unless the file is only well-formed if ``'C:\data\'`` is a complete value."""
+    if "\\'" in text:
+        for quotes in (_QUOTED, _QUOTED_LITERALLY):
+            with contextlib.suppress(ComposeError):
+                entries = list(_scan(text, file, quotes, budget))
+                if not any(entry.follows_quote for entry in entries):
+                    return entries
+    return list(_scan(text, file, _QUOTED, budget))
+
+
+def _scan(
+    text: str, file: str, quotes: Mapping[str, re.Pattern[str]], budget: ExpansionBudget
+) -> Iterator[_Entry]:
+    at, start, line = 0, 0, 1
+    quote = prefix = ""
+    while (gap := _GAP.match(text, at)) and gap.end() < len(text):
+        follows_quote = bool(quote) and "\n" not in gap[0]
+        line += text.count("\n", start, gap.end())
+        start, place = gap.end(), Place(file, line)
+        name = _NAME.match(text, start)
+        if follows_quote:
+            budget.charge(place, 1)
+            if name is None or not _STRICT_NAME.fullmatch(name[1]):
+                raise ComposeError(place, f"{prefix}text follows the closing {quote}")
+        if name is None:
+            raise ComposeError(place, "write NAME=value")
+        at, prefix = name.end(), _describe(name[1], follows_quote=follows_quote)
+        quote = text[at] if text[at : at + 1] in quotes else ""
+        if not quote:
+            at = _end_of_line(text, at)
+            written = text[name.end() : at] if name[2] else None
+        elif quoted := quotes[quote].match(text, at):
+            written, at = quoted[1], quoted.end()
+        else:
+            raise ComposeError(place, f"{prefix}the closing {quote} is missing")
+        yield _Entry(place, name[1], quote, written, follows_quote)
+
+
+def _expand(text: str, quote: str, scope: VariableScope) -> str:
     if quote == "'":
-        return quoted[1], end + 1
-    scope.budget.charge(scope.place, quoted[1].count("\\"))
-    inner = re.sub(r"\\(.)", lambda m: _ESCAPES.get(m[1], m[0]), quoted[1], flags=re.DOTALL)
-    return substitute(inner, scope), end + 1
+        return text.replace("\\'", "'")
+    if not quote:  # only a space begins a comment
+        return substitute(text.partition(" #")[0].rstrip(_SPACES), scope)
+    scope.budget.charge(scope.place, text.count("\\"))
+    return substitute(_ESCAPE.sub(_unescape, text), scope)
+
+
+def _unescape(match: re.Match[str]) -> str:
+    if match[1] in _ESCAPES:
+        return _ESCAPES[match[1]]
+    digits = match[1][1:]
+    if digits == "000":
+        return match[0]  # no variable can hold a NUL
+    # Compose drops the zero even if no octal byte follows.
+    return chr(int(digits, 8)) if re.fullmatch(r"[0-3][0-7]{2}", digits) else f"\\{digits}"

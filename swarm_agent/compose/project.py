@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from swarm_agent.compose.budget import MAX_DEPTH, MAX_INCLUDES, ProjectTooLarge
 from swarm_agent.compose.env_file import parse_env_file
 from swarm_agent.compose.interpolation import interpolate
-from swarm_agent.compose.merging import merge, plain, without_reset
+from swarm_agent.compose.merging import apply_tags, merge
 from swarm_agent.compose.nodes import ComposeError, Place, YamlNode, charge_tree, parse_documents
-from swarm_agent.compose.short_forms import Folder, long_resource, long_service
+from swarm_agent.compose.short_forms import Folder, long_resource, long_service, pin_context
 from swarm_agent.compose.sources import Reading
 
 WORKLOADS = ("services", "jobs")
@@ -25,7 +25,7 @@ def load_project(reading: Reading) -> YamlNode:
         raise ComposeError(Place("", 0), "no Compose file was given")
     folder = Folder(posixpath.dirname(sources.files[0]), sources.environment.get("HOME", ""), reading.input)
     tree = _Loader(reading, sources.environment).load(sources.files, folder, Place(sources.files[0], 1))
-    return without_reset(_enabled(tree, reading))
+    return _enabled(tree, reading)
 
 
 _At = tuple[str, str, str]  # file, section and name of a service or job
@@ -46,9 +46,9 @@ class _Loader:
             for document in self._documents(path, folder, place):
                 # Each document copies the sections that were merged before it.
                 self._reading.input.charge_copy(document.place, _count_entries(tree))
-                own = self._extended(document, tree, path, folder)
-                tree = merge(tree, self._with_included(own, folder), self._reading.input)
-        return tree
+                own = self._extended(self._with_included(document, folder), tree, path, folder)
+                tree = merge(tree, own, self._reading)
+        return apply_tags(tree)
 
     def _documents(self, path: str, folder: Folder, place: Place) -> list[YamlNode]:
         """The documents of a file with its variables replaced and its fields in their long forms."""
@@ -127,7 +127,7 @@ class _Loader:
             folder = folder._replace(path=posixpath.dirname(path))
             if path not in self._bases:
                 documents = self._documents(path, folder, file.place)
-                combine = functools.partial(merge, budget=self._reading.input)
+                combine = functools.partial(merge, reading=self._reading)
                 self._bases[path] = functools.reduce(combine, documents, YamlNode({}, file.place))
             if path in self._reading.needed:
                 return own
@@ -143,7 +143,8 @@ class _Loader:
         if len(seen) > MAX_DEPTH:
             raise ProjectTooLarge(wanted.place, f"extends is nested more than {MAX_DEPTH} deep")
         charge_tree(self._reading.input, known[name.value], wanted.place)
-        return merge(self._extend(known[name.value], known, base, folder, seen), own, self._reading.input)
+        inherited = apply_tags(self._extend(known[name.value], known, base, folder, seen))
+        return merge(inherited, own, self._reading, at[1:])
 
     # --- include -----------------------------------------------------------------------------------------------------------
     def _with_included(self, document: YamlNode, folder: Folder) -> YamlNode:
@@ -183,20 +184,21 @@ class _Loader:
         )
         defaults: dict[str, str] = {}
         for path in listed["env_file"] or [posixpath.join(own.path, ".env")]:
-            text = self._reading.text(path, item.place, required=bool(listed["env_file"]))
+            text = self._reading.text(path, item.place, required=bool(listed["env_file"]), keep_crlf=True)
             found = parse_env_file(
                 text or "",
                 path,
-                {**defaults, **self._variables},
+                self._variables,
                 self._reading.warn_of_line,
                 self._reading.input,
+                defaults,
             )
             defaults |= {name: value for name, value in found.items() if value is not None}
         loader = _Loader(self._reading, {**defaults, **self._variables}, (*self._within, first))
         return self._joined(tree, loader.load(tuple(listed["path"]), own, item.place), item)
 
     def _joined(self, tree: YamlNode, included: YamlNode, item: YamlNode) -> YamlNode:
-        """What is included keeps its names, so that two different things of one name are an error."""
+        """Add what is included. The including file overrides it, and so does an earlier include."""
         self._reading.input.charge_copy(item.place, _count_entries(tree))
         out = dict(tree.mapping)
         for section in SECTIONS:
@@ -204,13 +206,9 @@ class _Loader:
             if theirs is None or not theirs.mapping:
                 continue
             ours = out.get(section) or YamlNode({}, theirs.place)
-            for name, node in theirs.mapping.items():
-                if name in ours.mapping and plain(ours.mapping[name]) != plain(node):
-                    raise ComposeError(
-                        item.place,
-                        f"{section}.{name} is defined in {ours.mapping[name].place} and in {node.place}",
-                    )
-            out[section] = ours._replace(value={**theirs.mapping, **ours.mapping})
+            theirs = theirs._replace(value={name: pin_context(node) for name, node in theirs.mapping.items()})
+            merged = merge(theirs, YamlNode(ours.mapping, ours.place), self._reading, (section,))
+            out[section] = ours._replace(value=merged.value)
         return tree._replace(value=out)
 
 

@@ -50,6 +50,8 @@ def long_service(service: YamlNode, folder: Folder) -> YamlNode:
     Raises:
         ComposeError: a field cannot be understood.
     """
+    if service.value is None:
+        return service._replace(value={})
     if not isinstance(service.value, dict):
         raise ComposeError(service.place, "a service must be a mapping")
     return service._replace(
@@ -92,11 +94,6 @@ def _words(node: YamlNode, folder: Folder) -> YamlNode:  # noqa: ARG001
     return node if isinstance(node.value, list) else node._replace(value=[node], tag=node.tag)
 
 
-def _whole(node: YamlNode, folder: Folder) -> YamlNode:  # noqa: ARG001
-    """Another file's value replaces this one, and does not continue it."""
-    return node._replace(tag=node.tag or "!override")
-
-
 def _names(node: YamlNode, folder: Folder, entry: dict[str, str] | None = None) -> YamlNode:  # noqa: ARG001
     """``[a, b]`` as a mapping of names, each with the long form ``entry`` or nothing."""
     if not isinstance(node.value, list):
@@ -110,16 +107,16 @@ def _names(node: YamlNode, folder: Folder, entry: dict[str, str] | None = None) 
     return node._replace(value=out)
 
 
-def _contents(node: YamlNode, folder: Folder) -> YamlNode:  # noqa: ARG001
-    """References to secrets or configs, by source."""
+def _contents(node: YamlNode, folder: Folder, root: str = "") -> YamlNode:  # noqa: ARG001
+    """References to secrets or configs, by their path below ``root``. Those of a build have no path."""
     out = {}
     for item in _items(node):
         long = item if isinstance(item.value, dict) else YamlNode({"source": item}, item.place)
         source = long.mapping.get("source")
         if source is None:
             raise ComposeError(item.place, "source is missing")
-        target = long.mapping.get("target")
-        out[f"{_text(source)}:{_text(target) if target is not None else ''}"] = long
+        target = _text(long.mapping.get("target", source)) or _text(source)
+        out[posixpath.join(root, target) if root else f"{_text(source)}:{target}"] = long
     return node._replace(value=out)
 
 
@@ -143,8 +140,12 @@ def _hosts(node: YamlNode, folder: Folder) -> YamlNode:  # noqa: ARG001
     """``["name:address", "name=address"]`` as a mapping of names to lists of addresses."""
     out: dict[str, YamlNode] = {}
     if isinstance(node.value, dict):
+        out = {name: YamlNode([], each.place, each.tag) for name, each in node.value.items()}
         pairs = [
-            (name, address) for name, each in node.value.items() for address in (each.sequence or [each])
+            (name, address)
+            for name, each in node.value.items()
+            if each.tag != "!reset"
+            for address in (each.sequence or [each])
         ]
     else:
         pairs = []
@@ -170,11 +171,11 @@ def _limits(node: YamlNode, folder: Folder) -> YamlNode:  # noqa: ARG001
     return node._replace(value=out)
 
 
-def _test(node: YamlNode, folder: Folder) -> YamlNode:
+def _test(node: YamlNode, folder: Folder) -> YamlNode:  # noqa: ARG001
     """A health check in one line is run by a shell."""
     if not isinstance(node.value, dict | list):
         node = node._replace(value=[YamlNode("CMD-SHELL", node.place), node])
-    return _whole(node, folder)
+    return node
 
 
 def _healthcheck(node: YamlNode, folder: Folder) -> YamlNode:
@@ -213,6 +214,15 @@ def _build(node: YamlNode, folder: Folder) -> YamlNode:
     return long._replace(value={**fields, DEFAULT_CONTEXT: YamlNode(folder.path, node.place)})
 
 
+def pin_context(service: YamlNode) -> YamlNode:
+    """Make the default context of an included build explicit, so that an override does not move it."""
+    build = service.mapping.get("build")
+    if build is None or DEFAULT_CONTEXT not in build.mapping:
+        return service
+    pinned = build._replace(value={"context": build.mapping[DEFAULT_CONTEXT], **build.mapping})
+    return service._replace(value={**service.mapping, "build": pinned})
+
+
 def _context(node: YamlNode, folder: Folder) -> YamlNode:
     return node if is_remote_context(_text(node)) else _path(node, folder)
 
@@ -233,7 +243,8 @@ def _ports(node: YamlNode, folder: Folder) -> YamlNode:
     out = {}
     for item in _items(node):
         for port in [item] if isinstance(item.value, dict) else _short_port(item, folder.budget):
-            given = {"protocol": YamlNode("tcp", port.place), **port.mapping}
+            defaults = {"protocol": YamlNode("tcp", port.place), "host_ip": YamlNode("0.0.0.0", port.place)}
+            given = defaults | port.mapping
             parts = (given.get(key) for key in ("host_ip", "published", "target", "protocol"))
             out[":".join("" if part is None else _text(part).lower() for part in parts)] = port
     return node._replace(value=out)
@@ -285,7 +296,7 @@ def _mounts(node: YamlNode, folder: Folder) -> YamlNode:
             mount = mount._replace(value={**parts, "source": _path(source, folder), RELATIVE: is_relative})
         if target is None:
             raise ComposeError(item.place, "target is missing")
-        out[_text(target)] = mount
+        out[posixpath.normpath(_text(target))] = mount
     return node._replace(value=out)
 
 
@@ -354,10 +365,10 @@ _DEPLOY: dict[str, _Form] = {"labels": _pairs}
 _SERVICE: dict[str, _Form] = {
     **dict.fromkeys(("annotations", "environment", "labels", "sysctls"), _pairs),
     **dict.fromkeys(("dns", "dns_opt", "dns_search", "tmpfs"), _words),
-    **dict.fromkeys(("command", "entrypoint"), _whole),
-    **dict.fromkeys(("configs", "secrets"), _contents),
     **dict.fromkeys(("env_file", "label_file"), _paths),
     "build": _build,
+    "configs": partial(_contents, root="/"),
+    "secrets": partial(_contents, root="/run/secrets"),
     "depends_on": partial(_names, entry={"condition": "service_started"}),
     "deploy": partial(_within, _DEPLOY),
     "extra_hosts": _hosts,

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 import msgspec
 
 from swarm_agent.compose.budget import MAX_ERRORS, MAX_VALUES, ExpansionBudget, ProjectTooLarge
+from swarm_agent.compose.env_file import SharedEnvFile
 from swarm_agent.compose.nodes import ComposeError, Place
 from swarm_agent.objects.labels.host_paths import DeviceMapping
 from swarm_agent.objects.spec.specs import ServiceSpec
@@ -59,7 +60,7 @@ class Reading:
         self.devices: dict[str, tuple[DeviceMapping, ...]] = {}
         self.host_paths: dict[str, dict[str, bool]] = {}
         self.includes = 0
-        self.env_files: dict[tuple[str, str | None], dict[str, str | None]] = {}  # by path and format
+        self.env_files: dict[tuple[str, str | None], SharedEnvFile] = {}  # by path and format
         self.input = ExpansionBudget(sources.max_values)  # of the files
         self.output = ExpansionBudget(
             sources.max_values
@@ -88,9 +89,9 @@ class Reading:
         self.input.charge(place, 1, len(data or b""))
         return data
 
-    def text(self, path: str, place: Place, *, required: bool = True) -> str | None:
+    def text(self, path: str, place: Place, *, required: bool = True, keep_crlf: bool = False) -> str | None:
         data = self.file(path, place, required=required)
         try:
-            return None if data is None else decode_text(data)
+            return None if data is None else decode_text(data, keep_crlf=keep_crlf)
         except UnicodeError as err:
             raise ComposeError(place, f"{path}: {err}") from err

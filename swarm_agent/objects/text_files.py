@@ -5,8 +5,10 @@ from __future__ import annotations
 import codecs
 
 
-def decode_text(data: bytes) -> str:
+def decode_text(data: bytes, *, keep_crlf: bool = False) -> str:
     """Decode UTF-8, or UTF-16 with a byte order mark as PowerShell writes it. Lines end in LF afterwards.
+
+    ``keep_crlf``: for env files, where a quoted value includes its line ends.
 
     Raises:
         UnicodeError: with the line, and without any of the content, which may be secret.
@@ -20,4 +22,6 @@ def decode_text(data: bytes) -> str:
         raise UnicodeError(f"line {line} is not {encoding} text: save the file as UTF-8") from None
     if "\0" in text:
         raise UnicodeError("it contains NUL bytes: save the file as UTF-8")
-    return text.replace("\r\n", "\n") if "\n" in text else text.replace("\r", "\n")
+    if "\n" not in text:
+        return text.replace("\r", "\n")
+    return text if keep_crlf else text.replace("\r\n", "\n")

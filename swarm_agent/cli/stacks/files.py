@@ -127,13 +127,14 @@ def _environment(arguments: argparse.Namespace, folder: Path, warnings: list[str
     own = {k.decode(errors="replace"): v.decode(errors="replace") for k, v in os.environb.items()}
     for name in arguments.env_file or [folder / ".env"]:
         try:
-            text = decode_text(Path(name).read_bytes())
+            text = decode_text(Path(name).read_bytes(), keep_crlf=True)
             values = parse_env_file(
                 text,
                 str(name),
-                {**found, **own},
+                own,
                 lambda place, said: warnings.append(f"{place}: {said}"),
                 ExpansionBudget(),
+                found,
             )
         except (FileNotFoundError, IsADirectoryError) as err:  # .env may be a virtual environment
             if arguments.env_file:

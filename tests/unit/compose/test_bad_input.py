@@ -88,7 +88,7 @@ def test_extended_file_counts_once():
     assert len(read(repeat_service("extends: {file: b, service: b}", 100), b=base).spec.services) == 100
 
 
-@pytest.mark.parametrize("value", ["hunter2${", "${hunter2!}", "'a'hunter2", '"hunter2'])
+@pytest.mark.parametrize("value", ["hunter2${", "${hunter2!}", "'a'hunter2'", "'a'hunter2=${", '"hunter2'])
 def test_env_file_error_omits_the_value(value):
     (error,) = faults(WITH_ENV_FILE, a_env=f"A='1\n2'\nPASSWORD={value}")
     assert "a.env:3" in error
@@ -101,15 +101,16 @@ def test_field_error_omits_the_value(field):
     assert "hunter2" not in error
 
 
-def test_env_file_warning_omits_the_value():
-    (warning,) = read(WITH_ENV_FILE, a_env="PASSWORD=a$hunter2").warnings
+@pytest.mark.parametrize("value", ["a$hunter2", "'a'hunter2", "'a'hunter2=$b"])
+def test_env_file_warning_omits_the_value(value):
+    (warning,) = read(WITH_ENV_FILE, a_env=f"PASSWORD={value}").warnings
     assert "hunter2" not in str(warning)
 
 
 def test_passwords_keep_hash_and_dollar_signs():
     fields = "env_file: a.env\nenvironment: ['D=${D:-$2y$05$1abc}']"
     found = ctr(fields, a_env="A=#secret\nB=pa55$\nC= # comment")
-    assert found["Env"] == ["A=#secret", "B=pa55$", "C=", "D=$2y$05$1abc"]
+    assert found["Env"] == ["A=#secret", "B=pa55$", "C=# comment", "D=$2y$05$1abc"]
 
 
 def test_tab_indentation_is_named():
@@ -127,7 +128,7 @@ def test_encodings_and_line_ends_are_read(encoding, end, tmp_path):
     files = {"/c.yml": f"# é\n{WITH_ENV_FILE}\n", "/a.env": "# c\nA=é\nB='1\n2'\n"}
     contents = {name: text.replace("\n", end).encode(encoding) for name, text in files.items()}
     (spec,) = read_stack(Sources(files=("/c.yml",), contents=contents), "s").spec.services
-    assert spec.task_template.container_spec.env == ("A=é", "B=1\n2")
+    assert spec.task_template.container_spec.env == ("A=é", "B=1\r\n2" if end == "\r\n" else "B=1\n2")
     (tmp_path / "agent.toml").write_bytes(f"# é{end}".encode(encoding))
     assert read_config(tmp_path / "agent.toml", must_exist=True) == "# é\n"
 

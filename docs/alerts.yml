@@ -167,7 +167,7 @@ groups:
       - alert: SwarmWarningFinding
         expr: >-
           swarm_doctor_findings{code=~"NODE_SILENT|DISK_FILLING|NODE_CONDITION|CLOCK_OFF"} > 0
-          or swarm_doctor_findings{code=~"CERTIFICATE_REFUSED|ROTATION_WAITS|PATH_NARROW"} > 0
+          or swarm_doctor_findings{code=~"CERTIFICATE_REFUSED|ROTATION_WAITS|PATH_NARROW|DATA_SHARED"} > 0
           or swarm_doctor_findings{code=~"RESOLVER_UNREACHABLE|CONTAINER_STUCK|CONTAINER_MISSING"} > 0
           or swarm_doctor_findings{code=~"SUBNET_IN_USE|PORT_HELD|PORT_NOT_LISTENING|UPDATE_STUCK"} > 0
           or swarm_doctor_findings{code=~"UPDATE_ROLLED_BACK|SERVICE_FAILED|JOB_FAILED|JOB_OVERDUE"} > 0

@@ -43,6 +43,7 @@ from swarm_agent.node.context import NodeContext
 from swarm_agent.node.discovery_socket import DiscoverySocket
 from swarm_agent.node.member import LocalMember
 from swarm_agent.node.node import LocalNode
+from swarm_agent.objects.data_surveys import DataQuery, DataReport
 from swarm_agent.objects.errors import (
     InvalidSpec,
     NoLeader,
@@ -288,6 +289,9 @@ class Daemon:
 
     async def survey_paths(self, paths: Sequence[str]) -> dict[str, PathSurvey]:
         return await self.manager.leader.survey_paths(paths)
+
+    async def survey_data(self, query: DataQuery) -> dict[str, DataReport]:
+        return await self.manager.leader.survey_data(query)
 
     async def query_usage(self, query: UsageQuery) -> UsageResponse:
         return await self.manager.leader.query_usage(query)

@@ -18,6 +18,7 @@ from swarm_agent.agent.disk_room import Room
 from swarm_agent.agent.engine.engine_client import Engine
 from swarm_agent.agent.engine.engine_disks import EngineDiskReader
 from swarm_agent.agent.engine.engine_health import ReadDisks
+from swarm_agent.agent.foreign_data.host_files import HostFolders, LocalFolders
 from swarm_agent.agent.tasks.draining import LookAt, connections_of
 from swarm_agent.agent.tasks.host_ports import IsFree, nobody_listens
 from swarm_agent.agent.tasks.host_processes import ContainerProcesses, KernelProcesses
@@ -108,6 +109,9 @@ class Environment:
 
     inspect_path: InspectPath = inspect_path
     """Checks a path of this host, and creates the directory on request."""
+
+    folders: HostFolders = field(default_factory=LocalFolders)
+    """Inspects data folders, and finds those of Compose projects."""
 
     processes: ContainerProcesses = field(default_factory=KernelProcesses)
     """Watches and signals containers without the engine."""

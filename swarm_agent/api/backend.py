@@ -16,6 +16,7 @@ from swarm_agent.agent.engine.engine_client import EngineClient
 from swarm_agent.api.cluster_events import ClusterEvents
 from swarm_agent.ca.ca import Source
 from swarm_agent.network.model.contract import NetworkView
+from swarm_agent.objects.data_surveys import DataQuery, DataReport
 from swarm_agent.objects.findings import FindingSet
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.spec.specs import InitRequest, JoinRequest, RecoverOptions
@@ -163,6 +164,9 @@ class Reader(NodeInfo, Protocol):
 
     async def survey_paths(self, paths: Sequence[str]) -> dict[str, PathSurvey]:
         """Which nodes have these host paths. Needs feature level 10. Raises SwarmError."""
+
+    async def survey_data(self, query: DataQuery) -> dict[str, DataReport]:
+        """Return the nodes' reports by id. Needs feature level 11. Raises SwarmError."""
 
     async def query_usage(self, query: UsageQuery) -> UsageResponse:
         """Resource usage, from the leader. Raises SwarmError."""

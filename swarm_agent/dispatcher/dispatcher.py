@@ -16,6 +16,7 @@ import msgspec
 
 from swarm_agent.control.loop import Propose
 from swarm_agent.dispatcher import assignments, claims
+from swarm_agent.dispatcher.data_survey import DataSurveyor
 from swarm_agent.dispatcher.fencing import Fence
 from swarm_agent.dispatcher.heartbeat_monitor import NEW_LEADER_GRACE, HeartbeatMonitor
 from swarm_agent.dispatcher.identities import IdentityGuard
@@ -106,6 +107,7 @@ class Dispatcher:
         self._pacer = SendPacer(self.sessions)
         self.networks = NetworkFeeds(store)
         self.volumes = VolumeDispatcher(store, propose, self.sessions, now)
+        self.data = DataSurveyor(store, self.sessions)
         self.paths = PathTracker(store, propose, self.sessions)
         self._usage = UsageHistory(store, asyncio.get_running_loop().time())
         self._fence = Fence(store, confirm, self.sessions.get, self.change_node)

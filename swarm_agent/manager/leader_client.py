@@ -16,12 +16,14 @@ from swarm_agent.manager.doctor import evaluate_state
 from swarm_agent.manager.replica import LEADER_WAIT_S, Replica
 from swarm_agent.manager.rpc_handlers import Execute
 from swarm_agent.objects import features
+from swarm_agent.objects.data_surveys import DataQuery, DataReport
 from swarm_agent.objects.errors import NodeRemoved, NoLeader, NotLeading, SwarmError, Unavailable
 from swarm_agent.objects.findings import FindingSet
 from swarm_agent.objects.stored.path_records import PathSurvey
 from swarm_agent.rpc.grpc import Client, NotTaken, Redirect, Rpc
 from swarm_agent.rpc.messages import (
     CommandReply,
+    DataResponse,
     ForNode,
     IssueFor,
     LogsWanted,
@@ -140,6 +142,22 @@ class LeaderClient:
                 return await leadership.dispatcher.paths.survey(paths)
         except TimeoutError as err:
             raise Unavailable("cannot check host paths, because no leader responds: try again") from err
+
+    async def survey_data(self, query: DataQuery) -> dict[str, DataReport]:
+        """Raises Unavailable if no leader responds in time."""
+        timeout_s = 4 * query.timeout_s
+        try:
+            async with slowness.timeout(timeout_s):
+                while (leadership := self._replica.leadership) is None:
+                    try:
+                        response: DataResponse = await (await self.client()).unary("Data", query, timeout_s)
+                    except (Redirect, SwarmError):
+                        await asyncio.sleep(0.5)
+                    else:
+                        return response.reports
+        except TimeoutError as err:
+            raise Unavailable("cannot check the nodes' data, because no leader responds: try again") from err
+        return await leadership.dispatcher.data.survey(query)
 
     async def query_usage(self, query: UsageQuery) -> UsageResponse:
         """Raises Unavailable if the leader cannot be asked."""

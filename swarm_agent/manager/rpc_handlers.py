@@ -20,12 +20,15 @@ from swarm_agent.manager.node_tunnels import NodeTunnels
 from swarm_agent.manager.replica import Replica
 from swarm_agent.manager.role_manager import admit, let_go
 from swarm_agent.objects.commands import AttachContainer, DetachContainer
+from swarm_agent.objects.data_surveys import DataQuery
 from swarm_agent.objects.errors import NotLeading, PermissionDenied
 from swarm_agent.objects.findings import FindingSet
 from swarm_agent.rpc.grpc import Method, Redirect
 from swarm_agent.rpc.messages import (
     CommandReply,
     CopyStatus,
+    DataChecked,
+    DataResponse,
     DiscoveryQuery,
     DiscoveryResponse,
     Down,
@@ -101,6 +104,8 @@ class RpcHandlers:
             Method("Health", False, False, False, self._health),
             Method("Usage", False, False, False, self._query_usage),
             Method("Paths", False, False, False, self._survey_paths),
+            Method("Data", False, False, False, self._survey_data),
+            Method("DataChecked", False, False, True, self._receive_data),
             Method("Findings", False, False, False, self._query_findings),
             Method("Discovery", False, False, True, self._query_discovery),
             Method("JoinRaft", False, False, False, self._join_raft),
@@ -207,6 +212,13 @@ class RpcHandlers:
     async def _health(self, caller: Subject, request: Nothing) -> ManagersHealth:  # noqa: ARG002 - managers only
         self._replica.must_lead()
         return ManagersHealth(self._replica.health())
+
+    async def _survey_data(self, _caller: Subject, query: DataQuery) -> DataResponse:
+        return DataResponse(await self._replica.must_lead().dispatcher.data.survey(query))
+
+    async def _receive_data(self, caller: Subject, checked: DataChecked) -> Nothing:
+        self._replica.must_lead().dispatcher.data.receive(caller.node_id, checked)
+        return Nothing()
 
     async def _survey_paths(self, _caller: Subject, query: PathQuery) -> PathResponse:
         return PathResponse(await self._replica.must_lead().dispatcher.paths.survey(query.paths))

@@ -99,6 +99,7 @@ class LocalMember:
             self.session.report_check,
             supervisor,
             self._list_failures,
+            self.workload.data,
             environment.disk_survey(node_files.state_dir),
         )
         self.session.build_check_report = self._checks.build_report

@@ -30,6 +30,8 @@ from swarm_agent.reverse_proxy.access_log.stream import send_access_log
 from swarm_agent.rpc.grpc import Client
 from swarm_agent.rpc.messages import (
     COMPARE_ONLY,
+    DataChecked,
+    DataWanted,
     ExaminationWanted,
     Examined,
     LogsWanted,
@@ -75,6 +77,7 @@ class MemberOrders:
         access_log = partial(send_access_log, workload.proxy.access_log)
         self._logs = LogSender(self._context.engine, self._readers, access_log)
         self._volume_steps = workload.volume_steps
+        self._data = workload.data
         self.assign_paths = workload.paths.assign
         self._views, self._handover = views, handover
         self._managing, self._checks, self._leader = managing, checks, leader
@@ -132,6 +135,16 @@ class MemberOrders:
             await self._leader.ask("Examined", Examined(wanted.request_id, found), EXAMINED_TIMEOUT_S)
         except SwarmError as err:
             log.info("cannot send this node's diagnostics to the leader: %s", err)
+
+    def check_data(self, wanted: DataWanted) -> None:
+        self._supervisor.spawn(self._report_data(wanted), "data check")
+
+    async def _report_data(self, wanted: DataWanted) -> None:
+        checked = DataChecked(wanted.request_id, await self._data.check(wanted.query))
+        try:
+            await self._leader.ask("DataChecked", checked, EXAMINED_TIMEOUT_S)
+        except SwarmError as err:
+            log.info("cannot send the result of a data check to the leader: %s", err)
 
     async def displaced(self) -> None:
         """Remove the tasks, which would run twice, and the peers, whose encrypted tunnels would lead here."""

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from swarm_agent.agent.attached.attachment_client import AttachmentClient
 from swarm_agent.agent.attached.attachment_watcher import create_watcher
 from swarm_agent.agent.checks.path_check import PathChecker
+from swarm_agent.agent.foreign_data.checker import DataChecker
 from swarm_agent.agent.network_applier import NetworkApplier
 from swarm_agent.agent.session.session import SessionAgent
 from swarm_agent.agent.tasks.lease import Lease
@@ -21,6 +22,7 @@ from swarm_agent.node.image_sources import NodeImages
 from swarm_agent.node.leader_calls import LeaderCalls
 from swarm_agent.node.manager_role import ManagerRole
 from swarm_agent.node.state import NodeStateFiles, read_stopped_tasks
+from swarm_agent.objects.stored.records import Revision, Task
 from swarm_agent.reverse_proxy.controller import ReverseProxy
 
 
@@ -44,6 +46,7 @@ class Workload:
             client, engine, network, node_files.state_dir, environment.write_state
         )
         self.paths = PathChecker(environment.inspect_path, session.report_paths, node_files.state_dir)
+        self.data = DataChecker(engine, environment.folders)
         self.images = NodeImages(context, node_files, managing, leader)
         images = self.images.images
 
@@ -80,10 +83,14 @@ class Workload:
             self.volume_steps.prepare_start,
             images=images,
             port_access=PortAccess(environment.connect, environment.sockets, environment.forward_port),
-            check_paths=self.paths.check_start,
+            check_paths=self._check_mounts,
         )
         self.worker.must_halt = read_stopped_tasks(node_files.state_dir).__contains__
         self.usage = UsageSampler(
             environment.usage(engine), self.worker.runners.values, session.report_usage, environment.now
         )
         self.usage.complete = self.proxy.add_traffic
+
+    async def _check_mounts(self, task: Task, revision: Revision) -> None:
+        await self.paths.check_start(task, revision)
+        await self.data.check_start(task, revision)

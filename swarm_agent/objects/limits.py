@@ -83,6 +83,8 @@ CALLS: Final = {
     "Health": 1 * KIB,
     "Usage": 64 * KIB,
     "Paths": 1 * MIB,
+    "Data": 1 * MIB,
+    "DataChecked": 1 * MIB,
     "Findings": 1 * KIB,
     "Discovery": 1 * KIB,
 }

@@ -9,6 +9,7 @@ import msgspec
 from swarm_agent.ca.join_server import Issued, IssueRequest, ManagerAddress, ReissueRequest
 from swarm_agent.objects import features
 from swarm_agent.objects.commands import AnyCommand, AttachContainer, DetachContainer
+from swarm_agent.objects.data_surveys import DataQuery, DataReport
 from swarm_agent.objects.examination import Examination
 from swarm_agent.objects.findings import FindingSet
 from swarm_agent.objects.samples import NodeSample, UsagePoint
@@ -285,6 +286,13 @@ class PathsWanted(msgspec.Struct, frozen=True, tag="paths"):
     create: tuple[str, ...] = ()
 
 
+class DataWanted(msgspec.Struct, frozen=True, tag="data"):
+    """The node responds with the call ``DataChecked`` (feature level 11)."""
+
+    request_id: str
+    query: DataQuery
+
+
 Down = (
     Welcome
     | Assignments
@@ -302,6 +310,7 @@ Down = (
     | VolumeSteps
     | Probe
     | PathsWanted
+    | DataWanted
 )
 
 
@@ -392,6 +401,15 @@ class PathQuery(msgspec.Struct, frozen=True):
 
 class PathResponse(msgspec.Struct, frozen=True):
     surveys: dict[str, PathSurvey]
+
+
+class DataChecked(msgspec.Struct, frozen=True):
+    request_id: str
+    report: DataReport
+
+
+class DataResponse(msgspec.Struct, frozen=True):
+    reports: dict[str, DataReport]
 
 
 class DiscoveryQuery(msgspec.Struct, frozen=True):
@@ -493,6 +511,8 @@ TYPES: dict[str, tuple[Any, Any]] = {
     "Health": (Nothing, ManagersHealth),
     "Usage": (UsageQuery, UsageResponse),
     "Paths": (PathQuery, PathResponse),  # feature level 10
+    "Data": (DataQuery, DataResponse),  # feature level 11, like the next one
+    "DataChecked": (DataChecked, Nothing),
     "Findings": (Nothing, FindingSet),  # feature level 7
     "Discovery": (DiscoveryQuery, DiscoveryResponse),  # feature level 8
     "FindImage": (ImageQuery, StoredImage),  # feature level 8, like the next two

@@ -389,6 +389,8 @@ class FakeEngine:
                 "Labels": c.labels,
                 "State": "running" if c.is_exit_lost else c.status,
                 "Created": c.created,
+                "Image": c.body["Image"],
+                "Mounts": [_show_mount(m) for m in (c.body.get("HostConfig") or {}).get("Mounts") or ()],
                 "ImageID": _tagged(c.body["Image"]),
             }
             for c in self.containers.values()
@@ -692,7 +694,22 @@ def _inspect(container: Container) -> dict[str, Any]:
         state["Health"] = {"Status": container.health}
     config = {"Image": container.body["Image"], "Labels": container.labels}
     config["User"] = container.body.get("User", "")
-    return {"Id": container.id, "Name": f"/{container.name}", "State": state, "Config": config}
+    host = {"RestartPolicy": (container.body.get("HostConfig") or {}).get("RestartPolicy") or {"Name": "no"}}
+    return {
+        "Id": container.id,
+        "Name": f"/{container.name}",
+        "State": state,
+        "Config": config,
+        "HostConfig": host,
+    }
+
+
+def _show_mount(mount: dict[str, Any]) -> dict[str, Any]:
+    source = mount.get("Source", "")
+    shown = {"Type": mount["Type"], "Source": source, "RW": not mount.get("ReadOnly")}
+    return (
+        shown | {"Name": source, "Source": f"/fake/volumes/{source}"} if mount["Type"] == "volume" else shown
+    )
 
 
 def _has(labels: Mapping[str, str], wanted: str) -> bool:

@@ -36,6 +36,7 @@ from tests.lib.fake_addresses import FakeAddresses
 from tests.lib.fake_disk import FakeDisk
 from tests.lib.fake_engine import FakeEngine, FakeProcesses
 from tests.lib.fake_files import FakeFiles
+from tests.lib.fake_folders import FakeFolders
 from tests.lib.fake_guard import FakeGuard
 from tests.lib.fake_network import FakeNodeNetwork
 from tests.lib.fake_rpc import FakeLinks, RpcEndpoint, RpcNet
@@ -118,6 +119,7 @@ class SimHost:
         self.forwarded: list[tuple[str, int, str]] = []
         self.volumes = None  # see sim_volumes
         self.transmit: Any = None  # sends its notifications; see sim_receivers
+        self.folders = FakeFolders()
         self.image_space = 1 << 40
         self.image_delay_s = 0.0
         self.run_certificate_job: Any = None  # see sim_acme
@@ -392,6 +394,7 @@ class Process:
             image_disk=lambda folder: SimBlobDisk(host, folder),
             listen_on_loopback=host.engine.loopback.listen,
             files=host.files,
+            folders=host.folders,
             inspect_path=host.inspect_path,
             transmit=lambda request: host.transmit(request),  # noqa: PLW0108 - replaced while it runs
             run_certificate_job=lambda job: host.run_certificate_job(job),  # noqa: PLW0108

@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import hashlib
 import os
-import threading
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
@@ -22,6 +21,7 @@ from swarm_agent.objects.stored.records import Revision, Task
 from swarm_agent.rpc.messages import PathsChecked, PathsWanted
 from swarm_agent.system import slowness, ticks
 from swarm_agent.system.durable_files import read_written, write_atomically
+from swarm_agent.system.threads import run_detached
 from swarm_agent.system.waiting import cancel_tasks, wait_for_event
 
 INTERVAL_S = 5.0
@@ -98,19 +98,10 @@ def _persist(directory: Path) -> None:
 
 async def inspect_path(path: str, create: bool, memory: Path) -> PathState:
     """Run ``check_path`` in its own thread, so that a hung mount blocks neither the pool nor the exit."""
-    loop = asyncio.get_running_loop()
-    results: asyncio.Queue[PathState] = asyncio.Queue()
-
-    def work() -> None:
-        state = check_path(path, create, memory)
-        with contextlib.suppress(RuntimeError):  # the loop is closed
-            loop.call_soon_threadsafe(results.put_nowait, state)
-
     try:
-        threading.Thread(target=work, name="host path", daemon=True).start()
-    except RuntimeError as err:
-        return PathState(error=str(err))
-    return await results.get()
+        return await run_detached(lambda: check_path(path, create, memory), "host path")
+    except OSError as err:
+        return PathState(error=err.strerror or str(err))
 
 
 class PathChecker:

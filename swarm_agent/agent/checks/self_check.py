@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from swarm_agent.agent.checks.port_check import PortCheck
 from swarm_agent.agent.checks.port_report import Connect, port_report
+from swarm_agent.agent.foreign_data.checker import DataChecker
 from swarm_agent.agent.network_applier import NetworkApplier
 from swarm_agent.agent.tasks.worker import Worker
 from swarm_agent.network.host.paths import PathCheck
@@ -103,6 +104,7 @@ class SelfCheck:
         changed: Callable[[], None],
         supervisor: Supervisor,
         list_failures: Callable[[], Iterable[FeatureFailure]],
+        data: DataChecker,
         survey_disks: Callable[[], Awaitable[tuple[DiskConsumer, ...]]],
     ) -> None:
         self._survey_disks = survey_disks
@@ -124,6 +126,7 @@ class SelfCheck:
             _Confirmed(lambda thorough: worker.examine(thorough=thorough)),
             _Confirmed(lambda thorough: network.examine(thorough=thorough)),
             _Confirmed(self._check_resolver),
+            _Confirmed(lambda _: data.examine(worker.runners.values())),
             self._port_check,
         )
         self._differences: list[Trouble] = []

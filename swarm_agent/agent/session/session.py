@@ -31,6 +31,7 @@ from swarm_agent.rpc.messages import (
     Beat,
     CheckReport,
     Contents,
+    DataWanted,
     Described,
     Down,
     ExaminationWanted,
@@ -96,6 +97,7 @@ class Orders(Protocol):
     async def trust(self, told: Trust) -> None: ...
     def silent(self, nodes: tuple[str, ...]) -> None: ...
     def assign_volume_steps(self, steps: tuple[VolumeStep, ...]) -> None: ...
+    def check_data(self, wanted: DataWanted) -> None: ...
     def assign_paths(self, wanted: PathsWanted) -> None: ...
     def logs_wanted(self, wanted: LogsWanted) -> None: ...
     def tunnel_wanted(self, wanted: TunnelWanted) -> None: ...
@@ -462,6 +464,8 @@ class SessionAgent:
                 case PathsWanted(request_id):
                     self._paths_request = request_id
                     self._orders.assign_paths(message)
+                case DataWanted():
+                    self._orders.check_data(message)
                 case LogsWanted():
                     self._orders.logs_wanted(message)
                 case TunnelWanted():

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator, Mapping
+import posixpath
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -12,9 +13,11 @@ from swarm_agent.api.backend import Reader
 from swarm_agent.api.identities.scoped_backend import ScopedBackend
 from swarm_agent.api.leader.stack_draft import list_of_stack
 from swarm_agent.compose.relative.decisions import DeployedMounts, MountResolver, PathOnNodes
+from swarm_agent.compose.relative.left_data import LeftData
 from swarm_agent.compose.relative.paths import LocalPath, MountedPath, NeededMounts, list_paths
 from swarm_agent.compose.stack import BadProject, Project
 from swarm_agent.objects import features
+from swarm_agent.objects.data_surveys import DataQuery
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.stored.path_records import HostPath
@@ -54,7 +57,30 @@ async def resolve_relative_mounts(
     resolver = MountResolver(project, paths, deployed, on_nodes)
     if needed := await asyncio.to_thread(resolver.find_needed, local):
         return needed
-    return await asyncio.to_thread(resolver.resolve, local)
+    left = await _find_left_data(backend, folder, list(filter(deployed.may_leave_data, paths)), deployed)
+    return await asyncio.to_thread(resolver.resolve, local, left)
+
+
+async def _find_left_data(
+    backend: Reader, folder: str, paths: Sequence[MountedPath], deployed: DeployedMounts
+) -> list[LeftData]:
+    """Search the nodes for Compose's data. Raises BadProject if one cannot search for a new path."""
+    if not paths or backend.store.feature_level < features.LEVEL_11:
+        return []
+    new = [path for path in paths if not deployed.is_known(path)]
+    projects = [paths[0].stack.lower(), *([posixpath.basename(folder).lower()] if new else [])]
+    query = DataQuery(projects=tuple(projects), paths=tuple(path.relative for path in paths), folder=folder)
+    reports, left = await backend.survey_data(query), []
+    for node in filter(None, map(backend.store.nodes.get, reports)):
+        report, host = reports[node.id], node.description.hostname
+        if report.error and (unchecked := [one for one in new if _may_mount(backend.store, node.id, one)]):
+            text = (
+                f"may have data on {host}, which could not check it ({report.error}): "
+                "try again when the node is ready, exclude it with a constraint, or write a named volume"
+            )
+            raise BadProject(tuple(path.remark(text) for path in unchecked))
+        left += [LeftData(host, one) for one in report.folders]
+    return left
 
 
 def _list_used(view: View, stack: str) -> Iterator[str]:

@@ -18,6 +18,7 @@ from swarm_agent.api.identities.scoped_images import ScopedImages
 from swarm_agent.manager.audit import AuditEntry
 from swarm_agent.manager.log_reading import LogLine, LogQuery
 from swarm_agent.manager.past import PastNode, PastTask, PastView
+from swarm_agent.objects.data_surveys import DataQuery, DataReport
 from swarm_agent.objects.findings import FindingSet
 from swarm_agent.objects.ports import hide_holders
 from swarm_agent.objects.samples import ALL_TASKS
@@ -154,6 +155,10 @@ class ScopedBackend:
     async def survey_paths(self, paths: Sequence[str]) -> dict[str, PathSurvey]:
         """Only admins may examine the hosts' files, so every node counts as unknown."""
         return dict.fromkeys(paths, PathSurvey(unknown=tuple(node.id for node in self.store.nodes.all())))
+
+    async def survey_data(self, query: DataQuery) -> dict[str, DataReport]:  # noqa: ARG002
+        """Only admins may search the hosts' files."""
+        return {}
 
     async def query_usage(self, query: UsageQuery) -> UsageResponse:
         """An invisible id has no history, like an unknown one. Samples are by task id, and have no names."""

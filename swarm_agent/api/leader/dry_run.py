@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Any, cast
 
 from swarm_agent.api.backend import Leader
-from swarm_agent.api.leader.writes import check_policies
+from swarm_agent.api.leader.writes import check_policies, check_shared_data
+from swarm_agent.api.shared_data import list_starting
 from swarm_agent.store import ApplyResult, Group, PendingView, Put, Store
 
 
@@ -25,6 +26,7 @@ class _DryRun:
     async def propose(self, groups: tuple[Group, ...]) -> ApplyResult:
         """Accept what the stack policies admit. Warnings are about the rows as they would be then."""
         check_policies(self._backend, groups)
+        await check_shared_data(self._backend, list_starting(self._backend.store, groups))
         view = PendingView(self._backend.store)
         for write in (write for group in groups for write in group.writes):
             if isinstance(write, Put):

@@ -38,6 +38,7 @@ from swarm_agent.api.leader import (
     why,
 )
 from swarm_agent.api.leader.deployer_commands import check_command
+from swarm_agent.api.shared_data import SharedDataCheck, list_starting
 from swarm_agent.http.server import Request, Response, error_response
 from swarm_agent.objects import commands
 from swarm_agent.objects.commands import AnyCommand
@@ -133,15 +134,21 @@ class _Acting:
         self.identity = identity
         self._backend = backend
         self._by = by
+        self.shared_data = SharedDataCheck(backend)
         self.author = DeploymentAuthor(client=by, deployer="" if identity is None else identity.id)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._backend, name)
 
     async def propose(self, groups: tuple[Group, ...], did: str = "") -> ApplyResult:
-        groups = self.admit(groups)  # first, so that no error tells whether a foreign image exists
-        groups = image_writes.guard_services(self._backend.store, groups)
+        admitted = self.admit(groups)  # first, so that no error tells whether a foreign image exists
+        if await self.shared_data.check(list_starting(self._backend.store, groups)):
+            admitted = self.admit(groups)  # a policy may have changed meanwhile
+        groups = image_writes.guard_services(self._backend.store, admitted)
         return await self._backend.propose(groups, self._by, did)
+
+    async def execute(self, command: AnyCommand) -> Response:
+        return self.shared_data.add_warnings(await EXECUTE[type(command)](cast("Leader", self), command))
 
     def admit(self, groups: tuple[Group, ...]) -> tuple[Group, ...]:
         return admit(self._backend.store, groups, None if self.identity is None else self.identity.stacks)
@@ -157,11 +164,11 @@ async def _carry_out(backend: Backend, order: Order) -> Response:
         identity = authenticate(backend.store, order.credential, backend.now())
     check_space(backend.store, command)
     if identity is None or identity.is_admin:
-        return await EXECUTE[type(command)](cast("Leader", _Acting(backend, order.by)), command)
+        return await _Acting(backend, order.by).execute(command)
     if type(command) in QUESTIONS:
         return await QUESTIONS[type(command)](ScopedBackend(backend, identity), command)
     check_command(backend.store, identity, command)
-    return await EXECUTE[type(command)](cast("Leader", _Acting(backend, order.by, identity)), command)
+    return await _Acting(backend, order.by, identity).execute(command)
 
 
 async def at_leader(backend: Reader, request: Request, command: AnyCommand) -> Response:

@@ -10,7 +10,7 @@ import msgspec
 from swarm_agent.api import views
 from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader import service_rows
-from swarm_agent.api.leader.writes import check_policies
+from swarm_agent.api.leader.writes import check_policies, check_shared_data
 from swarm_agent.control.diagnostics import mutes, volumes
 from swarm_agent.control.diagnostics import trace as tracing
 from swarm_agent.control.diagnostics.findings import Finding
@@ -62,6 +62,8 @@ async def plan(backend: Leader, command: PlanService) -> Response:
     else:
         touched = changes or any(s.action not in ("keep", "wait") for s in steps)
         action = "update" if touched else "none"
+    if action != "none":
+        await check_shared_data(backend, [spec])
     return json_response(
         {
             "Action": action,

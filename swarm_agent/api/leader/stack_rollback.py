@@ -8,6 +8,7 @@ from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.questions import MAX_TASKS
 from swarm_agent.api.leader.stack_draft import StackDraft
 from swarm_agent.api.leader.stack_writes import forecast_placements
+from swarm_agent.api.leader.writes import check_shared_data
 from swarm_agent.control.deployments import history, restoration
 from swarm_agent.control.deployments.verdict import judge
 from swarm_agent.control.deployments.watcher import is_running
@@ -55,6 +56,7 @@ async def _try_rollback(backend: Leader, command: RollBackStack) -> Response | N
         preview = {**draft.describe(placements), "To": target.number}
         if backend.store.feature_level >= features.LEVEL_10:
             preview["Fingerprint"] = fingerprint
+        await check_shared_data(backend, (service.spec for service, _ in draft.services))
         return json_response(preview)
     return json_response({**draft.describe({}), "To": target.number}) if await draft.commit() else None
 

@@ -14,6 +14,7 @@ from swarm_agent.api.leader.attachment_writes import release_networks
 from swarm_agent.api.leader.questions import MAX_TASKS, shown_step
 from swarm_agent.api.leader.secret_writes import removal, version_of
 from swarm_agent.api.leader.stack_draft import StackDraft, find_named, list_of_stack
+from swarm_agent.api.leader.writes import check_shared_data
 from swarm_agent.api.resolve import content_of
 from swarm_agent.control.plan import forecast
 from swarm_agent.http.server import HttpError, Response, json_response
@@ -53,7 +54,10 @@ async def _apply(backend: Leader, command: ApplyStack) -> Response:
         draft.check(without_contents=is_divided)
         return draft
 
-    draft = prepare()
+    draft, index = prepare(), backend.store.index
+    await check_shared_data(backend, command.spec.services)
+    if backend.store.index != index:
+        draft = prepare()
     if command.dry_run:
         _check_uploaded(backend, draft)
         return json_response(draft.describe(forecast_placements(backend, draft)))

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Protocol, TypeVar, cast
 
 from swarm_agent.api.backend import Leader
+from swarm_agent.api.shared_data import SharedDataCheck
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.errors import AlreadyExists, OutOfSequence
+from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.objects.stored.deployment_records import DeploymentAuthor
 from swarm_agent.store import Delete, Group, Put, View
 
@@ -28,6 +30,7 @@ async def write_until(backend: Leader, key: str, decide: Callable[[], Sequence[P
 
 class _ActingLeader(Protocol):
     author: DeploymentAuthor
+    shared_data: SharedDataCheck
 
     def admit(self, groups: tuple[Group, ...]) -> tuple[Group, ...]: ...
 
@@ -35,6 +38,14 @@ class _ActingLeader(Protocol):
 def check_policies(backend: Leader, groups: tuple[Group, ...]) -> None:
     """Raise what proposing the writes would raise for a stack policy. For plans, which propose nothing."""
     cast("_ActingLeader", backend).admit(groups)
+
+
+async def check_shared_data(backend: Leader, specs: Iterable[ServiceSpec]) -> None:
+    """Raise what proposing the services would raise for other writers of their data.
+
+    Call this after ``check_policies``. It waits for the nodes, so the store may change meanwhile.
+    """
+    await cast("_ActingLeader", backend).shared_data.check(specs)
 
 
 def get_author(backend: Leader) -> DeploymentAuthor:

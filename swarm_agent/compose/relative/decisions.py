@@ -8,6 +8,7 @@
 6. A folder with no files, only logs or a database becomes a volume, unless its data may be on a node.
 
 Rules 5 and 6 refuse a new path if the stack has written to it in another checkout.
+``left_data`` decides about a path for which Docker Compose has data elsewhere.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from swarm_agent.compose.relative import left_data
 from swarm_agent.compose.relative.paths import LocalPath, MountedPath, NeededMounts, build_query, list_mounts
 from swarm_agent.compose.relative.specs import MountRewriter
 from swarm_agent.compose.sources import Remark
@@ -102,6 +104,11 @@ class DeployedMounts:
     def is_known(self, path: MountedPath) -> bool:
         return path.volume in self.volumes or path.config in self._configs
 
+    def may_leave_data(self, path: MountedPath) -> bool:
+        """Return whether to search the nodes for the data that Docker Compose has for this path."""
+        is_placed = self.find_bind(path) or self.is_explicit(path) or path.config in self._configs
+        return path.is_writable and not is_placed
+
     def list_candidates(self, path: MountedPath) -> set[str]:
         """Return the paths to look up on the nodes."""
         bound = self.find_bind(path)
@@ -132,6 +139,7 @@ class MountResolver:
             for one in project.spec.services
             for mount in list_mounts(one)
         }
+        self._paths = paths
         self._open = [path for path in paths if not self._keep_on_nodes(path, is_data=path.is_writable)]
 
     def find_needed(self, local: Mapping[str, LocalPath]) -> NeededMounts | None:
@@ -146,8 +154,11 @@ class MountResolver:
         }
         return NeededMounts(queries, MAX_BYTES, MAX_ENTRIES)
 
-    def resolve(self, local: Mapping[str, LocalPath]) -> Project:
+    def resolve(self, local: Mapping[str, LocalPath], left: Sequence[left_data.LeftData]) -> Project:
         """Return the project with its final mounts and the remarks about them. Raises BadProject."""
+        for path in self._paths:
+            own = [one for one in left if one.folder.relative == path.relative]
+            self._check_left(path, own, local.get(path.absolute))
         for path in self._open:
             found = local[path.absolute]
             if found.kind == "error":
@@ -164,6 +175,18 @@ class MountResolver:
         project = self._rewriter.finish()
         notes, warnings = (*project.notes, *sorted(self._notes)), (*project.warnings, *self._warnings)
         return replace(project, notes=notes, warnings=warnings)
+
+    def _check_left(
+        self, path: MountedPath, left: Sequence[left_data.LeftData], local: LocalPath | None
+    ) -> None:
+        is_bound = bool(self._look_up(path.absolute).present)
+        if not left or (is_bound and any(one.folder.path == path.absolute for one in left)):
+            return
+        text = left_data.describe(path, left, has_volume=path.volume in self._deployed.volumes)
+        is_sent = local is not None and local.kind == "files"
+        is_deployed = path.volume in self._deployed.mounted
+        is_error = left_data.is_refused(path, left, is_deployed=is_deployed, is_sent=is_sent)
+        (self._errors if is_error else self._warnings).append(path.remark(text))
 
     def _look_up(self, source: str) -> PathOnNodes:
         return self._on_nodes.get(source, PathOnNodes())

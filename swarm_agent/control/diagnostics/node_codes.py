@@ -308,6 +308,14 @@ NODE_CODES: Final[dict[str, Code]] = {
         "exists, on {node}: docker --context engine rm -f {name}",
         examined=True,
     ),
+    "DATA_SHARED": Code(
+        WARNING,
+        "A service's former container writes to its data, or will after a reboot",
+        "two servers on the same files can lose or damage data",
+        "on {node}: docker stop {name} && docker rm {name}; if both were running, restart the service "
+        "and check its data",
+        examined=True,
+    ),
     "CONTAINER_STUCK": Code(
         WARNING,
         "The engine cannot stop or remove a container",

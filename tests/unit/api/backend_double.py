@@ -37,6 +37,7 @@ from swarm_agent.notifications.notifier import NotifierContext
 from swarm_agent.notifications.sender import Transmission
 from swarm_agent.objects import features
 from swarm_agent.objects.commands import AnyCommand
+from swarm_agent.objects.data_surveys import DataQuery, DataReport
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.findings import FindingSet
 from swarm_agent.objects.ports import PortKey
@@ -164,6 +165,9 @@ class BackendDouble:
 
     async def survey_paths(self, paths: Sequence[str]) -> dict[str, PathSurvey]:
         return {path: self.paths.get(path, PathSurvey()) for path in paths}
+
+    async def survey_data(self, query: DataQuery) -> dict[str, DataReport]:
+        return {}
 
     async def query_usage(self, query: UsageQuery) -> UsageResponse:
         if query.history:

@@ -26,7 +26,17 @@ from swarm_agent.rpc.messages import TYPES
 
 ROOT, STRANGE = make_root(), make_root()
 
-WORKERS_MAY = {"Session", "Logs", "Tunnel", "Examined", "Attach", "Discovery", "Renew", "Leave"}
+WORKERS_MAY = {
+    "Session",
+    "Logs",
+    "Tunnel",
+    "Examined",
+    "DataChecked",
+    "Attach",
+    "Discovery",
+    "Renew",
+    "Leave",
+}
 WORKERS_MAY |= {"AwaitCopy", "FilterImages", "FindImage", "ReadBlob"}
 MANAGERS_MAY = WORKERS_MAY | {
     "AskNode",
@@ -34,6 +44,7 @@ MANAGERS_MAY = WORKERS_MAY | {
     "Execute",
     "Health",
     "Paths",
+    "Data",
     "Usage",
     "Findings",
     "JoinRaft",

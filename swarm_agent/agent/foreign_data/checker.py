@@ -1,0 +1,176 @@
+"""Checks this host for other users of services' data: for the leader, before a start, and for the doctor."""
+
+from __future__ import annotations
+
+import itertools
+import posixpath
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+
+from swarm_agent.agent.engine.engine_client import Engine, EngineError
+from swarm_agent.agent.foreign_data.host_files import HostFolders
+from swarm_agent.agent.foreign_data.relations import (
+    OutsideContainer,
+    PathFacts,
+    is_system_path,
+    parse_container,
+    relate,
+)
+from swarm_agent.agent.tasks.container import LABEL_TASK
+from swarm_agent.agent.tasks.runner import Runner
+from swarm_agent.objects.data_surveys import (
+    MAX_REPORTED,
+    DataQuery,
+    DataReport,
+    OtherWriter,
+    ProjectFolder,
+    WritableMount,
+    get_bound_path,
+    list_writable,
+)
+from swarm_agent.objects.errors import SwarmError, Unavailable
+from swarm_agent.objects.examination import Trouble
+from swarm_agent.objects.stored.records import Revision, Task
+from swarm_agent.system import slowness
+
+EXAMINE_S = 2.0  # less than the doctor waits for a node
+
+
+class DataChecker:
+    """Asks the engine each time, because a user deploys right after ``docker compose stop``."""
+
+    def __init__(self, engine: Engine, folders: HostFolders) -> None:
+        self._engine, self._folders = engine, folders
+        self._seen: deque[tuple[str, str]] = deque(maxlen=1000)  # projects and their folders
+        self._troubles: list[Trouble] = []
+
+    async def check(
+        self, query: DataQuery, timeout_s: float = 0.0, only: Callable[[OutsideContainer], bool] | None = None
+    ) -> DataReport:
+        """Return the report, which has an error if the engine or a disk fails or hangs."""
+        mounts = [one for one in query.mounts if not is_system_path(one.source)]
+        if not (mounts or query.paths):
+            return DataReport()
+        try:
+            async with slowness.timeout(timeout_s or query.timeout_s):
+                containers = list(filter(only, await self._list_containers()))
+                writers = await self._find_writers(mounts, containers) if mounts and containers else []
+                folders = await self._find_folders(query, containers) if query.paths else []
+        except TimeoutError:
+            return DataReport(error="the Docker Engine or a file system does not respond")
+        except (SwarmError, OSError) as err:
+            return DataReport(error=str(err))
+        writers.sort(key=lambda one: (one.relation == "unrelated", not one.is_running))
+        return DataReport(writers=tuple(writers[:MAX_REPORTED]), folders=tuple(folders[:MAX_REPORTED]))
+
+    async def check_start(self, task: Task, revision: Revision) -> None:
+        """Raise Unavailable, so that the task waits, while another server has its database open."""
+
+        def is_namesake(one: OutsideContainer) -> bool:  # a hung disk of any other must not delay the task
+            return one.is_running and bool(one.service) and task.service_name.endswith(one.service)
+
+        report = await self.check(_build_query([(task, revision)]), only=is_namesake)
+        if report.error:
+            raise Unavailable(f"cannot check whether another container uses the task's data: {report.error}")
+        for writer in report.writers:
+            if writer.relation == "database":
+                raise Unavailable(f"the task waits, because {writer.describe('its node')}")
+
+    async def examine(self, runners: Iterable[Runner]) -> Sequence[Trouble]:
+        """Return the related containers of these tasks. A check that fails keeps the last results."""
+        tasks = [(one.task, one.controller.revision) for one in runners if not one.status.state.terminal]
+        report = await self.check(_build_query(tasks), EXAMINE_S)
+        if not report.error:
+            related = {one.container: one for one in report.writers if one.relation != "unrelated"}
+            self._troubles = [
+                Trouble(
+                    code="DATA_SHARED",
+                    entry=f"container {name}",
+                    what=f"service {one.service} shares its data: {one.describe()}",
+                )
+                for name, one in sorted(related.items())
+            ]
+        return self._troubles
+
+    async def _list_containers(self) -> list[OutsideContainer]:
+        listed = await self._engine.call("GET", "/containers/json", query={"all": "1"}) or ()
+        found = [parse_container(one) for one in listed if LABEL_TASK not in (one.get("Labels") or {})]
+        self._seen.extend({(one.project, one.folder) for one in found if one.folder}.difference(self._seen))
+        return [one for one in found if one.sources]
+
+    async def _find_writers(
+        self, mounts: Sequence[WritableMount], containers: Sequence[OutsideContainer]
+    ) -> list[OtherWriter]:
+        facts = await self._inspect_sources(mounts, containers)
+        return [
+            OtherWriter(
+                service=mount.service,
+                source=mount.source,
+                container=container.name,
+                project=container.project,
+                relation=relation,
+                is_running=container.is_running,
+            )
+            for mount, container in itertools.product(mounts, containers)
+            if (relation := relate(mount, container, facts))
+            and (container.is_running or (relation != "unrelated" and await self._will_return(container)))
+        ]
+
+    async def _inspect_sources(
+        self, mounts: Sequence[WritableMount], containers: Sequence[OutsideContainer]
+    ) -> dict[str, PathFacts]:
+        """Return the facts by source. A volume without a local folder has its name in place of a path."""
+        paths = {source: source for one in containers for source in one.sources}
+        paths |= {one.source: one.device or one.source for one in mounts}
+        listed = await self._engine.call("GET", "/volumes", query={"filters": '{"driver":["local"]}'})
+        for volume in listed.get("Volumes") or ():
+            if volume["Name"] in paths:
+                paths[volume["Name"]] = get_bound_path(volume.get("Options") or {}) or volume["Mountpoint"]
+        facts = await self._folders.inspect({path for path in paths.values() if path.startswith("/")})
+        return {source: facts.get(path, PathFacts(path)) for source, path in paths.items()}
+
+    async def _will_return(self, container: OutsideContainer) -> bool:
+        """Return whether the engine starts this stopped container when it starts itself."""
+        if container.state != "exited":
+            return False
+        try:
+            found = await self._engine.call("GET", f"/containers/{container.name}/json")
+        except EngineError as err:
+            if err.status == 404:
+                return False
+            raise
+        return bool((found["HostConfig"].get("RestartPolicy") or {}).get("Name") == "always")
+
+    async def _find_folders(
+        self, query: DataQuery, containers: Sequence[OutsideContainer]
+    ) -> list[ProjectFolder]:
+        known = {*self._seen, *await self._folders.find_projects(query.projects)}
+        known.add((query.projects[0], query.folder))
+        # The first project comes last, so that it wins if two have the same folder.
+        candidates = {
+            (relative, posixpath.normpath(posixpath.join(folder, relative))): project
+            for project in reversed(query.projects)
+            for name, folder in sorted(known)
+            for relative in query.paths
+            if name == project and folder.startswith("/")
+        }
+        facts = await self._folders.inspect({path for _, path in candidates})
+        users = {
+            (one.project, path): one.name for one in containers if one.is_running for path in one.sources
+        }
+        return [
+            ProjectFolder(
+                project=project,
+                relative=relative,
+                path=path,
+                is_database=facts[path].is_database,
+                container=users.get((project, path), ""),
+            )
+            for (relative, path), project in candidates.items()
+            if facts[path].has_data
+        ]
+
+
+def _build_query(tasks: Iterable[tuple[Task, Revision]]) -> DataQuery:
+    mounts = (list_writable(task.service_name, task.service_labels, one.template) for task, one in tasks)
+    return DataQuery(mounts=tuple(dict.fromkeys(itertools.chain.from_iterable(mounts))))

@@ -1,0 +1,112 @@
+"""Queries and reports about data that is used or kept outside the swarm, above all by Docker Compose."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Mapping
+from typing import Literal
+
+from swarm_agent.objects.base import Part
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import STACK_LABEL, TaskTemplate
+
+MAX_REPORTED = 200  # writers or folders in one report
+TIMEOUT_S = 4.0  # for a node's check; a search for folders gets twice as long
+
+Relation = Literal["database", "project", "unrelated"]
+"""What a container is to a service: a second server of its database, its Compose original, or neither."""
+
+
+class WritableMount(Part, frozen=True, kw_only=True):
+    """``source`` is a volume's name or a host path. ``device`` is the host path that a new volume binds."""
+
+    service: str
+    stack: str
+    image: str
+    source: str
+    device: str = ""
+
+
+class DataQuery(Part, frozen=True, kw_only=True):
+    """Asks who else writes to ``mounts``, and where the relative ``paths`` of ``projects`` have data.
+
+    ``folder`` is the client's project folder, which counts as one of the first project.
+    """
+
+    mounts: tuple[WritableMount, ...] = ()
+    projects: tuple[str, ...] = ()
+    paths: tuple[str, ...] = ()
+    folder: str = ""
+
+    @property
+    def timeout_s(self) -> float:
+        return 2 * TIMEOUT_S if self.paths else TIMEOUT_S
+
+
+class OtherWriter(Part, frozen=True, kw_only=True):
+    """A container that can write to a service's data. If it is stopped, it will start with the engine."""
+
+    service: str
+    source: str
+    container: str
+    project: str
+    relation: Relation
+    is_running: bool
+
+    def describe(self, node: str = "") -> str:
+        """Return a sentence with the container, the data and, unless it is unrelated, the remedy."""
+        who = f"container {self.container}" + (f" of Compose project {self.project}" if self.project else "")
+        who += f" on {node}" if node else ""
+        data = self.source if self.source.startswith("/") else f"volume {self.source}"
+        if self.relation == "unrelated":
+            return f"{who} can also write to {data}: make sure that both may use it at the same time"
+        if self.is_running:
+            return f"{who} is running with {data}: {format_stop(self.container, self.project)}"
+        return (
+            f"{who} is stopped, but has restart: always, so it will write to {data} again after a reboot: "
+            f"on that node, run docker rm {shlex.quote(self.container)}"
+        )
+
+
+class ProjectFolder(Part, frozen=True, kw_only=True):
+    """A folder with data, which a project mounts as ``relative``. ``container``: one that runs with it."""
+
+    project: str
+    relative: str
+    path: str
+    is_database: bool = False
+    container: str = ""
+
+
+class DataReport(Part, frozen=True, kw_only=True):
+    writers: tuple[OtherWriter, ...] = ()
+    folders: tuple[ProjectFolder, ...] = ()
+    error: str = ""  # why the node could not check
+
+
+def format_stop(container: str, project: str) -> str:
+    alone = f"docker stop {shlex.quote(container)}"
+    command = f"docker compose -p {shlex.quote(project)} stop (or {alone})" if project else alone
+    return f"on that node, run {command}"
+
+
+def list_writable(service: str, labels: Mapping[str, str], template: TaskTemplate) -> Iterator[WritableMount]:
+    """Yield the named volumes and host paths that a service can write to, except those with templates."""
+    container = defaults.container(template)
+    for mount in container.mounts or ():
+        is_stored = (mount.type or "bind") in ("bind", "volume")
+        if is_stored and not mount.read_only and mount.source and "{{" not in mount.source:
+            driver = mount.volume_options and mount.volume_options.driver_config
+            yield WritableMount(
+                service=service,
+                stack=labels.get(STACK_LABEL, ""),
+                image=container.image or "",
+                source=mount.source,
+                device=get_bound_path((driver and driver.options) or {}),
+            )
+
+
+def get_bound_path(options: Mapping[str, str]) -> str:
+    """Return the host path that a local volume with these options binds, or ""."""
+    is_bind = not {"bind", "rbind"}.isdisjoint(options.get("o", "").split(","))
+    return options.get("device", "") if is_bind else ""

@@ -1,0 +1,123 @@
+"""Which containers count as other writers, and where Compose projects are found, on a real file system."""
+
+import asyncio
+import os
+import threading
+
+import pytest
+
+from swarm_agent.agent.foreign_data import host_files
+from swarm_agent.agent.foreign_data.checker import DataChecker
+from swarm_agent.agent.foreign_data.host_files import LocalFolders, search_projects
+from swarm_agent.objects.data_surveys import DataQuery, WritableMount
+
+
+class ListingEngine:
+    def __init__(self, containers, volumes=()):
+        self.responses = {"/containers/json": containers, "/volumes": {"Volumes": volumes}}
+
+    async def call(self, method, path, **_):
+        return self.responses[path]
+
+
+def container(source, project="shop", service="db", image="postgres:15", folder="/none", **more):
+    labels = {"project": project, "service": service, "project.working_dir": folder} if project else {}
+    mount = {"Source" if source.startswith("/") else "Name": source, "RW": more.pop("RW", True)}
+    labels = {f"com.docker.compose.{name}": value for name, value in labels.items()}
+    listed = {"Id": "1", "Names": ["/old"], "State": "running", "Image": image, "Labels": labels}
+    return listed | {"Mounts": [mount], **more}
+
+
+def put(path, text=""):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text)
+
+
+@pytest.mark.parametrize(
+    ("ours", "theirs", "more", "relation"),
+    [
+        ("~/files", "~/files", {}, "project"),
+        ("~/files/", "~/files/a", {}, "project"),
+        ("~/files/a", "~/files", {}, "project"),
+        ("~/link", "~/files", {}, "project"),
+        ("~/files", "~/link/a", {}, "project"),
+        ("bound", "~/files", {}, "project"),
+        ("~/files", "~/files", {"State": "paused"}, "project"),
+        ("of-a-plugin", "of-a-plugin", {}, "project"),
+        ("~/files", "~/files2", {}, None),
+        ("~/files", "~/files", {"RW": False}, None),
+        ("~/files", "~/files", {"State": "created"}, None),
+        ("~/files", "~/files", {"Labels": {"com.docker.swarm.task.id": "1"}}, None),
+        ("~/files", "/", {}, None),
+        ("~/pipe", "~/pipe", {}, None),
+        ("/etc/localtime", "/etc/localtime", {}, None),
+        ("/var/run/docker.sock", "/var/run/docker.sock", {}, None),
+        ("~/files", "~/files", {"project": ""}, "unrelated"),
+        ("~/files", "~/files", {"project": "old"}, "project"),
+        ("~/files", "~/files", {"project": "old", "image": "other"}, "unrelated"),
+        ("~/files", "~/files", {"project": "old", "service": "other"}, "unrelated"),
+        ("old_files", "old_files", {"project": "old", "service": "other"}, "project"),
+        ("~/pg", "~/pg", {}, "database"),
+        ("named", "~/pg/18/docker", {"project": "old"}, "database"),
+        ("~/pg", "~/pg", {"project": "old", "image": "other"}, "project"),
+        ("~/pg", "~/pg", {"service": "backup"}, "project"),
+        ("~/pg", "~/pg", {"project": ""}, "project"),
+        ("~/pg", "~/pg", {"project": "", "image": "backup"}, "unrelated"),
+    ],
+)
+def test_relation_of_a_container(tmp_path, ours, theirs, more, relation):
+    put(tmp_path / "files/a/upload")
+    put(tmp_path / "pg/18/docker/PG_VERSION")
+    (tmp_path / "link").symlink_to("files")
+    os.mkfifo(tmp_path / "pipe")
+    volumes = [
+        {"Name": "named", "Mountpoint": f"{tmp_path}/pg"},
+        {"Name": "bound", "Mountpoint": "/none", "Options": {"o": "bind", "device": f"{tmp_path}/files"}},
+    ]
+    ours, theirs = (one.replace("~", str(tmp_path)) for one in (ours, theirs))
+    mount = WritableMount(service="shop_db", stack="shop", image="docker.io/library/postgres:16", source=ours)
+    checker = DataChecker(ListingEngine([container(theirs, **more)], volumes), LocalFolders(tmp_path))
+    report = asyncio.run(checker.check(DataQuery(mounts=(mount,))))
+    assert (report.error, [one.relation for one in report.writers]) == ("", [relation] if relation else [])
+
+
+def test_search_finds_projects_by_folder_and_by_stated_name(tmp_path):
+    put(tmp_path / "srv/Shop/docker-compose.yml")
+    put(tmp_path / "home/me/apps/shop-app/compose.yaml", 'services: {}\nname: "shop"\n')
+    put(tmp_path / "opt/a/compose.prod.yaml")
+    put(tmp_path / "opt/a/.env", "COMPOSE_PROJECT_NAME=shop\n")
+    put(tmp_path / "opt/b/compose.yaml", "volumes:\n  a:\n    name: shop\n")
+    os.mkfifo(tmp_path / "opt/b/.env")
+    put(tmp_path / "opt/shop/README")
+    put(tmp_path / "mnt/nas/shop/compose.yaml")
+    put(tmp_path / "proc/mounts", "nas:/ /mnt/nas nfs4 rw 0 0\n")
+    (tmp_path / "srv/loop").symlink_to(tmp_path)
+    expected = [("shop", f"{tmp_path}/{one}") for one in ("home/me/apps/shop-app", "opt/a", "srv/Shop")]
+    assert sorted(search_projects(tmp_path, ["shop"])) == expected
+
+
+def test_folder_of_a_removed_container_is_remembered(tmp_path):
+    put(tmp_path / ".hidden/data/upload")
+    put(tmp_path / ".hidden/empty/.gitkeep")
+    containers = [container(f"{tmp_path}/.hidden/data", folder=f"{tmp_path}/.hidden")]
+    checker = DataChecker(ListingEngine(containers), LocalFolders(tmp_path))
+    for user in ("old", ""):
+        (found,) = asyncio.run(checker.check(DataQuery(projects=("shop",), paths=("data", "empty")))).folders
+        assert (found.path, found.container) == (f"{tmp_path}/.hidden/data", user)
+        containers.clear()
+
+
+def test_hung_path_is_read_only_once(monkeypatch):
+    entered, released = threading.Event(), threading.Event()
+    monkeypatch.setattr(host_files, "read_facts", lambda _: (entered.set(), released.wait()))
+    monkeypatch.setattr(host_files, "HUNG_S", 0)
+
+    async def story():
+        folders = LocalFolders()
+        first = asyncio.create_task(folders.inspect(["/nas"]))
+        await asyncio.to_thread(entered.wait)
+        assert (await folders.inspect(["/nas"]))["/nas"].real == "/nas"
+        released.set()
+        await first
+
+    asyncio.run(story())

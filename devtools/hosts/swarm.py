@@ -148,7 +148,8 @@ def _environment(collections: Path | None) -> dict[str, str]:
         if collections
         else {"ANSIBLE_CONFIG": str(ROOT / "ansible.cfg")}
     )
-    kept = {key: value for key, value in os.environ.items() if not key.startswith("ANSIBLE_")}
+    # A Molecule scenario's fact cache also applies to the runs of its tests.
+    kept = {key: value for key, value in os.environ.items() if not re.match("ANSIBLE_(?!CACHE_PLUGIN)", key)}
     return {**kept, **configured, "ANSIBLE_NOCOLOR": "1"}
 
 

@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 import yaml
 
+from devtools.hosts import swarm
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.spec.specs import NodeSpec
 from swarm_agent.objects.stored.records import NodeStatus
@@ -71,6 +72,36 @@ def test_nodes_become_hosts(tmp_path: Path) -> None:
         assert variables["host2"]["ansible_host"] == "10.0.0.1"
         assert variables["host2"]["ansible_user"] == "root"
         assert variables["host2"]["cluster_node"]["id"] == "b" * 25
+
+    play(tmp_path, story)
+
+
+def test_playbooks_get_current_roles_and_proxies_despite_the_cache(tmp_path):
+    check = {
+        "import_playbook": str(ROOT / "playbooks/internal/check.yml"),
+        "vars": {"cluster_checked_playbook": "site"},
+    }
+    expected = ["groups.managers == ['host1', 'host2']", "groups.swarm_proxies == ['host2']"]
+    playbook = tmp_path / "play.json"
+    playbook.write_text(json.dumps([check, {"hosts": "host2", "tasks": [{"assert": {"that": expected}}]}]))
+
+    async def story(home):
+        def set_node(role, proxy):
+            spec = NodeSpec(role=role, availability="active", labels={"swarm-agent.proxy": proxy})
+            home.backend.put(a_node("b" * 25, "host2", spec=spec))
+
+        cache = {"cache": True, "cache_plugin": "jsonfile", "cache_connection": str(tmp_path / "cache")}
+        file = write(tmp_path / "swarm.yml", f"unix://{home.path}", **cache)
+        set_node("worker", "false")
+        assert "swarm_proxies" not in json.loads((await listed(file)).stdout)
+        set_node("manager", "true")
+        done = await asyncio.to_thread(swarm.play, file, "--limit=host2", playbook=str(playbook))
+        assert (done.code, "All assertions passed" in done.said) == (0, True), done.said
+
+        Path(home.path).unlink()
+        done = await asyncio.to_thread(swarm.play, file, "--limit=host2", playbook=str(playbook))
+        assert (done.code, "may be outdated" in done.said) == (2, True), done.said
+        assert "no manager of the swarm is reachable" in done.said
 
     play(tmp_path, story)
 

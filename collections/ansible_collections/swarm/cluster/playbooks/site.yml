@@ -116,7 +116,7 @@
   # Each batch prints the play's name, so there is only one if all hosts have passed.
   serial: >-
     {{ 1 if (groups.managers | default([]) + groups.workers | default([])) | map('extract', hostvars | default({}))
-            | map(attribute='ansible_facts.cluster_host.smoke_test.passed', default=true) | reject | list
+            | swarm.cluster.swarm_inspected | map(attribute='ansible_facts.cluster_host.smoke_test.passed') | reject | list
        else 0 }}
   tasks:
     - name: Skip hosts that have passed

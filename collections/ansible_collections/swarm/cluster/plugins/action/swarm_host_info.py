@@ -10,6 +10,7 @@ from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.plugins.action import ActionBase
 from ansible_collections.swarm.cluster.plugins.module_utils import _confinement, _haproxy, _programs
 from ansible_collections.swarm.cluster.plugins.module_utils._client import BROKEN
+from ansible_collections.swarm.cluster.plugins.plugin_utils import run_facts
 
 PYTHON_AT_LEAST = (3, 9)  # for this collection's modules, not the agent
 # Those for which the package index has wheels of everything in requirements.lock.
@@ -147,6 +148,7 @@ class ActionModule(ActionBase):
         # The module read the host's clock between these two moments.
         skew = host["time"] - after if host["time"] > after else min(0.0, host["time"] - before)
         host["clock_skew"] = round(skew, 3)
+        host["run_id"] = run_facts.get_run_id()
         arguments = self._task.args
         found = problems(
             host,
@@ -159,6 +161,8 @@ class ActionModule(ActionBase):
         )
         if "proxy" in (arguments.get("checks") or []):
             found += _haproxy.list_problems(host["proxy"])
+        if "member" in (arguments.get("checks") or []):
+            found += run_facts.list_cache_problems(task_vars)
         if host["confinement"]:
             for text in _confinement.list_warnings(host["confinement"], installed=host["units"]["swarm-agent.service"]["there"]):
                 self._display.warning("%s %s" % (task_vars["inventory_hostname"], text))

@@ -17,6 +17,7 @@ from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.plugins.action import ActionBase
 from ansible.template import trust_as_template
 from ansible.utils.vars import load_extra_vars
+from ansible_collections.swarm.cluster.plugins.plugin_utils import run_facts, shared_variables
 
 ROLES = Path(__file__).resolve().parents[2] / "roles"
 PLAYBOOKS = ROLES.parent / "meta" / "options.yml"
@@ -226,8 +227,7 @@ def even_managers(count):
 
 def _seen(variables):
     """A host's membership, if this run has gathered it."""
-    facts = variables.get("ansible_facts") or {}
-    return (facts.get("cluster_host") or {}).get("swarm") or {}
+    return run_facts.get_facts(variables).get("swarm") or {}
 
 
 class ActionModule(ActionBase):
@@ -235,7 +235,7 @@ class ActionModule(ActionBase):
 
     _requires_connection = False
     _supports_check_mode = True
-    _VALID_ARGS = frozenset(("managers", "workers", "nodes", "playbook", "remove", "confirm", "assume_yes"))
+    _VALID_ARGS = frozenset(("managers", "workers", "nodes", "playbook", "remove", "confirm", "assume_yes", "compare_managers"))
 
     def run(self, tmp=None, task_vars=None):
         result = super().run(tmp, task_vars)
@@ -246,6 +246,7 @@ class ActionModule(ActionBase):
                 "confirm": {"type": "str"},
                 "assume_yes": {"type": "bool", "default": False},
                 "playbook": {"type": "str"},
+                "compare_managers": {"type": "bool", "default": False},
                 "nodes": {"type": "list", "elements": "dict", "default": []},
                 "remove": {"type": "list", "elements": "str"},
             }
@@ -255,9 +256,16 @@ class ActionModule(ActionBase):
             if not arguments["assume_yes"] and not self._confirm(arguments["confirm"]):
                 result.update(failed=True, msg="Cancelled. Nothing was removed.")
             return result
+        if arguments["compare_managers"] or arguments["playbook"] in shared_variables.PLAYBOOKS:
+            found = self._compare_managers(task_vars["groups"].get(arguments["managers"], ()), task_vars["hostvars"])
+            if found:
+                result.update(failed=True, problems=found, msg="invalid inventory: " + "; ".join(found))
+            if found or not arguments["playbook"]:
+                return result
         if arguments["playbook"]:
             known = yaml.safe_load(PLAYBOOKS.read_text())
             found = option_problems(arguments["playbook"], load_extra_vars(self._loader), known)
+            found += run_facts.list_cache_problems(task_vars)
             removes, step = (self._templar.template(task_vars.get(name, "")) for name in ("cluster_remove", "cluster_step"))
             found += find_host_problems(arguments["playbook"], task_vars["groups"], task_vars["ansible_play_hosts_all"], removes, step)
             result.update(changed=False, problems=found)
@@ -307,6 +315,12 @@ class ActionModule(ActionBase):
         if found:
             result.update(failed=True, msg="invalid inventory: " + "; ".join(found))
         return result
+
+    def _compare_managers(self, managers, hostvars):
+        def evaluate(host, name):
+            return self._templar.evaluate_expression(LOOKUP, local_variables={"host": host, "name": name})
+
+        return shared_variables.list_conflicts({host: hostvars.raw_get(host) for host in managers}, evaluate, load_role_options())
 
     def _confirm(self, warning):
         """Prompt on a terminal. The pause module cannot distinguish an empty answer from an unattended run."""

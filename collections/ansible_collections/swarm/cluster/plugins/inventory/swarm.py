@@ -12,6 +12,7 @@ description:
   - They are in the groups C(managers) and C(workers), so that C(swarm.cluster.site) and other playbooks of this collection can use them, and in groups for
     their state (C(state_ready), C(state_down)), availability (C(availability_drain)), engine (C(engine_26_1_5)) and labels (C(label_zone_a) for the label
     C(zone=a)).
+  - Nodes with the label C(swarm-agent.proxy=true) are also in C(swarm_proxies).
   - The variable C(cluster_node) of each host has its C(id), C(role), C(leader), C(state), C(availability), C(engine) and C(labels).
   - The file's name must end with C(swarm.yml) or C(swarm.yaml).
 extends_documentation_fragment:
@@ -46,6 +47,8 @@ options:
 requirements:
   - docker 7 or newer, and paramiko, on the controller
 notes:
+  - C(ansible-playbook) uses the cache only if no manager is reachable, because an outdated list would undo promotions and
+    removals of nodes. This collection's playbooks then refuse to run.
   - Install the requirements into Ansible's own environment, with C(pip install docker paramiko) or
     C(pipx inject ansible-core docker paramiko).
   - With SSH, the manager's host key must be in C(~/.ssh/known_hosts), and C(docker node ls) must work for
@@ -69,6 +72,7 @@ groups:
 import importlib.util
 import os
 
+from ansible import context
 from ansible.errors import AnsibleParserError
 from ansible.module_utils.basic import missing_required_lib
 from ansible.module_utils.common.text.converters import to_native
@@ -100,8 +104,15 @@ class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
         key = self.get_cache_key(path)
         has_cache = self.get_option("cache")
         nodes = self._cache.get(key) if cache and has_cache else None
-        if nodes is None:
-            nodes = self.ask()
+        # Only ansible-playbook has this option.
+        if nodes is None or "start_at_task" in context.CLIARGS:
+            try:
+                nodes = self.ask()
+            except AnsibleParserError as error:
+                if nodes is None:
+                    raise
+                self.display.warning("using the cached nodes, because %s" % error)
+                self.inventory.set_variable("all", "cluster_inventory_cached", True)
             if has_cache:
                 self._cache[key] = nodes
         for group in ("managers", "workers"):
@@ -151,6 +162,8 @@ class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
         self.inventory.set_variable(name, "cluster_node", about)
         groups = [spec["Role"] + "s"] + ["%s_%s" % (key, about[key]) for key in ("state", "availability", "engine")]
         groups += ["label_%s_%s" % pair if pair[1] else "label_" + pair[0] for pair in about["labels"].items()]
+        if about["labels"].get("swarm-agent.proxy") == "true":
+            groups.append("swarm_proxies")
         for group in groups:
             self.inventory.add_host(name, self.inventory.add_group(self._sanitize_group_name(group)))
         strict = self.get_option("strict")

@@ -49,6 +49,11 @@ manager:
   description: Whether the host is a manager.
   returned: success
   type: bool
+member:
+  description: Whether the host belongs to a swarm. If C(swarm-agent) does not respond, whether the host has a stored membership.
+  returned: success
+  type: bool
+  version_added: 0.9.0
 node_id:
   description: The host's node id; empty outside a swarm.
   returned: success
@@ -77,9 +82,13 @@ unlock_key:
   type: str
 """
 
+import os
+
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Unreachable
+
+MEMBERSHIP = "/var/lib/swarm-agent/membership.json"
 
 
 def look(client, with_tokens):
@@ -111,7 +120,8 @@ def main():
         result = look(_client.Client.of(module), module.params["join_tokens"])
     except ApiError as error:
         module.fail_json(msg="swarm_info: %s" % error, status=error.status)
-    module.exit_json(changed=False, **result)
+    member = os.path.exists(MEMBERSHIP) if result["state"] == "absent" else result["state"] != "inactive"
+    module.exit_json(changed=False, member=member, **result)
 
 
 if __name__ == "__main__":

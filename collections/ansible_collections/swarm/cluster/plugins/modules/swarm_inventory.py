@@ -40,8 +40,14 @@ options:
   playbook:
     description:
       - Name of a playbook of this collection. The module then only checks the options that were given to it with C(--extra-vars),
-        and that the run has the hosts that it needs.
+        and that the run has the hosts that it needs. For a playbook that applies swarm-wide variables, it also compares the managers.
     type: str
+  compare_managers:
+    description:
+      - Only check that all managers of the inventory have the same values of the swarm-wide variables.
+    type: bool
+    default: false
+    version_added: 0.9.0
   remove:
     description:
       - With O(nodes), host names or ids of nodes to remove. The module then refuses those that are in the inventory.

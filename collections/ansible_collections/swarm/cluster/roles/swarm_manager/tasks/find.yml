@@ -17,7 +17,7 @@
       {{ groups.managers | map('extract', hostvars) | selectattr('swarm_manager_seed', 'defined')
          | map(attribute='swarm_manager_seed') | select | list }}
     swarm_manager_seen: >-
-      {{ groups.managers | map('extract', hostvars) | selectattr('ansible_facts.cluster_host', 'defined')
+      {{ groups.managers | map('extract', hostvars) | swarm.cluster.swarm_inspected
          | map(attribute='inventory_hostname') }}
 
 # With --limit, or when some managers are down, the others have to be asked.
@@ -44,7 +44,7 @@
     swarm_manager_results: "{{ swarm_manager_asked.results | default([]) | rejectattr('skipped', 'defined') }}"
     # Hosts that are still managers, but are to be workers. They are the only ones if the whole group was replaced.
     swarm_manager_demoted: >-
-      {{ groups.workers | default([]) | map('extract', hostvars) | selectattr('ansible_facts.cluster_host', 'defined')
+      {{ groups.workers | default([]) | map('extract', hostvars) | swarm.cluster.swarm_inspected
          | selectattr('ansible_facts.cluster_host.swarm.manager') | map(attribute='inventory_hostname') | list }}
 
 # If one of them has stopped since it was seen, ask the next.

@@ -12,8 +12,15 @@
       {{ 'cannot be reached' if swarm_manager_members | length == 0 else 'may be members of a swarm' }}:
       start the managers or remove them from the inventory; to create a new swarm anyway, set swarm_force_init to true
   vars:
-    swarm_manager_members: >-
-      {{ (groups.managers + groups.workers | default([])) | map('extract', hostvars) | selectattr('ansible_facts.cluster_host', 'defined')
+    swarm_manager_members: "{{ (swarm_manager_active + swarm_manager_failed + swarm_manager_stopped) | unique }}"
+    # Managers whose agent is stopped or locked, and that have failed in this run or are outside it.
+    swarm_manager_failed: >-
+      {{ groups.managers | reject('in', ansible_play_hosts) | map('extract', hostvars) | swarm.cluster.swarm_inspected
+         | selectattr('ansible_facts.cluster_host.stored.node_id') | map(attribute='inventory_hostname') }}
+    swarm_manager_stopped: >-
+      {{ swarm_manager_asked.results | default([]) | selectattr('member', 'defined') | selectattr('member') | map(attribute='item') }}
+    swarm_manager_active: >-
+      {{ (groups.managers + groups.workers | default([])) | map('extract', hostvars) | swarm.cluster.swarm_inspected
          | selectattr('ansible_facts.cluster_host.swarm.state', 'equalto', 'active') | map(attribute='inventory_hostname') }}
   when:
     - swarm_manager_seed == ''

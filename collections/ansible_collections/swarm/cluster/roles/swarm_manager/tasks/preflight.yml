@@ -1,4 +1,10 @@
 ---
+# For playbooks other than the collection's, which check this before they install anything.
+- name: Check that the managers agree on swarm-wide variables
+  swarm.cluster.swarm_inventory:
+    compare_managers: true
+  run_once: true
+
 - name: Gather facts about the host's membership
   swarm.cluster.swarm_host_info:
     engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"

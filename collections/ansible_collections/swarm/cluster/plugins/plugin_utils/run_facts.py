@@ -1,0 +1,37 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Distinguish the facts that this run has gathered from those that a fact cache has kept."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any
+
+from ansible import constants
+
+Variables = Mapping[str, Any]
+
+
+def get_run_id() -> str:
+    """Return the random name of the directory that Ansible creates for each run and shares with its forks."""
+    return Path(constants.DEFAULT_LOCAL_TMP).name
+
+
+def get_facts(variables: Variables) -> Variables:
+    """Return a host's fact ``cluster_host`` if this run has gathered it, and otherwise an empty mapping."""
+    facts = (variables.get("ansible_facts") or {}).get("cluster_host") or {}
+    return facts if facts.get("run_id") == get_run_id() else {}
+
+
+def select_inspected(hosts: Iterable[Variables]) -> list[Variables]:
+    return [variables for variables in hosts if get_facts(variables)]
+
+
+def list_cache_problems(variables: Variables) -> list[str]:
+    """Refuse the inventory plugin's cached nodes: they would undo later promotions and removals."""
+    if not variables.get("cluster_inventory_cached"):
+        return []
+    return [
+        "the inventory comes from the cache of swarm.cluster.swarm, and may be outdated: "
+        "start one of the managers that its file lists, or use a static inventory"
+    ]

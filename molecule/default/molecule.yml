@@ -12,6 +12,9 @@ ansible:
     HOSTS: 1 2@engine28 3@engine28-containerd-api144 4@trixie --managers 3
     SCENARIO_TESTS: molecule/default/tests molecule/inventory/tests
     ANSIBLE_CONFIG: ${MOLECULE_PROJECT_DIRECTORY}/ansible.cfg
+    # No run may depend on the facts of an earlier one.
+    ANSIBLE_CACHE_PLUGIN: jsonfile
+    ANSIBLE_CACHE_PLUGIN_CONNECTION: ${MOLECULE_PROJECT_DIRECTORY}/.cache/${SWARM_TEST_PREFIX:-swarm-test}/facts
   playbooks:
     create: ../shared/create.yml
     converge: ../shared/converge.yml

@@ -70,6 +70,7 @@ def test_nodes_become_hosts(tmp_path: Path) -> None:
             "modern": ["host1", "host2"],
         }
         assert variables["host2"]["ansible_host"] == "10.0.0.1"
+        assert [one["swarm_keep_settings"] for one in variables.values()] == [True, True]
         assert variables["host2"]["ansible_user"] == "root"
         assert variables["host2"]["cluster_node"]["id"] == "b" * 25
 
@@ -98,7 +99,7 @@ def test_playbooks_get_current_roles_and_proxies_despite_the_cache(tmp_path):
         done = await asyncio.to_thread(swarm.play, file, "--limit=host2", playbook=str(playbook))
         assert (done.code, "All assertions passed" in done.said) == (0, True), done.said
 
-        Path(home.path).unlink()
+        await asyncio.to_thread(os.unlink, home.path)
         done = await asyncio.to_thread(swarm.play, file, "--limit=host2", playbook=str(playbook))
         assert (done.code, "may be outdated" in done.said) == (2, True), done.said
         assert "no manager of the swarm is reachable" in done.said

@@ -37,3 +37,12 @@ def test_a_new_host_joins_in_a_run_for_it_alone_and_gets_tasks(
     wait_for(f"an answer of {name}", lambda: swarm.answer(NEW, 8080), timeout=30)
     again = play(inventory)
     assert (again.code, again.changed) == (0, set()), again.said
+
+
+def test_new_manager_joins_despite_outdated_cached_facts(swarm, inventory, name):
+    swarm.hosts.write_inventory([1, 2, 3, NEW], [4])
+    cached = play(inventory, f"--limit=!{name}", playbook=str(Path(__file__).with_name("outdated_facts.yml")))
+    assert cached.code == 0, cached.said
+    joined = play(inventory, "--limit", name)
+    assert joined.code == 0, joined.said
+    assert swarm.get(NEW, "/swarm")["ID"] == swarm.get(1, "/swarm")["ID"]

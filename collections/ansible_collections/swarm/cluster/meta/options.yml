@@ -1,7 +1,12 @@
 ---
 # The options of the playbooks, which users give with --extra-vars. The playbooks check them, and docs/reference/variables.md lists them.
-site: {}
+site:
+  cluster_remove_last_proxy: &remove_last_proxy
+    description: Remove the last proxy host although services have routes, which then become unreachable.
+    type: bool
+    default: false
 scale:
+  cluster_remove_last_proxy: *remove_last_proxy
   cluster_remove:
     description: Host names or ids of nodes to drain and remove, separated by commas. They must not be in the inventory.
     type: list
@@ -142,6 +147,7 @@ reset:
   cluster_images_dir:
     description: On the controller, the directory with their blobs. Without it, C(images) beside the backup.
     type: path
+  cluster_remove_last_proxy: *remove_last_proxy
   cluster_assume_yes:
     description: Destroy the swarm without a confirmation prompt.
     type: bool

@@ -19,6 +19,12 @@
       {{ [(cluster_own[cluster_stated] | default([cluster_stated])) | first, cluster_known, ansible_facts.cluster_host.address]
          | select('in', cluster_own.values() | flatten) | first }}
   tasks:
+    - name: Keep the host's settings
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_agent
+        tasks_from: keep_settings.yml
+      when: swarm_keep_settings | default(false) | bool and swarm_agent_installed is not defined
+
     - name: Gather facts about the host
       swarm.cluster.swarm_host_info:
         engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"

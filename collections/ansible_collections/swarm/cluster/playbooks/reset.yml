@@ -99,6 +99,16 @@
               ansible_facts.cluster_host.swarm.state == 'active'
               or ansible_facts.cluster_host.stored.role == 'manager'
 
+        - name: Check that routes keep a proxy host
+          swarm.cluster.swarm_maintenance:
+            step: check_proxies
+            nodes: "{{ ansible_play_hosts | map('extract', hostvars, 'cluster_own_nodes') | flatten }}"
+          delegate_to: "{{ cluster_manager or inventory_hostname }}"
+          run_once: true
+          when:
+            - cluster_manager != ''
+            - not cluster_remove_last_proxy | default(false) | bool
+
         - name: Check that managed volumes can move
           swarm.cluster.swarm_maintenance:
             node: "{{ item }}"

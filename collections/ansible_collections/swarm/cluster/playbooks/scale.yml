@@ -31,6 +31,13 @@
       loop: "{{ cluster_found.leaving }}"
       run_once: true
 
+    - name: Check that routes keep a proxy host
+      swarm.cluster.swarm_maintenance:
+        step: check_proxies
+        nodes: "{{ cluster_found.leaving }}"
+      run_once: true
+      when: not cluster_remove_last_proxy | default(false) | bool
+
     - name: Check that managed volumes can move
       swarm.cluster.swarm_maintenance:
         node: "{{ item }}"

@@ -115,7 +115,8 @@
   gather_facts: false
   # Each batch prints the play's name, so there is only one if all hosts have passed.
   serial: >-
-    {{ 1 if (groups.managers | default([]) + groups.workers | default([])) | map('extract', hostvars | default({}))
+    {{ 1 if hostvars is defined
+            and (groups.managers | default([]) + groups.workers | default([])) | map('extract', hostvars)
             | swarm.cluster.swarm_inspected | map(attribute='ansible_facts.cluster_host.smoke_test.passed') | reject | list
        else 0 }}
   tasks:
@@ -134,7 +135,11 @@
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_agent
         tasks_from: proxy.yml
-      when: "'swarm_proxies' in group_names or ansible_facts.cluster_host.proxy.installed"
+      vars:
+        swarm_agent_removes_last_proxy: "{{ cluster_remove_last_proxy | default(false) | bool }}"
+      when: >-
+        'swarm_proxies' in group_names
+        or (ansible_facts.cluster_host.proxy.installed and not swarm_keep_settings | default(false) | bool)
 
     - name: Get the nodes from a manager
       swarm.cluster.swarm_info:

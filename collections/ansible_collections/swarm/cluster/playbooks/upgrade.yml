@@ -21,6 +21,12 @@
   hosts: workers:managers
   gather_facts: false
   tasks:
+    - name: Keep the host's settings
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_agent
+        tasks_from: keep_settings.yml
+      when: swarm_keep_settings | default(false) | bool and swarm_agent_installed is not defined
+
     - name: Gather facts about the host
       swarm.cluster.swarm_host_info:
         engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"

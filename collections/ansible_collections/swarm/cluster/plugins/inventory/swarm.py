@@ -13,6 +13,7 @@ description:
     their state (C(state_ready), C(state_down)), availability (C(availability_drain)), engine (C(engine_26_1_5)) and labels (C(label_zone_a) for the label
     C(zone=a)).
   - Nodes with the label C(swarm-agent.proxy=true) are also in C(swarm_proxies).
+  - The groups C(managers) and C(workers) have C(swarm_keep_settings=true), so hosts keep each setting whose variable you do not define.
   - The variable C(cluster_node) of each host has its C(id), C(role), C(leader), C(state), C(availability), C(engine) and C(labels).
   - The file's name must end with C(swarm.yml) or C(swarm.yaml).
 extends_documentation_fragment:
@@ -117,6 +118,7 @@ class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
                 self._cache[key] = nodes
         for group in ("managers", "workers"):
             self.inventory.add_group(group)
+            self.inventory.set_variable(group, "swarm_keep_settings", True)
         for node in current(nodes):
             self.add(node)
 

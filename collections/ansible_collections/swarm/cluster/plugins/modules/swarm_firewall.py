@@ -46,6 +46,11 @@ options:
     description: Remove this module's rules for other sources.
     type: bool
     default: false
+  add_only:
+    description: With V(present), remove no rule for members.
+    type: bool
+    default: false
+    version_added: 0.9.0
   public_ports:
     description:
       - All ports that this module opens to every address, such as V(443/tcp). Unchanged if omitted.
@@ -140,6 +145,8 @@ def find_obsolete(
     def is_managed(source: str) -> bool:
         if source == ANYONE:
             return params["public_ports"] is not None or params["state"] == "absent"
+        if params["add_only"] and params["state"] == "present":
+            return False
         return everything or source in params["sources"]
 
     return sorted(rule for rule in ours - desired if is_managed(rule.source))
@@ -257,6 +264,7 @@ def main() -> None:
             "sources": {"type": "list", "elements": "str", "default": []},
             "ports": {"type": "list", "elements": "str", "default": []},
             "exclusive": {"type": "bool", "default": False},
+            "add_only": {"type": "bool", "default": False},
             "public_ports": {"type": "list", "elements": "str"},
         },
         supports_check_mode=True,

@@ -26,10 +26,10 @@ attributes:
     support: full
 options:
   node:
-    description: ID of the node. Required, except with V(silence) and V(unsilence).
+    description: ID of the node. Required, except with V(check_proxies), V(silence) and V(unsilence).
     type: str
   nodes:
-    description: With V(silence), the IDs of the nodes; none for the whole swarm.
+    description: With V(check_proxies) and V(silence), the IDs of the nodes. None silences the whole swarm.
     type: list
     elements: str
     default: []
@@ -45,10 +45,11 @@ options:
       - V(finish) restores the availability, waits for O(replicas) and rebalances stateless services.
       - V(check_movable) fails if the node owns a managed volume that a drain would not move.
       - V(check_moved) fails if it still owns one.
+      - V(check_proxies) fails if services have routes, and O(nodes) are the last proxy hosts that are up.
       - V(silence) postpones notifications for O(wait_timeout) and five minutes. It never reports a change.
       - V(unsilence) ends the silences with O(reason) a minute from now, when their findings have cleared.
     type: str
-    choices: [report, start, finish, check_movable, check_moved, silence, unsilence]
+    choices: [report, start, finish, check_movable, check_moved, check_proxies, silence, unsilence]
     required: true
   availability:
     description: With V(finish), the availability to set instead of the recorded one.
@@ -90,7 +91,12 @@ import time
 from collections.abc import Callable
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _maintenance, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import (
+    _client,
+    _last_proxy,
+    _maintenance,
+    _outcome,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import MAINTENANCE_LABEL, Json
 
@@ -336,7 +342,17 @@ def set_silence(module: AnsibleModule) -> list[Json]:
     return silences
 
 
+def check_proxies(module: AnsibleModule) -> Json:
+    client = _client.Client.of(module)
+    problem = _last_proxy.find_problem(client.get("/nodes"), client.get("/services"), module.params["nodes"])
+    if problem:
+        module.fail_json(msg=problem)
+    return {"changed": False}
+
+
 def run(module: AnsibleModule) -> Json:
+    if module.params["step"] == "check_proxies":
+        return check_proxies(module)
     if module.params["step"] in SILENCE_STEPS:
         return {"changed": False, "silences": set_silence(module)}
     return MaintenanceModule(module).run()
@@ -348,7 +364,7 @@ def main() -> None:
         node={"type": "str"},
         nodes={"type": "list", "elements": "str", "default": []},
         reason={"type": "str"},
-        step={"type": "str", "choices": [*NODE_STEPS, *SILENCE_STEPS], "required": True},
+        step={"type": "str", "choices": [*NODE_STEPS, "check_proxies", *SILENCE_STEPS], "required": True},
         availability={"type": "str", "choices": ["active", "pause", "drain"]},
         replicas={"type": "dict", "default": {}},
         wait_timeout={"type": "int", "default": 600},

@@ -31,7 +31,8 @@ def list_cache_problems(variables: Variables) -> list[str]:
     """Refuse the inventory plugin's cached nodes: they would undo later promotions and removals."""
     if not variables.get("cluster_inventory_cached"):
         return []
-    return [
+    problem = (
         "the inventory comes from the cache of swarm.cluster.swarm, and may be outdated: "
         "start one of the managers that its file lists, or use a static inventory"
-    ]
+    )
+    return [problem]

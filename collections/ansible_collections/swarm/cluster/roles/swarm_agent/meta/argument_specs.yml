@@ -145,6 +145,11 @@ argument_specs:
           only.
         type: bool
         default: true
+      swarm_keep_settings:
+        description: >-
+          Where the inventory does not define a variable, keep the host's present setting instead of applying
+          the default. No proxy and no firewall rule is removed. The inventory plugin turns it on; it is off if unset.
+        type: bool
       swarm_source_guard:
         description: >-
           Let containers on the swarm's networks send only from their own addresses. Restricted stacks need

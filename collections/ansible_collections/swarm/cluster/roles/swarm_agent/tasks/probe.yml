@@ -36,6 +36,7 @@
         sources: "{{ swarm_agent_probe_work.sources }}"
         ports: "{{ swarm_agent_probe_work.openings[item] }}"
         exclusive: "{{ swarm_agent_probe_work.exclusive }}"
+        add_only: "{{ swarm_keep_settings | default(false) | bool }}"
       delegate_to: "{{ item }}"
       loop: "{{ swarm_agent_probe_plan.delegates[inventory_hostname] }}"
       when: item in swarm_agent_probe_work.openings

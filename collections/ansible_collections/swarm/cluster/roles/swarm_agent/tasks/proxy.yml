@@ -9,9 +9,9 @@
   swarm.cluster.swarm_node:
     node: "{{ ansible_facts.cluster_host.swarm.node_id }}"
     labels:
-      swarm-agent.proxy: "{{ swarm_agent_is_proxy | string | lower }}"
+      swarm-agent.proxy: "true"
   delegate_to: "{{ swarm_manager_seed | default('', true) or inventory_hostname }}"
-  when: ansible_facts.cluster_host.swarm.node_id | default('', true) != ''
+  when: swarm_agent_is_proxy and ansible_facts.cluster_host.swarm.node_id | default('', true) != ''
 
 - name: Wait for the agent to configure the reverse proxy
   ansible.builtin.wait_for:
@@ -28,6 +28,7 @@
     state: started
   when: swarm_agent_is_proxy
 
+# Last, so that the proxy hosts that replace this one are running.
 - name: Remove the reverse proxy
-  ansible.builtin.include_tasks: proxy_remove.yml
+  ansible.builtin.include_tasks: proxy_retire.yml
   when: not swarm_agent_is_proxy

@@ -1,5 +1,9 @@
 ---
 # What can be checked whether or not the host has an engine yet.
+- name: Keep the host's settings
+  ansible.builtin.include_tasks: keep_settings.yml
+  when: swarm_keep_settings | default(false) | bool and swarm_agent_installed is not defined
+
 - name: Check that two swarms can share the engine
   ansible.builtin.fail:
     msg: >-
@@ -10,7 +14,7 @@
     - swarm_engine_guest | default(false) | bool
     - >-
       swarm_agent_socket != 'own' or swarm_agent_join_port | int == 2377 or swarm_agent_raft_port | int == 7946
-      or swarm_data_path_port | default(4789) | int == 4789
+      or swarm_data_path_port | default(0 if swarm_agent_installed.variables.swarm_engine_guest is defined else 4789) | int == 4789
 
 - name: Check the volume pool's variables
   ansible.builtin.fail:

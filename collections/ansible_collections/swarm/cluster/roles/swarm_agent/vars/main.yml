@@ -105,7 +105,8 @@ swarm_agent_toml: "{{ lookup('ansible.builtin.template', 'agent.toml.j2') }}"
 swarm_agent_fixed_address: >-
   {{ [swarm_advertise_addr | default(''), swarm_data_path_addr | default(''),
       hostvars[inventory_hostname].swarm_agent_advertise_addr | default('')]
-     | map('string') | select('match', '([0-9]+[.]){3}[0-9]+') | list | length > 0 }}
+     | map('string') | select('match', '([0-9]+[.]){3}[0-9]+') | list | length > 0
+     or (swarm_agent_installed is defined and swarm_agent_installed.fixed_address) }}
 # Whether wireguard-go does what the kernel cannot.
 swarm_agent_wireguard_go: "{{ ansible_facts.cluster_host.kernel.wireguard is false }}"
 swarm_agent_selinux: "{{ ansible_facts.cluster_host.selinux and swarm_agent_selinux_policy | bool }}"
@@ -129,7 +130,9 @@ swarm_agent_files:
     mode: "0600"
   # Without the operator's CA, only identities can connect.
   - path: /etc/swarm-agent/api
-    state: "{{ 'absent' if swarm_agent_api_addr and not swarm_agent_api_certificates else 'not_empty' }}"
+    state: >-
+      {{ 'absent' if swarm_agent_api_addr and not swarm_agent_api_certificates
+                     and not swarm_agent_installed.keep_api_certificates | default(false) else 'not_empty' }}
   - path: /etc/systemd/system/swarm-agent.service
     content: >-
       {%- set text = swarm_agent_unmarked['swarm-agent.service'] -%}

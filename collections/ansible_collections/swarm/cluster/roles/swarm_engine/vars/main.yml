@@ -41,7 +41,7 @@ swarm_engine_certificates: >-
   {%- for registry in swarm_engine_registries -%}
   {%- set _ = files.append({'name': registry.name, 'content': lookup('ansible.builtin.file', registry.ca, rstrip=false)}) -%}
   {%- endfor -%}
-  {{ files }}
+  {{ files or swarm_agent_installed.registry_certificates | default([]) }}
 
 # The keys that the engine applies on a reload, if they are present. All other keys, and keys that were removed, need a restart.
 swarm_engine_reloadable:

@@ -9,6 +9,7 @@ from swarm_agent.compose.containers import container
 from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.host_paths import note_devices
 from swarm_agent.compose.names import DEFAULT_NETWORK, StackNames
+from swarm_agent.compose.ports import read_ports
 from swarm_agent.objects.labels.options import PREFIX
 from swarm_agent.objects.spec.specs import (
     IMAGE_LABEL,
@@ -21,7 +22,6 @@ from swarm_agent.objects.spec.specs import (
     NetworkAttachmentConfig,
     Placement,
     Platform,
-    PortConfig,
     Preference,
     Replicated,
     ReplicatedJob,
@@ -66,15 +66,15 @@ def service(
         log_driver=_logging(given.fields("logging")),
     )
     note_devices(given)
-    ports, addresses = _ports(given)
     own_labels = deploy.labels("labels") or {}
+    ports, address_labels = read_ports(given, names, own_labels)
     labels = {
         **_tracks(given, names, own_labels),
         **_depends_on(given, names),
         **_pre_start(given),
         **_triggers(given.fields("triggers")),
-        **({f"{PREFIX}publish.addresses": ", ".join(addresses)} if addresses else {}),
         **own_labels,
+        **address_labels,
     }
     spec = ServiceSpec(
         name=names.scoped(name),
@@ -358,7 +358,7 @@ def _logging(given: ComposeFields | None) -> DriverSpec | None:
     return out
 
 
-# --- networks and ports ------------------------------------------------------------------------------------------------
+# --- networks ----------------------------------------------------------------------------------------------------------
 def _networks(
     given: ComposeFields, name: str, names: StackNames, used: set[str]
 ) -> tuple[NetworkAttachmentConfig, ...]:
@@ -403,46 +403,3 @@ def _networks(
         )
         entry.finish()
     return tuple(sorted(out, key=lambda network: network.target or ""))
-
-
-def _ports(given: ComposeFields) -> tuple[tuple[PortConfig, ...], tuple[str, ...]]:
-    """The published ports, and the hosts' addresses at which they are served; () for all."""
-    ports = []
-    addresses: dict[str | None, None] = {}
-    for item in given.entries("ports").values():
-        published = item.text("published")
-        if published is not None and not (published.isdecimal() and len(published) <= 20):
-            item.error(
-                "published", f"{published!r} is not a port; a range has to be as long as that of the targets"
-            )
-            published = None
-        ports.append(
-            PortConfig(
-                name=item.text("name"),
-                protocol=item.text("protocol") or "tcp",
-                target_port=item.whole("target"),
-                published_port=int(published) if published else None,
-                publish_mode=item.text("mode") or "ingress",
-            )
-        )
-        addresses[item.text("host_ip")] = None
-        _ = "app_protocol" in item  # a remark for other tools
-        item.finish()
-    if len(addresses) > 1 and not addresses.keys() <= {None, "0.0.0.0", "::"}:
-        given.warn(
-            "ports",
-            "the swarm serves all ports of a service at the same addresses: these are served at all addresses of a host"
-            "; remove the private ports, which other services reach anyway, or give all the same address",
-        )
-    elif addresses and None not in addresses and addresses.keys().isdisjoint(("0.0.0.0", "::")):
-        return _sorted(ports), tuple(filter(None, addresses))
-    return _sorted(ports), ()
-
-
-def _sorted(ports: list[PortConfig]) -> tuple[PortConfig, ...]:
-    return tuple(
-        sorted(
-            ports,
-            key=lambda p: (p.target_port or 0, p.published_port or 0, p.protocol or "", p.publish_mode or ""),
-        )
-    )

@@ -21,7 +21,7 @@ from swarm_agent.control.scheduler.usage import ClusterUsage, bare
 from swarm_agent.control.subnets import Exhausted
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.objects import ipv6
-from swarm_agent.objects.ports import port_identity
+from swarm_agent.objects.ports import keep_numbers
 from swarm_agent.objects.spec import defaults, driver_options, local_networks
 from swarm_agent.objects.spec.specs import IPAMConfig, PortConfig
 from swarm_agent.objects.stored.records import (
@@ -201,10 +201,10 @@ def _ports(
     usage: ClusterUsage, service: Service, current: ServiceEndpoint, revision: Revision
 ) -> tuple[PortConfig, ...]:
     """The published ports. A dynamic one keeps its number while its name, protocol, target and mode are unchanged."""
-    sticky = {port_identity(port): port.published_port for port in current.ports}
+    wanted = revision.endpoint.ports or ()
     out: list[PortConfig] = []
-    given: set[tuple[str, int]] = set()
-    for port in revision.endpoint.ports or ():
+    given = {(defaults.protocol(port), port.published_port) for port in wanted if port.published_port}
+    for port, kept in zip(wanted, keep_numbers(current.ports, wanted), strict=True):
         protocol, mode = defaults.protocol(port), defaults.publish_mode(port)
         published = port.published_port or 0
         if mode == "ingress":
@@ -213,7 +213,7 @@ def _ports(
                 if owner != service.id:
                     raise Exhausted(f"port {published}/{protocol} is already published by service {owner}")
             else:
-                published = sticky.get(port_identity(port)) or _dynamic_port(usage, protocol, given)
+                published = kept or _dynamic_port(usage, protocol, given)
             given.add((protocol, published))
         out.append(
             PortConfig(

@@ -16,10 +16,14 @@ from swarm_agent.dispatcher.assignments import draining, holds_addresses, kept
 from swarm_agent.network.model.contract import PublishedPort
 from swarm_agent.network.model.view_parts import INGRESS, Published, SentPart
 from swarm_agent.objects.labels.options import options
+from swarm_agent.objects.labels.port_addresses import AddressTable
+from swarm_agent.objects.ports import find_addresses, map_addresses
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import PortConfig
 from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.store import Store
+
+_NO_ADDRESS = "0.0.0.0/32"  # no host has it
 
 
 class IngressPorts:
@@ -111,9 +115,9 @@ def host_ports(store: Store, node_id: str, service_id: str) -> tuple[PublishedPo
         )
         for port in published(store.services.get(service_id), "host")
     ]
-    out += [
-        _picked(store.services.get(service_id), task, port) for task in tasks for port in task.status.ports
-    ]
+    service = store.services.get(service_id)
+    table = map_addresses(service.spec) if service is not None else {}
+    out += [_picked(table, task, port) for task in tasks for port in task.status.ports]
     return tuple(out) or None
 
 
@@ -121,7 +125,7 @@ def published(service: Service | None, mode: str) -> tuple[PublishedPort, ...]:
     """The ports that a service publishes in this mode, without backends."""
     if service is None or service.endpoint is None:
         return ()
-    chosen = options(service.spec.labels)
+    chosen, table = options(service.spec.labels), map_addresses(service.spec)
     return tuple(
         PublishedPort(
             service_id=service.id,
@@ -132,24 +136,39 @@ def published(service: Service | None, mode: str) -> tuple[PublishedPort, ...]:
             backends=(),
             by_source=chosen.balance == "source",
             tasks=chosen.publish_tasks,
-            addresses=chosen.publish_addresses,
+            addresses=_select_ipv4(subnets),
+            addresses6=_select_ipv6(subnets),
             handover=chosen.publish_handover,
         )
         for port in service.endpoint.ports
         if defaults.publish_mode(port) == mode and port.published_port
+        # After a rollback, the endpoint lags behind the spec that has the addresses.
+        if (subnets := find_addresses(table, port)) is not None
     )
 
 
-def _picked(service: Service | None, task: Task, port: PortConfig) -> PublishedPort:
+def _picked(table: AddressTable, task: Task, port: PortConfig) -> PublishedPort:
     """A host-mode port that the task's node chose."""
     address = (task.node_address,) if task.node_address else ()
+    subnets = find_addresses(table, port)
+    is_open = task.ready and subnets is not None  # a port that has left the spec may have been private
     return PublishedPort(
         service_id=task.service_id,
         protocol=defaults.protocol(port),
         published=port.published_port or 0,
         target=port.target_port or 0,
         mode="host",
-        backends=address if task.ready else (),
-        draining=address if draining(task) else (),
-        addresses=options(service.spec.labels).publish_addresses if service is not None else (),
+        backends=address if is_open else (),
+        draining=address if draining(task) or (task.ready and not is_open) else (),
+        addresses=_select_ipv4(subnets or ()),
+        addresses6=_select_ipv6(subnets or ()),
     )
+
+
+def _select_ipv4(subnets: tuple[str, ...]) -> tuple[str, ...]:
+    """Older nodes read only these, and an empty list means all addresses."""
+    return subnets and (tuple(one for one in subnets if ":" not in one) or (_NO_ADDRESS,))
+
+
+def _select_ipv6(subnets: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(one for one in subnets if ":" in one)

@@ -8,6 +8,7 @@ from swarm_agent.dispatcher.assignments import SILENT, holds_addresses, may_be_p
 from swarm_agent.dispatcher.published_ports import published
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.labels.options import options
+from swarm_agent.objects.ports import map_addresses
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.records import Node, Service, Task
@@ -51,7 +52,7 @@ def select_of_task(task: Task) -> tuple[object, ...]:
 
 def select_of_service(service: Service) -> tuple[object, ...]:
     chosen = options(service.spec.labels)
-    routing = (chosen.balance, chosen.publish_tasks, chosen.publish_addresses, chosen.publish_handover)
+    routing = (chosen.balance, chosen.publish_tasks, map_addresses(service.spec), chosen.publish_handover)
     names = (service.spec.name, service.spec.labels.get(STACK_LABEL), list_service_networks(service))
     return (service.endpoint, service.revision_id, names, defaults.is_job(service.spec), routing)
 
@@ -60,7 +61,7 @@ def select_for_tasks(service: Service) -> tuple[object, ...]:
     """The fields of a service that affect the entries of its tasks."""
     return (
         published(service, "host"),
-        options(service.spec.labels).publish_addresses,
+        map_addresses(service.spec),
         defaults.is_job(service.spec),
     )
 

@@ -149,6 +149,7 @@ LEVELS: dict[int, Level] = {
     ),
     LEVEL_11: Level(
         (
+            "host addresses for single published ports",
             "restores that put PostgreSQL's data where its service expects it",
             "restores that leave the volume of an unrelated container alone",
         )

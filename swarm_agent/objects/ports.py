@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections import defaultdict, deque
+from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
+from swarm_agent.objects.labels.options import options
+from swarm_agent.objects.labels.port_addresses import AddressTable, PortSelector, build_table
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.specs import EndpointSpec, PortConfig
+from swarm_agent.objects.spec.specs import EndpointSpec, PortConfig, ServiceSpec
 from swarm_agent.objects.stored.records import HeldPort, Revision, Service, ServiceEndpoint
 
 PortKey = tuple[str, int]
@@ -36,13 +39,43 @@ def still_published(endpoint: ServiceEndpoint | None, spec: EndpointSpec | None)
     """``endpoint`` without the ports that the new ``spec`` gives up: another service may have them at once."""
     if endpoint is None:
         return None
-    wanted = {port_identity(port): port.published_port for port in (spec and spec.ports) or ()}
-    kept = tuple(
-        port
-        for port in endpoint.ports
-        if port_identity(port) in wanted and wanted[port_identity(port)] in (None, 0, port.published_port)
-    )
+    wanted = (spec and spec.ports) or ()
+    numbers = keep_numbers(endpoint.ports, wanted)
+    keys = set(zip(map(port_identity, wanted), numbers, strict=True))
+    kept = tuple(port for port in endpoint.ports if (port_identity(port), port.published_port or 0) in keys)
     return msgspec.structs.replace(endpoint, ports=kept)
+
+
+def keep_numbers(current: Sequence[PortConfig], wanted: Sequence[PortConfig]) -> list[int]:
+    """Return the number of each wanted port: the stated one, else one that it has now, else 0.
+
+    Ports with the same target have the same identity, so each number is given out only once.
+    """
+    taken = {(defaults.protocol(port), port.published_port) for port in wanted}
+    free: defaultdict[object, deque[int]] = defaultdict(deque)
+    for port in current:
+        held = (defaults.protocol(port), port.published_port)
+        if port.published_port and held not in taken and defaults.publish_mode(port) == "ingress":
+            taken.add(held)
+            free[port_identity(port)].append(port.published_port)
+    return [
+        port.published_port or (numbers.popleft() if (numbers := free.get(port_identity(port))) else 0)
+        for port in wanted
+    ]
+
+
+def map_addresses(spec: ServiceSpec) -> AddressTable:
+    """Return the host addresses of each port of the spec."""
+    chosen = options(spec.labels)
+    own = build_table(chosen.port_addresses)
+    stated = map(PortSelector.of, (spec.endpoint_spec and spec.endpoint_spec.ports) or ())
+    return {port: own.get(port, chosen.publish_addresses) for port in stated}
+
+
+def find_addresses(table: AddressTable, port: PortConfig) -> tuple[str, ...] | None:
+    """Return the addresses of a port that has its number; None if the spec no longer has the port."""
+    automatic = PortSelector(defaults.protocol(port), is_automatic=True, number=port.target_port or 0)
+    return table.get(PortSelector.of(port), table.get(automatic))
 
 
 def published_ports(service: Service) -> frozenset[PortKey]:

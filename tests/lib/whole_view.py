@@ -27,6 +27,7 @@ from swarm_agent.objects import features
 from swarm_agent.objects.labels import encryption
 from swarm_agent.objects.labels.http_routes import is_proxy
 from swarm_agent.objects.labels.options import options
+from swarm_agent.objects.ports import find_addresses, map_addresses
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.local_networks import config_of, is_local
 from swarm_agent.objects.spec.specs import STACK_LABEL, PortConfig
@@ -267,8 +268,11 @@ class WholeView:
             service = self._store.services.get(service_id)
             if service is not None:
                 out += self._published(service, "host", tasks)
-            addresses = options((service and service.spec.labels) or {}).publish_addresses
-            out += [_picked(task, port, addresses) for task in tasks for port in task.status.ports]
+            out += [
+                _picked(task, port, _find_addresses(service, port))
+                for task in tasks
+                for port in task.status.ports
+            ]
         return tuple(sorted(out, key=lambda port: port.service_id))
 
     def _published(self, service: Service, mode: str, tasks: list[Task]) -> list[PublishedPort]:
@@ -287,15 +291,20 @@ class WholeView:
                 draining=tuple(sorted(t.node_address for t in leaving)),
                 by_source=chosen.balance == "source",
                 tasks=chosen.publish_tasks,
-                addresses=chosen.publish_addresses,
+                addresses=_find_addresses(service, port),
                 handover=chosen.publish_handover,
             )
             for port in (service.endpoint and service.endpoint.ports) or ()
             if defaults.publish_mode(port) == mode and port.published_port
+            if _find_addresses(service, port) is not None
         ]
 
 
-def _picked(task: Task, port: PortConfig, addresses: tuple[str, ...]) -> PublishedPort:
+def _find_addresses(service, port):
+    return service and find_addresses(map_addresses(service.spec), port)
+
+
+def _picked(task: Task, port: PortConfig, addresses: tuple[str, ...] | None) -> PublishedPort:
     """A host-mode port the task's node picked for it."""
     address = (task.node_address,) if task.node_address else ()
     return PublishedPort(
@@ -304,9 +313,9 @@ def _picked(task: Task, port: PortConfig, addresses: tuple[str, ...]) -> Publish
         published=port.published_port or 0,
         target=port.target_port or 0,
         mode="host",
-        backends=address if task.ready else (),
-        draining=address if draining(task) else (),
-        addresses=addresses,
+        backends=address if task.ready and addresses is not None else (),
+        draining=address if draining(task) or (task.ready and addresses is None) else (),
+        addresses=addresses or (),
     )
 
 

@@ -11,6 +11,7 @@ from swarm_agent.api.leader.writes import write_spec
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.views import host_name, time_text
 from swarm_agent.control import takeover_guard
+from swarm_agent.control.deployments import private_ports
 from swarm_agent.control.orchestrator import jobs
 from swarm_agent.control.orchestrator.rebalance import movable, suggest
 from swarm_agent.control.orchestrator.update import going
@@ -70,7 +71,7 @@ def _back(backend: Leader, now: Service, revision: Revision) -> list[Put | Delet
         backend,
         backend.store,
         now,
-        spec,
+        private_ports.fit_to_revision(now, spec),
         revision,
         f"manually requested rollback to revision {revision.number}",
     )

@@ -10,6 +10,7 @@ from swarm_agent.api.backend import Leader
 from swarm_agent.api.resolve import resolve
 from swarm_agent.control import http_admission, takeover_guard
 from swarm_agent.control.admission import held, must_be_free, must_not_be_the_swarms
+from swarm_agent.control.deployments import private_ports
 from swarm_agent.control.diagnostics import volumes
 from swarm_agent.control.diagnostics.update_forecast import list_update_warnings
 from swarm_agent.control.orchestrator import jobs
@@ -126,6 +127,8 @@ def updated(
         tracked=contents.tracked,
         endpoint=ports.still_published(now.endpoint, spec.endpoint_spec),
     )
+    if backend.store.feature_level >= features.LEVEL_11:
+        changed = private_ports.remember_addresses(now, changed)
     changed = assign_logins(view, now, changed, auth)
     if _runs_again(now, spec):
         changed = jobs.again(changed, backend.now())
@@ -186,9 +189,8 @@ def _before(now: Service, spec: ServiceSpec) -> ServiceSpec | None:
     if listeners != earlier:  # of the revision
         labels = {key: value for key, value in labels.items() if not key.startswith(http_routes.PREFIX)}
         labels |= {key: value for key, value in before.labels.items() if key.startswith(http_routes.PREFIX)}
-    return msgspec.structs.replace(
-        spec, labels=labels, task_template=before.task_template, endpoint_spec=before.endpoint_spec
-    )
+    restored = msgspec.structs.replace(spec, labels=labels, task_template=before.task_template)
+    return private_ports.restore_ports(restored, before)
 
 
 def _timed(backend: Leader, changed: Service, before: ServiceSpec) -> Service:
@@ -244,6 +246,7 @@ def acceptable(backend: Leader, view: View, spec: ServiceSpec, before: ServiceSp
             f"{what} needs feature level {needed}, and this swarm is at level {level}: upgrade every manager "
             "(swarmctl status shows each one's level)"
         )
+    private_ports.check_spec(view, spec, before)
 
 
 def warnings(view: View, usage: ClusterUsage, service: Service, *, forecast: bool = True) -> list[str]:

@@ -16,6 +16,7 @@ from swarm_agent.api.leader.service_rows import (
 )
 from swarm_agent.api.leader.writes import must_be_free, write_spec, write_until
 from swarm_agent.api.resolve import resolve
+from swarm_agent.control.deployments import private_ports
 from swarm_agent.control.diagnostics.update_forecast import describe_obstacle
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.replica_count import list_scaling_warnings
@@ -56,6 +57,12 @@ async def update(backend: Leader, command: UpdateService) -> Response:
     spec, notices = with_known_digest(resolved(backend.store, command.spec), service.spec)
     spec = name_servers.keep_stored(keep_stored_spelling(spec, service.spec), service.spec)
     acceptable(backend, backend.store, spec, service.spec)
+    # Only ``docker stack deploy`` names networks instead of their ids.
+    is_deployment = (
+        STACK_LABEL in spec.labels and spec.task_template.networks != command.spec.task_template.networks
+    )
+    if is_deployment:
+        private_ports.check_docker_deployment(backend.store, service.spec, spec)
 
     def change(now: Service) -> list[Put | Delete]:
         resolved(backend.store, spec)  # a network may have been removed meanwhile
@@ -67,8 +74,8 @@ async def update(backend: Leader, command: UpdateService) -> Response:
 
     change(service)  # an invalid spec is reported before an outdated version
     await write_spec(backend, Service, service.id, command.version, service.id, change)
-    # A redeployment is no manual scaling. Only ``docker stack deploy`` names networks instead of their ids.
-    if spec.task_template.networks == command.spec.task_template.networks or STACK_LABEL not in spec.labels:
+    notices += private_ports.list_warnings(service.spec, spec)
+    if not is_deployment:  # a redeployment is no manual scaling
         notices += list_scaling_warnings(spec, service.spec)
     return json_response({"Warnings": [*notices, *_warnings(backend.store, usage, service.id)] or None})
 
@@ -80,20 +87,22 @@ def _warnings(store: Store, usage: ClusterUsage, id_: str) -> list[str]:
 
 async def roll_back(backend: Leader, command: RollBackService) -> Response:
     """Exchange a service's spec and its previous one."""
+    notices: list[str] = []
 
     def change(now: Service) -> list[Put | Delete]:
         before = previous_of(backend.store, now)
         if now.previous_spec is None or before is None:
             raise FailedPrecondition(f"service {now.id} does not have a previous spec")
-        return back_to(backend, backend.store, now, now.previous_spec, before, "manually requested rollback")
+        spec, kept = private_ports.keep_private(now.previous_spec, now.spec)
+        notices[:] = kept + private_ports.list_warnings(now.spec, spec)
+        return back_to(backend, backend.store, now, spec, before, "manually requested rollback")
 
     usage = backend.controllers.usage
     id_ = resolve(backend.store, Service, command.service).id
     await write_spec(backend, Service, id_, command.version, id_, change)
-    notices = []
     if (service := backend.store.services.get(id_)) is not None:
         obstacle = describe_obstacle(backend.store, usage, service)
-        notices = [*list_rollback_warnings(service), *filter(None, [obstacle])]
+        notices += [*list_rollback_warnings(service), *filter(None, [obstacle])]
     return json_response({"Warnings": notices or None})
 
 

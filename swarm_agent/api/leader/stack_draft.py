@@ -13,7 +13,15 @@ from swarm_agent.api.leader.secret_writes import version_of
 from swarm_agent.api.leader.writes import check_policies, get_author
 from swarm_agent.api.resolve import content_of
 from swarm_agent.control import http_admission, route_secrets
-from swarm_agent.control.deployments import databases, failures, history, restoration, stack_warnings, texts
+from swarm_agent.control.deployments import (
+    databases,
+    failures,
+    history,
+    private_ports,
+    restoration,
+    stack_warnings,
+    texts,
+)
 from swarm_agent.control.deployments.restoration import RestoredService, StackRestoration
 from swarm_agent.control.diagnostics import labels, volumes
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
@@ -269,6 +277,11 @@ class StackDraft:
             self.networks.append(network)
             self.warnings += driver_options.list_network_warnings(spec)
             self._note("create", "network", spec.name)
+        elif spec.internal and not there.spec.internal:
+            raise FailedPrecondition(
+                f"network {spec.name} exists and cannot become internal, so its tasks would still reach the "
+                "outside: give it another name in the files, or remove the stack first"
+            )
 
     def content(self, kind: type[Secret | Config], spec: SecretSpec | ConfigSpec) -> None:
         word = kind.__name__.lower()
@@ -359,6 +372,7 @@ class StackDraft:
             spec = keep_stored_spelling(msgspec.structs.replace(spec, task_template=template), there.spec)
             service_rows.acceptable(backend, view, spec, there.spec)
             service, revision = service_rows.updated(backend, view, there, spec, auth, versions=versions)
+            self.warnings += private_ports.list_warnings(there.spec, spec)
             fields = service_diff(there.spec, keep_live_count(spec, there.spec))
             resumes = rerun or is_paused_at_gate(view, there)  # its job may have been repaired
             resumes = resumes or update_volumes.may_resume(view, there)

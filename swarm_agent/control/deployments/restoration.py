@@ -21,7 +21,7 @@ from typing import NamedTuple
 from msgspec import to_builtins
 from msgspec.structs import replace
 
-from swarm_agent.control.deployments import history
+from swarm_agent.control.deployments import history, private_ports
 from swarm_agent.control.deployments.texts import has_change, list_changed, parse_failed_service
 from swarm_agent.control.diagnostics.service_state import has_rolled_itself_back
 from swarm_agent.control.orchestrator import dependencies
@@ -133,6 +133,10 @@ def plan_return(view: View, stack: Stack, target: Deployment) -> StackRestoratio
     present = history.capture(view, stack.id)
     wanted: dict[str, DeployedService | None] = dict(target.services)
     warnings = [f"deployment {target.number} had failed"] if _has_failed(target) else []
+    for name in sorted(present.keys() & wanted.keys()):
+        spec, kept = private_ports.keep_private(target.services[name].spec, present[name].spec)
+        wanted[name] = replace(target.services[name], spec=spec)
+        warnings += kept
     for name in sorted(present.keys() - wanted.keys()):
         if any(has_change(one, name, "create") for one in later):
             wanted[name] = None

@@ -41,6 +41,7 @@ class _Publication(NamedTuple):
     target: int
     options: Options
     tasks: dict[str, Task]
+    addresses: tuple[str, ...]
 
 
 def trace(
@@ -81,6 +82,7 @@ def _publication(view: View, port: PortKey) -> _Publication | None:
                     one.target_port or 0,
                     options(service.spec.labels),
                     {t.node_address: t for t in tasks if t.node_address and not t.status.state.terminal},
+                    ports.find_addresses(ports.map_addresses(service.spec), one) or (),
                 )
     return None
 
@@ -154,7 +156,7 @@ def _passes_on(view: View, found: _Publication, report: PortReport) -> str:
     how = ""
     if number > 1:
         how = ", by client IP" if found.options.balance == "source" else ", round-robin"
-    addresses = found.options.publish_addresses
+    addresses = found.addresses or found.options.publish_addresses
     only = f"; only at its addresses in {', '.join(addresses)}" if addresses else ""
     return f"forwards the request to {', '.join(sorted(named))}{more}{how}{only}"
 

@@ -338,7 +338,8 @@ def update_kept(node: NodePlan, name: str, add: tuple[str, ...], remove: tuple[s
 
 def _port_rule(family: _Family, group: PortGroup) -> str:
     # At other addresses the host refuses.
-    at = f"ip daddr {{ {', '.join(group.addresses)} }} " if group.addresses else ""
+    addresses = ", ".join(one for one in group.addresses if (":" in one) == bool(family.subnets6))
+    at = f"{family.name} daddr {{ {addresses} }} " if group.addresses else ""
     rule = f"{at}meta l4proto {group.protocol} dnat"
     if len(group.targets) == 1:
         (target,) = group.targets.values()
@@ -410,6 +411,7 @@ def _host_table(family: _Family, node: NodePlan, ports: dict[PortKey, PortPlan])
   {peers}
 {chains}
   chain prerouting {{ type nat hook prerouting priority -105; policy accept;
+    {ip} daddr {local} accept comment "from a neighbour; untranslated, the kernel drops it"
     {published if reached else ""}
   }}
   chain output {{ type nat hook output priority -105; policy accept;

@@ -224,6 +224,11 @@ def _overlay_cuts(old: OverlayPlan, new: OverlayPlan) -> list[Change]:
     return [SetVips(new.network_id, {}, (), found, new.by_source)] if found else []
 
 
+def _loses_address(before: PortPlan, after: PortPlan) -> bool:
+    """Whether tracked flows may lead to an address at which the port is no longer served."""
+    return bool(after.addresses) and not (before.addresses and set(before.addresses) <= set(after.addresses))
+
+
 def _port_cuts(
     old: dict[PortKey, PortPlan], new: dict[PortKey, PortPlan], keys: tuple[PortKey, ...]
 ) -> tuple[Cut, ...]:
@@ -239,7 +244,7 @@ def _port_cuts(
             had, has = set(before.backends), set(after.backends)
             if has and not had:
                 cuts.append(Cut("udp", port=number))  # flows that found no backend would never get one
-        gone = had if moved else had - has
+        gone = had if moved or _loses_address(before, after) else had - has
         cuts.extend(Cut(protocol, port=number, backend=backend) for backend in in_order(gone))
     return tuple(cuts)
 

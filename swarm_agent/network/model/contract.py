@@ -106,7 +106,7 @@ class StackService(Struct, frozen=True, array_like=True):
 
 
 class PublishedPort(Struct, frozen=True, array_like=True):
-    """``draining``: backends that get no new connections but keep their existing ones. The last four fields are a service's options
+    """``draining``: backends that get no new connections but keep their existing ones. The last five fields are a service's options
     (``objects.options``)."""
 
     service_id: str
@@ -120,6 +120,7 @@ class PublishedPort(Struct, frozen=True, array_like=True):
     tasks: str = "all"
     addresses: tuple[str, ...] = ()
     handover: tuple[str, ...] = ()
+    addresses6: tuple[str, ...] = ()  # feature level 11; only together with ``addresses``
 
 
 class TaskAddress(Struct, frozen=True, array_like=True):

@@ -523,8 +523,8 @@ def _ports(view: NetworkView, own: ipaddress.IPv4Network, *, ipv6: bool) -> dict
             *select(ready, port.draining if ready else port.draining + port.backends, port.mode, port.tasks),
             handover=state,
             by_source=port.by_source,
-            addresses=port.addresses,
-            ipv6=everywhere and not port.addresses,
+            addresses=port.addresses + port.addresses6,
+            ipv6=everywhere and bool(port.addresses6 or not port.addresses),
         )
     return ports
 

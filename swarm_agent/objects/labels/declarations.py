@@ -15,7 +15,14 @@ import msgspec
 
 from swarm_agent.objects.durations import parse_duration
 from swarm_agent.objects.errors import UNDECODABLE
-from swarm_agent.objects.labels import autoscale_options, handover, host_paths, http_routes, volume_options
+from swarm_agent.objects.labels import (
+    autoscale_options,
+    handover,
+    host_paths,
+    http_routes,
+    port_addresses,
+    volume_options,
+)
 from swarm_agent.objects.labels.label_types import (
     LabelLevel,
     LabelRefusal,
@@ -160,6 +167,7 @@ _ROUTE_OPTIONS = LabelLevel(
 )
 _AUTOSCALING = LabelLevel(8, "autoscaling", applies=lambda labels: autoscale_options.MAX_LABEL in labels)
 _HOST_PATHS = LabelLevel(10)
+_PORT_ADDRESSES = LabelLevel(11, "a port with an IPv6 address, or with another address than the other ports,")
 _VERIFICATIONS = LabelLevel(10, "scheduling verifications")
 
 _FREE, _LISTED = LabelRule.FREE, LabelRule.LISTED
@@ -261,6 +269,9 @@ OPTIONS = {
     "publish.addresses": ServiceLabel("publish_addresses", LabelValue(_subnets, "`127.0.0.1, 10.0.0.0/24`"),
         _FIRST, _FREE,
         "Serves published ports only on matching IPv4 host addresses. They stay reserved on the others."),
+    "publish.port-addresses": ServiceLabel("port_addresses",
+        LabelValue(port_addresses.parse_entries, "`127.0.0.1:8081, [::1]:53/udp`"), _PORT_ADDRESSES, _FREE,
+        "Gives ports [their own addresses](../networking.md#private-ports) in place of `publish.addresses`."),
     "publish.handover": ServiceLabel("publish_handover",
         LabelValue(handover.parse_nodes, "`none`, `all`, node ids"), _LEVEL_5, _MIGRATION_ONLY,
         "These nodes serve the ports in place of a Docker Swarm. A [migration](../migrating.md) sets it."),

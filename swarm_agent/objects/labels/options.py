@@ -21,6 +21,7 @@ from swarm_agent.objects.labels import autoscale_options, http_routes, volume_op
 from swarm_agent.objects.labels.declarations import OPTIONS, VERSIONS, Affinity, Dependency, MinHealthy
 from swarm_agent.objects.labels.host_paths import DeviceMapping
 from swarm_agent.objects.labels.label_types import LabelLevel, LabelRule, ServiceLabel, one_of
+from swarm_agent.objects.labels.port_addresses import AddressEntry
 from swarm_agent.objects.spec.defaults import SECOND
 
 PREFIX = "swarm-agent."
@@ -92,6 +93,7 @@ class Options(NamedTuple):
     publish_addresses: tuple[
         str, ...
     ] = ()  # subnets; a host serves published ports at its addresses in them. Empty: at all
+    port_addresses: tuple[AddressEntry, ...] = ()  # of single ports, in place of ``publish_addresses``
     publish_handover: tuple[str, ...] = ()  # see ``handover``
     routes: tuple[http_routes.HttpRoute, ...] = ()
     autoscaling: autoscale_options.Autoscaling | None = None

@@ -13,6 +13,7 @@ from swarm_agent.objects.underlay import MTU_OPTION, NODE_VNI
 
 DOCKER_PREFIX = "com.docker.network."
 VNI_OPTION = "com.docker.network.driver.overlay.vxlanid_list"
+BINDING_OPTION = "com.docker.network.bridge.host_binding_ipv4"
 SYSCTLS_OPTION = "com.docker.network.endpoint.sysctls"
 _SYSCTL = re.compile(r"net\.(ipv4|ipv6|mpls)\.\w+\.(IFNAME|ifname)\.\w+=.+")
 _FIRST_ENGINE_WITH_SYSCTLS = 27
@@ -36,8 +37,11 @@ def parse_vni(spec: NetworkCreate) -> int:
 
 def list_ignored_options(spec: NetworkCreate) -> list[str]:
     known = (VNI_OPTION, MTU_OPTION, encryption.OPTION)
+    exceptions = {BINDING_OPTION: ", except on the ports that swarmctl deploys from the same Compose files"}
     return [
-        f"network {spec.name}: option {key} has no effect" for key in spec.options or () if key not in known
+        f"network {spec.name}: option {key} has no effect{exceptions.get(key, '')}"
+        for key in spec.options or ()
+        if key not in known
     ]
 
 

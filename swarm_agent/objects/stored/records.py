@@ -328,6 +328,7 @@ class Service(Record, frozen=True, kw_only=True, tag="service"):
     tracked: tuple[ContentRef, ...] = ()  # newest handled version of each tracked secret and config
     scaling: ScalingStatus | None = None  # feature level 8
     one_off: OneOff | None = None  # feature level 10
+    had_addresses: bool = False  # a spec has limited ports to some host addresses; feature level 11
 
 
 # --- tasks -------------------------------------------------------------------------------------------------------

@@ -27,13 +27,13 @@ def test_changed_network_fails_strict_and_is_drift(shop):  # noqa: F811
         s.write("compose.yaml", WEB)
         await s.deploy()
         closed = (
-            WEB.replace("a}", "b}") + "networks: {default: {internal: true, driver_opts: {encrypted: ''}}}"
+            WEB.replace("a}", "b}") + "networks: {default: {enable_ipv6: true, driver_opts: {encrypted: ''}}}"
         )
-        warning = "network shop_default keeps its settings (Internal, Options.encrypted)"
+        warning = "network shop_default keeps its settings (EnableIPv6, Options.encrypted)"
         assert warning in await refuse(s, closed, "--strict")
         assert (await s.ctl("deploy", "shop", "-d")).count(warning) == 1
         assert (await s.ctl("diff", "shop")).startswith(
-            "network shop_default\n  Internal: true -> false\n  Options.encrypted: "
+            "network shop_default\n  EnableIPv6: true -> false\n  Options.encrypted: "
         )
         s.write("compose.yaml", WEB)
         assert "service shop_web updated" in await s.deploy("--strict")

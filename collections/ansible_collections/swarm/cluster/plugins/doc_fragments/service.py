@@ -73,6 +73,12 @@ options:
         type: str
         choices: [ingress, host]
         default: ingress
+      host_ip:
+        description:
+          - Serves the port only at this IPv4 or IPv6 address, or at the hosts' addresses in this subnet. Repeat the entry for further addresses.
+          - It needs feature level 11.
+        type: str
+        version_added: 0.9.0
   endpoint_mode:
     description: What the service's name resolves to for other services, one virtual address or the addresses of its tasks.
     type: str

@@ -11,6 +11,7 @@ import shlex
 from ansible.module_utils.common.validation import check_type_dict
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply, as_set, plain
+from ansible_collections.swarm.cluster.plugins.module_utils._port_addresses import merge_ports
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, nano_cpus, nanoseconds, size, text, text_map
 
 _TEMPLATE = ("TaskTemplate",)
@@ -223,7 +224,7 @@ def natural(params, option, path=None):
 
 def _connections(params, put, ids):
     if params.get("publish") is not None:
-        put(("EndpointSpec", "Ports"), _each(params["publish"], "publish", parts.port), parts.ports)
+        put(("EndpointSpec", "Ports"), _each(merge_ports(params["publish"]), "publish", parts.port), parts.ports)
     if params.get("endpoint_mode") is not None:
         put(("EndpointSpec", "Mode"), params["endpoint_mode"], _or("vip"))
     if params.get("networks") is not None:

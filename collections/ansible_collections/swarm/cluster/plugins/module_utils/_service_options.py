@@ -49,6 +49,7 @@ SPEC = {
             "target_port": {"type": "int", "required": True, "aliases": ["target"]},
             "protocol": {"type": "str", "choices": ["tcp", "udp", "sctp"], "default": "tcp"},
             "mode": {"type": "str", "choices": ["ingress", "host"], "default": "ingress"},
+            "host_ip": {"type": "str"},
         },
     },
     "endpoint_mode": {"type": "str", "choices": ["vip", "dnsrr"]},

@@ -173,7 +173,7 @@ import time
 from urllib.parse import quote
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _converge, _deprecated, _hidden_values, _outcome
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _service, _service_options
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _port_addresses, _service, _service_options
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
@@ -323,7 +323,7 @@ class ServiceModule:
 
     def make_room(self, spec):
         """Remove the service that ``spec`` replaces, unless the swarm would refuse this one. Name and ports are still taken when it is asked."""
-        alone = dict(spec, Name="check-%032x" % random.getrandbits(128), EndpointSpec=dict(spec["EndpointSpec"], Ports=[]))
+        alone = dict(_port_addresses.release_ports(spec), Name="check-%032x" % random.getrandbits(128))
         if not self.missing:
             self.client.call("POST", _client.DRY_RUN + "/services/create", body=alone, headers=self.auth_header())
         self.absent()
@@ -415,7 +415,7 @@ class ServiceModule:
         return None
 
     def wanted(self, before):
-        found = _service.assignments(self.params, self.ids())
+        found = _port_addresses.assign_label(_service.assignments(self.params, self.ids()), self.params["publish"], before)
         image, resolve = self.params["image"], self.params["resolve_image"]
         if image is None or "@" in image or resolve == "never":
             return found

@@ -1,0 +1,103 @@
+"""A Compose service's published ports, and the labels for their addresses, which Docker's spec lacks."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from swarm_agent.compose.fields import ComposeFields
+from swarm_agent.compose.names import DEFAULT_NETWORK, StackNames
+from swarm_agent.objects.labels.port_addresses import (
+    DEFAULT_LABEL,
+    LABEL,
+    PortSelector,
+    format_table,
+    parse_subnet,
+)
+from swarm_agent.objects.spec.driver_options import BINDING_OPTION
+from swarm_agent.objects.spec.specs import PortConfig
+
+_WILDCARDS = {"", "0.0.0.0/0", "::/0"}
+
+
+class _Binding(NamedTuple):
+    port: PortConfig
+    address: str  # as written
+    subnet: str
+
+
+def read_ports(
+    given: ComposeFields, names: StackNames, own_labels: Mapping[str, str]
+) -> tuple[tuple[PortConfig, ...], dict[str, str]]:
+    """Return the ports, and labels that take precedence over the service's own."""
+    default = _find_default_address(given, names)
+    groups: dict[PortSelector, list[_Binding]] = {}
+    for item in given.entries("ports").values():
+        binding = _read_binding(item, default)
+        groups.setdefault(PortSelector.of(binding.port), []).append(binding)
+    ports = [port for selector, group in groups.items() for port in _merge(given, selector, group)]
+    ports.sort(key=lambda p: (p.target_port or 0, p.published_port or 0, p.protocol, p.publish_mode))
+    return tuple(ports), _build_labels(groups, own_labels)
+
+
+def _find_default_address(given: ComposeFields, names: StackNames) -> str:
+    """Return the address that one of the service's networks sets for ports without their own."""
+    for name in sorted(given.entries("networks")) or [DEFAULT_NETWORK]:
+        declared = names.declared["networks"].get(name)
+        if declared and (address := (declared.fields.labels("driver_opts") or {}).get(BINDING_OPTION)):
+            return address
+    return ""
+
+
+def _read_binding(item: ComposeFields, default: str) -> _Binding:
+    published = item.text("published")
+    if published is not None and not (published.isdecimal() and len(published) <= 20):
+        item.error(
+            "published", f"{published!r} is not a port; a range has to be as long as that of the targets"
+        )
+        published = None
+    port = PortConfig(
+        name=item.text("name"),
+        protocol=item.text("protocol") or "tcp",
+        target_port=item.whole("target"),
+        published_port=int(published) if published else None,
+        publish_mode=item.text("mode") or "ingress",
+    )
+    address, subnet = item.text("host_ip") or default, ""
+    try:
+        subnet = address and parse_subnet(address)
+    except ValueError as err:
+        item.error("host_ip", str(err))
+    _ = "app_protocol" in item  # a remark for other tools
+    item.finish()
+    return _Binding(port, address, subnet)
+
+
+def _merge(given: ComposeFields, selector: PortSelector, group: list[_Binding]) -> list[PortConfig]:
+    """Return one port for the entries that differ only in their addresses."""
+    subnets = {one.subnet for one in group}
+    specific = subnets - _WILDCARDS
+    differ = len({(one.port.target_port, one.port.publish_mode) for one in group}) > 1
+    if not specific and (differ or selector.is_automatic):
+        return [one.port for one in group]  # validation rejects a repeated number
+    if differ:
+        given.error("ports", f"{selector} needs the same target and mode at all of its addresses")
+    elif any(subnets & {"", "::/0" if ":" in one else "0.0.0.0/0"} for one in specific):
+        given.error(
+            "ports",
+            f"{selector} is published both at all addresses and at {min(specific)}: remove one entry, "
+            "or replace the ports of an earlier file with `ports: !override`",
+        )
+    return [group[0].port]
+
+
+def _build_labels(groups: Mapping[PortSelector, list[_Binding]], own: Mapping[str, str]) -> dict[str, str]:
+    subnets = {selector: {one.subnet for one in group} for selector, group in groups.items()}
+    private = {selector: found - {""} for selector, found in subnets.items() if found - _WILDCARDS}
+    if not private:
+        return {}
+    # If all ports have the same IPv4 addresses, the label that every feature level knows is enough.
+    shared, *others = {", ".join(sorted(one.address for one in group)) for group in groups.values()}
+    if not others and ":" not in shared and LABEL not in own and own.get(DEFAULT_LABEL, shared) == shared:
+        return {DEFAULT_LABEL: shared}
+    return {LABEL: ", ".join(filter(None, (format_table(private), own.get(LABEL))))}

@@ -1,0 +1,146 @@
+"""Keeps a port that is limited to some host addresses from becoming public by accident. Pure.
+
+Ports are part of a revision, but their addresses are labels, so a change can separate the two.
+
+1. An address must belong to a port of the spec, and every node must be able to enforce it.
+2. A requested rollback keeps a port's own address if the port would be public otherwise.
+3. A rollback to a revision is refused if it adds a port whose address is no longer known.
+4. ``docker stack deploy``, which drops addresses, cannot open the ports that swarmctl deployed.
+5. Any other update that opens a port gets a warning.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from swarm_agent.objects import features
+from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
+from swarm_agent.objects.labels.options import options
+from swarm_agent.objects.labels.port_addresses import (
+    DEFAULT_LABEL,
+    LABEL,
+    AddressTable,
+    PortSelector,
+    build_table,
+    format_table,
+)
+from swarm_agent.objects.ports import map_addresses
+from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
+from swarm_agent.objects.stored.records import Service
+from swarm_agent.store import View
+
+_LABELS = (LABEL, DEFAULT_LABEL)
+
+
+def has_addresses(spec: ServiceSpec | None) -> bool:
+    return spec is not None and any(label in spec.labels for label in _LABELS)
+
+
+def remember_addresses(before: Service, after: Service) -> Service:
+    """Mark a service whose revisions may have private ports."""
+    specs = (before.previous_spec, before.spec, after.spec)
+    return replace(after, had_addresses=True) if any(map(has_addresses, specs)) else after
+
+
+def check_spec(view: View, spec: ServiceSpec, before: ServiceSpec | None) -> None:
+    own = _read_own(spec)
+    if not own:
+        return
+    if unknown := sorted(own.keys() - map_addresses(spec).keys()):
+        raise InvalidSpec(
+            f"label {LABEL} names {_describe(unknown)}, which the service does not publish: "
+            "change the label together with the ports",
+            f"Labels['{LABEL}']",
+        )
+    # Older nodes serve no single IPv6 address, and accept a neighbour's packets for 127.0.0.1.
+    known = _read_own(before) if before is not None else {}
+    demanding = [
+        port
+        for port, subnets in own.items()
+        if subnets != known.get(port) and any(":" in one or one.startswith("127.") for one in subnets)
+    ]
+    older = [node for node in view.nodes.all() if 0 < node.feature_level < features.LEVEL_11]
+    if demanding and older:
+        names = sorted(node.description.hostname or node.id for node in older)
+        raise FailedPrecondition(
+            f"the address of {_describe(demanding)} needs feature level 11 on every node: "
+            f"upgrade {', '.join(names[:5])}{' and others' if names[5:] else ''}, or remove the port"
+        )
+
+
+def keep_private(restored: ServiceSpec, present: ServiceSpec) -> tuple[ServiceSpec, list[str]]:
+    """Return the spec that a rollback writes, and warnings.
+
+    Specs of earlier releases lack the addresses that their Compose files had.
+    """
+    own = _read_own(present)
+    kept = {port: own[port] for port in _list_opened(present, restored) if port in own}
+    if not kept:
+        return restored, []
+    warning = (
+        f"service {present.name} keeps the address of {_describe(list(kept))}, which the rollback would "
+        f"make public: to open it, deploy it without an address, or change the label {LABEL}"
+    )
+    return _with_own(restored, _read_own(restored) | kept), [warning]
+
+
+def restore_ports(spec: ServiceSpec, earlier: ServiceSpec) -> ServiceSpec:
+    """Return ``spec`` with the endpoint of ``earlier``, and with the addresses that belong to it."""
+    restored = replace(spec, endpoint_spec=earlier.endpoint_spec)
+    if map_addresses(spec).keys() == map_addresses(earlier).keys():
+        return restored
+    labels = {key: value for key, value in spec.labels.items() if key not in _LABELS}
+    labels |= {key: value for key, value in earlier.labels.items() if key in _LABELS}
+    return keep_private(replace(restored, labels=labels), spec)[0]
+
+
+def fit_to_revision(service: Service, restored: ServiceSpec) -> ServiceSpec:
+    """Return ``restored``, which has a revision's ports, without the addresses of other ports."""
+    present, ports = map_addresses(service.spec), map_addresses(restored)
+    unknown = [port for port, subnets in ports.items() if port not in present and not subnets]
+    if unknown and (service.had_addresses or any(map(has_addresses, (service.spec, service.previous_spec)))):
+        raise FailedPrecondition(
+            f"the revision publishes {_describe(unknown)}, which may have been private, and revisions do not "
+            "record addresses: publish the port again first, or use swarmctl stack rollback"
+        )
+    own = _read_own(restored)
+    kept = {port: subnets for port, subnets in own.items() if port in ports}
+    return restored if kept == own else _with_own(restored, kept)
+
+
+def check_docker_deployment(view: View, before: ServiceSpec, spec: ServiceSpec) -> None:
+    stack = view.stacks.get(before.labels.get(STACK_LABEL, ""))
+    if stack is None or has_addresses(spec) or not (opened := _list_opened(before, spec)):
+        return
+    if any(one.name == spec.name and has_addresses(one) for one in stack.spec.services):
+        removals = " ".join(f"--label-rm {label}" for label in _LABELS if label in before.labels)
+        raise FailedPrecondition(
+            f"docker stack deploy drops the addresses of ports, so {_describe(opened)} would become public: "
+            f"use swarmctl stack deploy, or open it first with docker service update {removals} {spec.name}"
+        )
+
+
+def list_warnings(before: ServiceSpec, spec: ServiceSpec) -> list[str]:
+    if not (opened := _list_opened(before, spec)):
+        return []
+    return [f"this change opens {_describe(opened)} of service {spec.name} at all addresses of the hosts"]
+
+
+def _list_opened(before: ServiceSpec, after: ServiceSpec) -> list[PortSelector]:
+    if not has_addresses(before):
+        return []
+    had = map_addresses(before)
+    return [port for port, subnets in map_addresses(after).items() if had.get(port) and not subnets]
+
+
+def _read_own(spec: ServiceSpec) -> AddressTable:
+    return build_table(options(spec.labels).port_addresses)
+
+
+def _with_own(spec: ServiceSpec, table: AddressTable) -> ServiceSpec:
+    labels = {key: value for key, value in spec.labels.items() if key != LABEL}
+    return replace(spec, labels=labels | ({LABEL: format_table(table)} if table else {}))
+
+
+def _describe(ports: list[PortSelector]) -> str:
+    return f"{ports[0]} and {len(ports) - 1} more" if ports[1:] else str(ports[0])

@@ -68,6 +68,11 @@ global
     maxconn 8192
 .if version_atleast(3.1)
     tune.lua.bool-sample-conversion normal
+.elif version_atleast(2.8)
+    # Before 3.1, the default window limits an upload to 64 kB for each round trip.
+    tune.h2.fe.initial-window-size 1048576
+.else
+    tune.h2.initial-window-size 1048576
 .endif
     lua-load {directory}/{script}
     # After a reload, the old process gets no more changes.
@@ -147,7 +152,12 @@ _ROUTE_RULES = """\
     http-request add-header X-Forwarded-Port %[dst_port]
     acl plain var(txn.backend),nbsrv gt 0
     acl fronted var(txn.front) -m found
-    http-request allow if !fronted plain
+    # On a route with a path, the script checks each request that could lead out of it.
+    acl confined var(txn.route) -m end {confined}
+    acl unusual path -m reg '[.][.]|%|[^!-~]'
+    acl unusual url -m reg '^(?!(https?://[A-Za-z0-9._:-]+)?/)'
+    acl unusual req.fhdr(host) -m reg '[^A-Za-z0-9._:-]'
+    http-request allow if !fronted !confined plain || !fronted plain !unusual
 
     # The client is the last address that is not a trusted front.
     acl second_front var(txn.front),field(1,|) -M -m ip -f {directory}/{header_fronts}
@@ -159,7 +169,7 @@ _ROUTE_RULES = """\
     http-request set-header X-Real-IP %[src] if fronted
     http-request set-header X-Forwarded-Port 443 if fronted
     http-request {to_https} if {{ var(txn.front),field(5,|) -m str -i http }}
-    http-request allow if plain
+    http-request allow if !confined plain || plain !unusual
 
     http-request set-var(txn.address) src,hex
     http-request set-var(txn.chain) var(txn.front) if fronted trusted
@@ -178,6 +188,7 @@ hdr www-authenticate 'Basic realm="restricted", charset="UTF-8"' if {{ {status} 
 _NAMES = {
     "routes": ROUTES,
     "hosts": HOSTS,
+    "confined": route_map.CONFINED,
     "header_fronts": HEADER_FRONTS,
     "proxy_fronts": PROXY_FRONTS,
     "status": "var(txn.status) -m int",

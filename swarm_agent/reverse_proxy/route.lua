@@ -6,6 +6,7 @@ local PASSWORD_TIMEOUT_S = 10
 local MAX_CREDENTIALS = 1024
 local MAX_GUARDED_PATH = 8192
 local MAX_SEGMENTS = 256 -- each costs time in which no other request can run this script
+local MAX_DECODINGS = 4
 local MAX_CACHED = 10000
 local STEP_MS = 100
 local OK, STALE = 200, 409
@@ -33,7 +34,35 @@ local function find_entry(host, path)
   return routes:lookup(wildcard .. path .. "/"), wildcard
 end
 
-local function decode_byte(hex) return string.char(tonumber(hex, 16)) end
+-- A table is much faster than a function in gsub.
+local BYTES, DIGITS = {}, "0123456789abcdefABCDEF"
+for high in DIGITS:gmatch(".") do
+  for low in DIGITS:gmatch(".") do BYTES[high .. low] = string.char(tonumber(high .. low, 16)) end
+end
+local OVERLONG = {["\xc0\xae"] = ".", ["\xc0\xaf"] = "/", ["\xc1\x9c"] = "/"} -- invalid UTF-8
+
+local function decode(path) return (path:gsub("%%(%x%x)", BYTES)) end
+
+-- Whether a task could find the start of the path elsewhere than HAProxy does.
+local function has_odd_authority(txn)
+  local target = txn.sf:url():gsub("^https?://[%w._:-]+", "")
+  local host = txn.sf:req_fhdr("host"):gsub(":%d*$", "")
+  return not target:find("^/") or target:find("^/[/\\]") or not host:find("^[%w._-]+$")
+end
+
+-- Whether the most lenient server would find the segment ".." in the path.
+local function has_parent_segment(path)
+  for _ = 1, MAX_DECODINGS do
+    local decoded = decode(path:gsub("%%[uU]00", "%%"))
+    if decoded == path then
+      -- Some servers end the path at a null byte, and some drop white space.
+      local bare = path:gsub("[\xc0\xc1][\x9c\xae\xaf]", OVERLONG):gsub("\0", "/"):gsub("[%c \x85\xa0\xc2]", "")
+      return (bare .. "/"):find("[/\\]%.%.[/\\;?#]") ~= nil
+    end
+    path = decoded
+  end
+  return true
+end
 
 -- Returns the path as the most lenient server would read it, or nil if it has a dot segment or too many.
 local function fold_path(path)
@@ -51,19 +80,17 @@ end
 
 -- Whether a task could take the request for one of another route.
 local function is_ambiguous(txn, name, path, route)
-  local target = txn.sf:url():gsub("^https?://[%w._:-]+", "")
-  if #path > MAX_GUARDED_PATH or not target:find("^/") or target:find("^/[/\\]") then return true end
+  if #path > MAX_GUARDED_PATH or has_odd_authority(txn) then return true end
   -- Only HTTP/2 can carry such bytes, and some servers trim them as white space.
   if path:find("[^!-~]") then return true end
-  if not txn.sf:req_fhdr("host"):find("^[%w._-]+:?%d*$") then return true end
-  for _ = 1, 4 do
+  for _ = 1, MAX_DECODINGS do
     -- Some servers remove parameters before they decode.
     local bare = path:gsub(";[^/]*", "")
-    for _, reading in ipairs(bare == path and {path} or {path, (bare:gsub("%%(%x%x)", decode_byte))}) do
+    for _, reading in ipairs(bare == path and {path} or {path, decode(bare)}) do
       local folded = fold_path(reading)
       if not folded or routes:lookup(":folded:" .. name .. folded:sub(1, 256)) ~= route.guard then return true end
     end
-    local decoded = path:gsub("%%(%x%x)", decode_byte)
+    local decoded = decode(path)
     if decoded == path then return false end
     path = decoded
   end
@@ -108,6 +135,7 @@ end
 
 local function check_request(txn, name, path, route)
   if route.redirect then return 308 end
+  if route.confined and (has_odd_authority(txn) or has_parent_segment(path)) then return 400 end
   if route.guard and is_ambiguous(txn, name, path, route) then return 400 end
   if route.allow and not is_allowed(txn, route.allow) then return 403 end
   if route.status then return tonumber(route.status) end

@@ -2,7 +2,8 @@
 
 Routes and their restrictions are in this one map, so that they change together. ``route.lua`` reads:
 
-    HOST/PATH/           BACKEND:HOLD_MS:ROUTE_ID                          a plain route
+    HOST/                BACKEND:HOLD_MS:ROUTE_ID                          a plain route
+    HOST/PATH/           BACKEND:HOLD_MS:ROUTE_ID:confined=1               a plain route with a path
     HOST/PATH/           script:HOLD_MS:ROUTE_ID:backend=B,NAME=VALUE...   any other
     :folded:HOST/PATH/   PATH/                                             a guarded route, in lower case
     :allow:DIGEST:BITS   -                                                 a subnet of an allow list
@@ -16,19 +17,19 @@ from __future__ import annotations
 import hashlib
 import ipaddress
 import re
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from swarm_agent.network.model.proxy_view import ProxyRoute, RouteUsers
 from swarm_agent.objects.labels.http_routes import is_wildcard, to_wildcard
 
 _SCRIPT = "script"
+CONFINED = "confined=1"
 
 
 def build_lines(routes: Sequence[ProxyRoute], backends: Mapping[str, str]) -> list[str]:
     """``backends``: by route id. A route without one keeps its requests from a shorter path's route."""
-    # A task may take /a/../admin for /admin, so paths are checked on every name that leads to it.
-    restricted = {route.service_id for route in routes if route.allow or route.users}
-    guarded = {host for route in routes if route.service_id in restricted for host in route.hosts}
+    guarded = _find_guarded(routes)
     entries: dict[str, str] = {}
     for route in routes:
         entries.update(_list_entries(route, backends.get(route.id, ""), guarded))
@@ -41,6 +42,21 @@ def build_lines(routes: Sequence[ProxyRoute], backends: Mapping[str, str]) -> li
         entries |= {f":allow:{digest}:{_format_bits(subnet)}": "-" for subnet in ranges}
     # HAProxy 2.6 takes the longest prefix. The order gives the same result where the first match counts.
     return [f"{key} {entries[key]}" for key in sorted(entries, reverse=True)]
+
+
+def _find_guarded(routes: Sequence[ProxyRoute]) -> set[str]:
+    """Return the host names whose services have routes with different restrictions.
+
+    A task may take //admin for /admin, so paths are checked on every name that leads to it.
+    """
+    by_service: defaultdict[str, set[object]] = defaultdict(set)
+    by_host: defaultdict[str, set[object]] = defaultdict(set)
+    for route in routes:
+        by_service[route.service_id].add((route.allow, route.users and digest_users(route.users)))
+    for route in routes:
+        for host in route.hosts:
+            by_host[host] |= by_service[route.service_id]
+    return {host for host, restrictions in by_host.items() if len(restrictions) > 1}
 
 
 def _list_entries(route: ProxyRoute, backend: str, guarded: set[str]) -> Iterator[tuple[str, str]]:
@@ -56,6 +72,8 @@ def _list_entries(route: ProxyRoute, backend: str, guarded: set[str]) -> Iterato
         settings["guard"] = folded if host in guarded else ""
         text = "".join(f",{name}={value}" for name, value in settings.items() if value)
         value = f"{_SCRIPT}:{common}:backend={backend}{text}" if text else f"{backend}:{common}"
+        if route.path:
+            value += f",{CONFINED}" if text else f":{CONFINED}"
         yield f"{host}{route.path}/", value
         if host in guarded:
             yield f":folded:{host}{folded}", folded

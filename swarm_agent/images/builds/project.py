@@ -5,7 +5,8 @@
 3. If an image has the layers and settings of the one that bears its name in the swarm, that one stays. New
    timestamps therefore restart nothing, and the image is not even saved.
 4. Where it is faster, the engine pushes only the new layers. Otherwise, or if that fails, the image is saved.
-5. A dry run builds and computes the digests, but uploads nothing.
+5. If a saved image differs from its build, each is saved alone: Podman saves only the first of several.
+6. A dry run builds and computes the digests, but uploads nothing.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from swarm_agent.images.builds.blobs import Scratch
 from swarm_agent.images.builds.docker_build import ImageBuilder
 from swarm_agent.images.builds.engine import UserEngine
 from swarm_agent.images.builds.errors import ImageError, ImageIncomplete, ImageRequestFailed, LayerMissing
-from swarm_agent.images.builds.manifests import summarise_inspected
+from swarm_agent.images.builds.manifests import summarise_config, summarise_inspected
 from swarm_agent.images.builds.names import format_platform, is_compatible
 from swarm_agent.images.builds.store_client import ImageStoreClient
 from swarm_agent.images.builds.upload import Uploader, UploadProgress
@@ -48,6 +49,15 @@ class _Built(NamedTuple):
 
     tag: str
     inspected: Json
+
+
+def _match_builds(saved: Mapping[str, SavedImage], builds: list[_Built]) -> bool:
+    """Return whether the saved images are the built ones. Ids reveal settings that an inspection omits."""
+    ids = {each.inspected.get("Id") for each in builds}
+    return len({saved[each.tag].config for each in builds}) >= len(ids) and all(
+        summarise_config(json.loads(saved[tag].config)) == summarise_inspected(inspected)
+        for tag, inspected in builds
+    )
 
 
 class ProjectBuilder:
@@ -133,7 +143,7 @@ class ProjectBuilder:
         builds = {each.tag: each for _, built in images.values() for each in built}
         with Scratch() as scratch:
             saved = self._read_new_layers(builds.values(), scratch)
-            saved |= self._save(builds.keys() - saved.keys(), scratch)
+            saved |= self._save([each for tag, each in builds.items() if tag not in saved], scratch)
             uploader = Uploader(self._store, scratch, self._progress)
 
             def upload(name: str, built: list[_Built]) -> str:
@@ -147,7 +157,7 @@ class ProjectBuilder:
                 try:
                     digests[service] = upload(name, built)
                 except LayerMissing:  # the swarm has lost a layer that was skipped
-                    saved |= self._save({each.tag for each in built}, scratch)
+                    saved |= self._save(built, scratch)
                     digests[service] = upload(name, built)
         return digests
 
@@ -165,7 +175,16 @@ class ProjectBuilder:
                     break
         return found
 
-    def _save(self, tags: set[str], scratch: Scratch) -> dict[str, SavedImage]:
+    def _save(self, builds: list[_Built], scratch: Scratch) -> dict[str, SavedImage]:
+        saved = self._read_saved({each.tag for each in builds}, scratch)
+        if len(builds) > 1 and not _match_builds(saved, builds):
+            saved = {tag: self._read_saved({tag}, scratch)[tag] for tag, _ in builds}
+        for tag, inspected in builds:
+            if [diff_id for diff_id, _ in saved[tag].layers] != (inspected["RootFS"].get("Layers") or []):
+                raise ImageError(f"docker save delivered another image than {tag}: build on a Docker Engine")
+        return saved
+
+    def _read_saved(self, tags: set[str], scratch: Scratch) -> dict[str, SavedImage]:
         if not tags:
             return {}
         images = read_archive(self._engine.save(sorted(tags), scratch.create()), "the saved build", scratch)

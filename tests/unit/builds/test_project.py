@@ -9,6 +9,7 @@ from swarm_agent.api.extensions.build_platforms import assign_platforms
 from swarm_agent.compose.sources import Sources
 from swarm_agent.compose.stack import BadProject, read_stack
 from swarm_agent.images.builds import project as project_module
+from swarm_agent.images.builds.blobs import FileRange
 from swarm_agent.images.builds.engine import UserEngine, choose_engine
 from swarm_agent.images.builds.errors import ImageError
 from swarm_agent.images.builds.project import ProjectBuilder
@@ -16,8 +17,8 @@ from swarm_agent.images.builds.store_client import ImageStoreClient
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.spec.specs import NodeSpec
 from swarm_agent.objects.stored.records import Node, NodeDescription
-from tests.lib.fake_docker import FakeDocker
-from tests.lib.saved_images import MemoryStore, RecordedProgress, make_tar
+from tests.lib.fake_docker import LAYER, FakeDocker
+from tests.lib.saved_images import MemoryStore, RecordedProgress, digest, list_members, make_config, make_tar
 
 WEB = "services: {web: {build: .}}"
 VARIABLES = {"TOKEN": "hush", "FROM_ENV": "1", "HOME": "/home/me"}
@@ -43,12 +44,12 @@ class Workstation(FakeDocker):
         super().__init__(folder)
         self.store, self.progress = MemoryStore(), RecordedProgress()
 
-    def deploy(self, text=WEB, *, dry_run=False):
+    def deploy(self, text=WEB, *, dry_run=False, engine=None):
         """Return the services' images."""
         self.write(calls="")
         project = read(text)
         response = msgspec.json.decode(msgspec.json.encode({"Spec": project.spec, "Builds": project.builds}))
-        engine, store = UserEngine(self.environment), ImageStoreClient(self.store)
+        engine, store = engine or UserEngine(self.environment), ImageStoreClient(self.store)
         builder = ProjectBuilder(store, engine, self.progress, VARIABLES, subprocess.DEVNULL)
         builder.run(response, dry_run=dry_run)
         return [service["TaskTemplate"]["ContainerSpec"]["Image"] for service in response["Spec"]["Services"]]
@@ -317,3 +318,45 @@ def test_hanging_command_times_out_without_showing_its_arguments(user):
     (user.folder / "docker").chmod(0o755)
     with pytest.raises(ImageError, match=r"^docker build did not finish within 0.05 s$"):
         UserEngine(user.environment).run(["build", "--build-arg=A=hush"], 0.05)
+
+
+class Podman(UserEngine):
+    """Saves only the first image, under all names. ``images``: each service's layer and settings."""
+
+    def __init__(self, environment, images):
+        super().__init__(environment)
+        self.images = images
+
+    def find(self, tag):
+        layer, settings = self.images[tag.rpartition("/")[2].partition(":")[0]]
+        return make_config([layer], config=settings), layer
+
+    def inspect(self, tag):
+        config, layer = self.find(tag)
+        return {**super().inspect(tag), "Id": digest(config), "RootFS": {"Layers": [digest(layer)]}}
+
+    def save(self, images, file):
+        config, layer = self.find(images[0])
+        size = file.write(make_tar(list_members("classic", {tag: [(config, [layer])] for tag in images})))
+        file.flush()
+        return FileRange(file, 0, size)
+
+
+@pytest.mark.parametrize(
+    "other", [(make_tar({"api": b""}), {}), (LAYER, {"Shell": ["sh"]})], ids=["layer", "setting"]
+)
+def test_services_get_their_own_images_from_podman(user, other):
+    engine = Podman(user.environment, {"api": other, "web": (LAYER, {})})
+    alone = user.deploy(engine=engine, dry_run=True)
+    api, web = user.deploy("services: {api: {build: api}, web: {build: .}}", engine=engine)
+    assert [web] == alone
+    assert api.partition("@")[2] != web.partition("@")[2]
+
+
+def test_saved_image_with_other_layers_is_rejected(user):
+    inspected = (user.folder / "inspect").read_text()
+    user.produce(layer=make_tar({"app": b"other"}))
+    user.write(inspect=inspected)
+    with pytest.raises(ImageError, match="another image"):
+        user.deploy()
+    assert not user.store.names

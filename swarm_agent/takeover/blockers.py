@@ -197,8 +197,10 @@ def list_notices(spec: Json, facts: TakeoverFacts) -> Iterator[str]:
         yield f"{name} mounts the Docker socket, and sees only the tasks of the swarm that runs it"
     if specs.is_writer(spec):
         yield f"{name} gets a second writer if you deploy it to Docker Swarm after the switch"
-    if facts.images.get(specs.get_container(spec).get("Image", "")) == "unknown":
-        yield f"{name}: the image lookup failed; if its registry needs a login, run swarmctl registry login"
+    access, _, reason = facts.images.get(specs.get_container(spec).get("Image", ""), "").partition(":")
+    if access == "unknown":
+        failure = f"the image lookup failed ({reason})" if reason else "the image lookup failed"
+        yield f"{name}: {failure}; if its registry needs a login, run swarmctl registry login"
 
 
 def list_subnets(network: Json) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network]:

@@ -91,13 +91,13 @@ def read_docker_swarm(api: SwarmApi) -> SwarmListing:
 
 
 def probe_images(api: SwarmApi, old: SwarmListing) -> dict[str, str]:
-    """Whether each image is public, private or unknown. Docker does not show a service's credentials."""
+    """Return "public", "private" or "unknown:REASON" for each image. Docker hides a service's credentials."""
 
     def probe(image: str) -> str:
         try:
             api.send("GET", f"/distribution/{image.partition('@')[0]}/json")
         except SwarmApiError as err:
-            return "private" if err.status in (401, 403) or _DENIED.search(str(err)) else "unknown"
+            return "private" if err.status in (401, 403) or _DENIED.search(str(err)) else f"unknown:{err}"
         return "public"
 
     used = {specs.get_container(service["Spec"]).get("Image") for service in old.services.values()}

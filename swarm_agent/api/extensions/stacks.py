@@ -125,12 +125,7 @@ async def read(backend: Reader, request: Request) -> Response:
     spec, unknown = project.spec, []
     if given.digests:
         pulled = {_image(service) for service in spec.services if service.name not in built}
-        found = await _digests(backend, pulled, given.registries)
-        unknown = [
-            f"image {image} was not found in a registry, so hosts may run different images under this tag"
-            for image, known in found.items()
-            if known is None
-        ]
+        found, unknown = await _digests(backend, pulled, given.registries)
         services = tuple(
             service if service.name in built else _with_digest(service, found[_image(service)])
             for service in spec.services
@@ -175,8 +170,12 @@ def _image(service: ServiceSpec) -> str:
 
 async def _digests(
     backend: Reader, images: set[str], registries: Mapping[str, Json]
-) -> dict[str, Json | None]:
-    """What registries say of each image; None if they could not be asked or do not have it. Clients without a login use the swarm's."""
+) -> tuple[dict[str, Json | None], list[str]]:
+    """Look up each image in its registry. A failed lookup gives None and a warning.
+
+    Clients without a login use the swarm's.
+    """
+    warnings = []
 
     async def ask(image: str) -> Json | None:
         if is_uploaded(image):
@@ -192,13 +191,17 @@ async def _digests(
                 f"/distribution/{quote(image)}/json",
                 headers={"X-Registry-Auth": login} if login else {},
             )
-        except (EngineError, EngineUnreachable):
+        except (EngineError, EngineUnreachable) as err:
+            result = "was not found" if err.http_status == HTTPStatus.NOT_FOUND else "could not be looked up"
+            warnings.append(
+                f"image {image} {result} in a registry, so hosts may run different images under this tag: {err}"
+            )
             return None
         return found
 
     tags = sorted(image for image in images if (known := parse_image(image)) is not None and not known.digest)
     answers = await asyncio.gather(*map(ask, tags))
-    return {**{image: {} for image in images}, **dict(zip(tags, answers, strict=True))}
+    return {**{image: {} for image in images}, **dict(zip(tags, answers, strict=True))}, sorted(warnings)
 
 
 def _with_digest(service: ServiceSpec, found: Json | None) -> ServiceSpec:

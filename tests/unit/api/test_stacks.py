@@ -467,6 +467,22 @@ def test_the_login_is_that_of_the_images_registry(shop: Run, image: str, registr
     shop(story)
 
 
+@pytest.mark.parametrize("status", ["429 Too Many Requests", "403 Forbidden", "404 Not Found"])
+def test_failed_image_lookup_shows_the_engines_reason(shop, status):
+    async def story(s):
+        async def refuse(call):
+            await call.whole(b'{"message": "the reason"}', status, "Content-Type: application/json")
+
+        s.home.engine.answers["/distribution/a/json"] = refuse
+        text = base64.b64encode(b"services: {a: {image: a}}").decode()
+        body = {"Files": ["/c"], "Contents": {"/c": text}, "Name": "shop"}
+        warning = (await s.home.ask("POST", "/swarm-agent/compose", body))[1]["Warnings"][0]
+        assert warning.endswith(": the reason")
+        assert ("not found" in warning) == status.startswith("404")
+
+    shop(story)
+
+
 def test_a_registry_names_arm_and_nodes_its_variant(shop: Run) -> None:
     found = {
         "Descriptor": {"digest": "sha256:" + "0" * 64},

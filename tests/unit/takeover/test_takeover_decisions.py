@@ -2,13 +2,14 @@
 
 import hashlib
 import io
+from unittest import mock
 
 import pytest
 
 from swarm_agent.takeover import blockers, groups, report, specs
-from swarm_agent.takeover.client import TakeoverError
+from swarm_agent.takeover.client import SwarmApiError, TakeoverError
 from swarm_agent.takeover.secret_reader import parse_output
-from swarm_agent.takeover.snapshot import SERVICE_ID, read_docker_swarm
+from swarm_agent.takeover.snapshot import SERVICE_ID, probe_images, read_docker_swarm
 from tests.unit.takeover.fake_swarms import World, frame, make_spec, mount
 
 
@@ -112,3 +113,10 @@ def test_secret_is_read_across_frames_and_verified():
         parse_output(io.BytesIO(frame(line.replace(b"eA", b"eQ"))), 1)
     with pytest.raises(TakeoverError, match="ended early"):
         parse_output(io.BytesIO(frame(line[:-3])), 1)
+
+
+def test_failed_image_lookup_shows_the_reason():
+    spec = make_spec("x", Image="images.test/app")
+    api = mock.Mock(**{"send.side_effect": SwarmApiError(429, "toomanyrequests: slow down")})
+    (notice,) = blockers.list_notices(spec, blockers.TakeoverFacts(images=probe_images(api, read(spec))))
+    assert "toomanyrequests: slow down" in notice

@@ -108,6 +108,8 @@ def _over_ssh(url: str, remote_socket: str = "") -> tuple[socket.socket, subproc
         raise Failed(f"{url}: {err}") from err
     if not name or parts.path.strip("/") or parts.password is not None:
         raise Failed(f"{url} is not like ssh://USER@HOST or ssh://HOST:PORT")
+    if ":" not in name:  # urlsplit lowers the name, but the Host patterns of ssh are case-sensitive
+        name = parts.netloc.rpartition("@")[2].partition(":")[0]
     words = ["ssh", "-T", "-o", "ConnectTimeout=30"]
     words += [*(("-l", parts.username) if parts.username else ()), *(("-p", str(port)) if port else ())]
     remote = f"docker --host unix://{remote_socket or AgentConfig().socket} system dial-stdio"

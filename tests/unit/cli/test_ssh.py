@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from swarm_agent import cli
+from swarm_agent.cli import client
 from tests.unit.api.backend_double import House, play
 
 SSH = f"""#!{sys.executable}
@@ -71,3 +72,12 @@ def test_wrong_urls(url: str, said: str, capsys: pytest.CaptureFixture[str]) -> 
     with pytest.raises(SystemExit):
         cli.main(["--host", url, "status"])
     assert said in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("address", "host"),
+    [("MyVPS", "MyVPS"), ("a@b@MyVPS:22", "MyVPS"), ("a@[2001:db8::1]:22", "2001:db8::1")],
+)
+def test_host_keeps_its_spelling(address, host, monkeypatch):
+    monkeypatch.setattr(client, "_open_tunnel", lambda command: command)
+    assert client._over_ssh(f"ssh://{address}")[-2] == host

@@ -61,6 +61,10 @@ EXAMPLES = {
 class CommandParser(argparse.ArgumentParser):
     """Adds examples to a command's help, and lists the top-level commands in groups."""
 
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self.color = False  # Python 3.14 would colour the heading that format_help looks for
+
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
         """For a command with the default ``has_separator``, add all that follows ``--`` to its ``words``.
 

@@ -117,3 +117,11 @@ def test_unknown_command_gets_a_hint(typed, hint, capsys):
     with pytest.raises(SystemExit, match="2"):
         arguments_parser().parse_args(typed.split())
     assert hint in capsys.readouterr().err
+
+
+def test_help_has_no_colour_and_lists_commands_once(monkeypatch):
+    monkeypatch.setenv("PYTHON_COLORS", "1")
+    parser = arguments_parser()
+    assert len(re.findall(r"^ +\S*whatif", parser.format_help(), re.MULTILINE)) == 1
+    # Only Python 3.14 and later read this attribute, which is true by default.
+    assert not any(getattr(command, "color", True) for command in walk_commands(parser))

@@ -6,6 +6,7 @@ import argparse
 import contextlib
 import hmac
 import http.client
+import os
 import re
 import secrets
 import sys
@@ -63,13 +64,27 @@ def dashboard(path: str, arguments: argparse.Namespace) -> None:
 @contextlib.contextmanager
 def opened(link: str) -> Iterator[None]:
     """Have the browser open the link from a file that only this user can read: others see the arguments of programs."""
-    with tempfile.TemporaryDirectory() as folder:
+    temporary = tempfile.TemporaryDirectory(prefix="swarmctl-dashboard-", dir=_choose_page_folder())
+    expiry = threading.Timer(LINK_S, temporary.cleanup)  # a closed terminal would leave the folder behind
+    expiry.daemon = True
+    with temporary as folder:
         page = Path(folder, "swarm.html")
         page.write_text(
             f'<!doctype html><meta http-equiv="refresh" content="0; url={link}"><title>swarm</title>'
         )
-        webbrowser.open(page.as_uri())
-        yield
+        expiry.start()
+        try:
+            webbrowser.open(page.as_uri())
+            yield
+        finally:
+            expiry.cancel()
+
+
+def _choose_page_folder() -> Path | None:
+    """Return the home directory if a browser is a snap, which can read neither /tmp nor hidden folders."""
+    home = Path(os.environ.get("HOME", "/"))
+    has_snap = any(os.access(home / "snap" / name, os.F_OK) for name in ("firefox", "chromium", "brave"))
+    return home if has_snap and os.access(home, os.W_OK) else None
 
 
 class Door(ThreadingHTTPServer):

@@ -78,7 +78,8 @@ class KeptCopyView(ApiAnswer, frozen=True, kw_only=True):
 class VolumeBackupView(ApiAnswer, frozen=True, kw_only=True):
     """``History``: in a list of backups, the group that retention applies to.
 
-    ``Damaged``: in that list, whether it is known to lack data.
+    ``Damaged``: in that list, whether it is known to lack data. ``Latest``: in that list, whether a restore
+    of this volume alone takes it by default. ``Host``: where it was made, in that list and in ``Restored``.
     """
 
     id: str = msgspec.field(name="ID")
@@ -86,6 +87,8 @@ class VolumeBackupView(ApiAnswer, frozen=True, kw_only=True):
     size: int
     history: str = ""
     damaged: bool = False
+    host: str = ""
+    latest: bool = False
 
 
 class BackupHealthView(ApiAnswer, frozen=True, kw_only=True):
@@ -119,6 +122,7 @@ class VolumeOperationView(ApiAnswer, frozen=True, kw_only=True):
 
     ``DeletedBackups``: the newest of the ``DeletedCount`` backups that retention deleted after a backup.
     ``Backup``: the one that it restores or verifies. ``RemovedKeys``: by a rekey with ``RemoveOld``.
+    ``Restored``: the backup that a restore has downloaded.
     """
 
     id: str = msgspec.field(name="ID")
@@ -137,6 +141,7 @@ class VolumeOperationView(ApiAnswer, frozen=True, kw_only=True):
     deleted_backups: list[DeletedBackupView] = []
     deleted_count: int = 0
     removed_keys: int | None = None
+    restored: VolumeBackupView | None = None
 
 
 class VolumeStartedView(ApiAnswer, frozen=True, kw_only=True):
@@ -183,7 +188,9 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
 
 
 def show_backup(backup: VolumeBackup) -> VolumeBackupView:
-    return VolumeBackupView(id=backup.id, at=time_text(backup.at), size=backup.size, history=backup.history)
+    return VolumeBackupView(
+        id=backup.id, at=time_text(backup.at), size=backup.size, history=backup.history, host=backup.host
+    )
 
 
 def show_health(health: BackupHealth) -> BackupHealthView:
@@ -224,6 +231,7 @@ def _show_operation(
         deleted_backups=[DeletedBackupView(id=one.id, at=time_text(one.at)) for one in operation.deleted],
         deleted_count=operation.deleted_count,
         removed_keys=operation.removed_keys,
+        restored=show_backup(operation.restored) if operation.restored else None,
     )
 
 

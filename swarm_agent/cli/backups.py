@@ -130,18 +130,21 @@ def _write_file(path: str, arguments: argparse.Namespace) -> None:
     )
 
 
-def fetch(_path: str, arguments: argparse.Namespace) -> None:
+def fetch(path: str, arguments: argparse.Namespace) -> None:
     """Download a backup of the swarm's state from a backup target. Needs restic, but no swarm."""
     import asyncio  # noqa: PLC0415 - like the others, it would slow down every command
 
     from swarm_agent.volumes import processes, state_archive  # noqa: PLC0415
 
     directory = Path(arguments.directory)
+    is_local = arguments.backup == "latest" and os.access(path, os.W_OK)  # not an SSH or TLS endpoint
+    last = (find_status(path) or {}).get("LastBackup") if is_local else None
+    own = last["ID"] if last else ""
     try:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         earlier = state_archive.list_set_aside(directory)
         with open_repository(arguments, directory) as repository:
-            snapshot = asyncio.run(state_archive.fetch(repository, arguments.backup, directory))
+            snapshot = asyncio.run(state_archive.fetch(repository, arguments.backup, directory, own))
     except (OSError, processes.VolumeError) as err:
         raise Failed(f"no backup was fetched: {err}") from err
     for name in sorted(state_archive.list_set_aside(directory) - earlier):
@@ -150,6 +153,7 @@ def fetch(_path: str, arguments: argparse.Namespace) -> None:
     print(
         f"fetched backup {snapshot.id[:8]} of {created} as {' and '.join(state_archive.FILES)} in {directory}"
     )
+    print(f"it was made on host {snapshot.host}")
 
 
 def recover(path: str, arguments: argparse.Namespace) -> None:

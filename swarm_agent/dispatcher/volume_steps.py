@@ -51,6 +51,8 @@ def add_credentials(store: Store, step: VolumeStep, backup: BackupPolicy) -> Vol
     cluster_id = store.cluster.id if store.cluster else ""
     step = replace(step, former_passwords=backups.list_former_passwords(store, backup))
     step = replace(step, cluster_id=cluster_id, backup=backup, password=password, environment=environment)
+    owner = backups.build_owner(store, step.backup_of or step.volume)
+    step = replace(step, owner=owner if owner.lineage else None)  # it has none below feature level 11
     source = store.volumes.get(step.backup_of or step.volume)
     return (
         replace(step, damaged_backups=verification.get_health(source, backup).damaged_backups)
@@ -185,6 +187,11 @@ def _bound(place: OutsideData) -> OutsideData:
     return replace(place, **texts)
 
 
+def _bound_backup(backup: VolumeBackup) -> VolumeBackup:
+    texts = {field: claims.line(getattr(backup, field)) for field in ("id", "history", "host")}
+    return replace(backup, at=min(max(backup.at, 0), (1 << 63) - 1), **texts)
+
+
 def _list_step_ids(volume: ManagedVolume | None) -> set[str]:
     if volume is None:
         return set()
@@ -271,10 +278,10 @@ class VolumeDispatcher:
             step = (session.volume_steps or {}).get(raw.id)
             if step is None:
                 continue
-            stored = tuple(
-                replace(b, id=claims.line(b.id), history=claims.line(b.history)) for b in raw.backups
-            )
+            stored = tuple(map(_bound_backup, raw.backups))
+            other = _bound_backup(raw.other_writer) if raw.other_writer and step.owner else None
             report = replace(raw, error=claims.line(raw.error), backups=stored)
+            report = replace(report, other_writer=other and backups.summarize(other))
             report = replace(
                 report, deleted=tuple(VolumeBackup(id=claims.line(b.id), at=b.at) for b in raw.deleted)
             )

@@ -30,7 +30,7 @@ from swarm_agent.manager.log_broker import LogBroker
 from swarm_agent.manager.log_reading import AccessLogReading, LogLine, LogQuery, LogReading
 from swarm_agent.manager.node_tunnels import NodeTunnels
 from swarm_agent.manager.past import Past
-from swarm_agent.manager.recovery import choose_log_start, mark_restored_claims
+from swarm_agent.manager.recovery import choose_log_start, extend_lineage, mark_restored_claims
 from swarm_agent.manager.replica import Replica
 from swarm_agent.manager.role_manager import admit, become_only_manager, stay_manager
 from swarm_agent.manager.rpc_handlers import Execute, RpcHandlers
@@ -226,6 +226,7 @@ class Manager:
                 )
         if recovery is not None:
             await self._wait_to_lead("of the recovered cluster")
+            await extend_lineage(self.store, replica.propose, recovery)
             await mark_restored_claims(self.store, replica.propose)  # before any node can take a task
             await become_only_manager(self.store, replica.propose, recovery.node)
         if alone:

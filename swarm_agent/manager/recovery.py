@@ -10,6 +10,7 @@ from swarm_agent.control.loop import Propose
 from swarm_agent.control.volumes.claims import mark_restored
 from swarm_agent.control.volumes.operations import reset_restored
 from swarm_agent.manager.backup import Recovery
+from swarm_agent.objects import backup_choice, features
 from swarm_agent.raft import Member
 from swarm_agent.raft.force_new_cluster import begin_from, stand_alone
 from swarm_agent.raft.node import Begin
@@ -24,6 +25,18 @@ def choose_log_start(me: Member, recovery: Recovery | None, *, alone: bool) -> B
     return (lambda log_, found: stand_alone(log_, found, me)) if alone else None
 
 
+async def extend_lineage(store: Store, propose: Propose, recovery: Recovery) -> None:
+    """Distinguish the restored swarm's backups from those of its source, which may still be running.
+
+    This is the only manager, so its own feature level counts, and not that of the backup.
+    """
+    while (cluster := store.cluster) and store.level >= features.LEVEL_11:
+        lineage = backup_choice.extend_lineage(cluster.lineage, recovery.meta.index, recovery.node.id)
+        write = Put(replace(cluster, lineage=lineage), cluster.version)
+        if (await propose((Group("cluster", (write,)),))).accepted[0]:
+            return
+
+
 async def mark_restored_claims(store: Store, propose: Propose) -> None:
     """Tasks may have moved since the backup was made, and the hosts with their data have yet to rejoin."""
     while batch := list(islice((c for c in store.volume_claims.all() if c != mark_restored(c)), BATCH_SIZE)):
@@ -32,5 +45,5 @@ async def mark_restored_claims(store: Store, propose: Propose) -> None:
         await propose(tuple(Group(f"volume/{v.id}", (Put(reset_restored(v), v.version),)) for v in stale))
     # Backups of the restored state must not displace those of the newer state that it replaces.
     while (cluster := store.cluster) and (status := cluster.state_backup) and status.history:
-        changed = replace(cluster, state_backup=replace(status, history=""))
+        changed = replace(cluster, state_backup=replace(status, history="", other_writer=None))
         await propose((Group("cluster", (Put(changed, cluster.version),)),))

@@ -14,8 +14,9 @@ from swarm_agent.control.loop import Propose
 from swarm_agent.control.volumes import backups, state_backups, state_changes, state_health
 from swarm_agent.control.volumes.backup_schedule import FailedBackup
 from swarm_agent.dispatcher.volume_steps import VolumeDispatcher, add_credentials
+from swarm_agent.objects import backup_choice
 from swarm_agent.objects.errors import SwarmError
-from swarm_agent.objects.labels.volume_options import BackupPolicy
+from swarm_agent.objects.labels.volume_options import STATE_REPOSITORY, BackupPolicy
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.records import Cluster, Secret
 from swarm_agent.objects.stored.volume_records import StateBackup
@@ -28,6 +29,7 @@ log = logging.getLogger(__name__)
 
 MARGIN_S = 60.0  # so that the node's own timeout, which has the cause, comes first
 RETRY_S = 60.0
+LISTING_S = 30.0
 RESTORING_S = 1.0
 LONGEST_SLEEP_S = 600.0  # the wall clock can be set meanwhile
 ROWS_PER_PAUSE = 200
@@ -57,6 +59,7 @@ class StateBackupScheduler:
         self._failed: FailedBackup | None = None
         self._reading: asyncio.Task[None] | None = None  # a verification or repair
         self._read_location = ""
+        self._listed_at = now()
 
     async def run(self) -> None:
         """Until cancelled."""
@@ -107,7 +110,32 @@ class StateBackupScheduler:
                 self._read_location = policy.repository
             elif at:
                 due = min(due, at)
+        if backups.has_level_11(self._store):
+            due = min(due, await self._look_for_other_writer(policy, now))
         return min((due - now) / SECOND, LONGEST_SLEEP_S)
+
+    async def _look_for_other_writer(self, policy: BackupPolicy, now: int) -> int:
+        """List the repository if that is due, and return when to call again."""
+        due = self._listed_at + state_backups.LISTING_INTERVAL
+        if self._listed_at <= now < due:
+            return due
+        self._listed_at = now
+        status = state_backups.load_status(self._store, policy)
+        if status.failures or not status.history:  # the next backup lists it
+            return now
+        step = VolumeStep(id=self._new_id(), action="list-backups", backup=policy, backup_of=STATE_REPOSITORY)
+        report = await self._run_step(step, status, LISTING_S)
+        if report.error:
+            log.warning("cannot list the backups of the swarm's state: %s", report.error)
+            return now
+        owner = backups.build_owner(self._store, STATE_REPOSITORY)
+        found = backup_choice.find_other_writer(report.backups, owner, now)
+        other = backups.summarize(found) if found else None
+        if other != status.other_writer:
+            await self._update_status(
+                policy, lambda known: state_backups.record_other_writer(known, other, self._store.index)
+            )
+        return now
 
     async def _watch_changes(self, status: StateBackup) -> None:
         """Begin to watch, and detect the changes that an earlier leader has not backed up."""

@@ -64,6 +64,7 @@ from __future__ import annotations
 
 import msgspec
 
+from swarm_agent.objects.backup_choice import BackupOwner
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.labels.volume_options import BackupPolicy
 from swarm_agent.objects.spec.specs import ContainerSpec
@@ -110,6 +111,7 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     unscheduled: bool = False  # level 10, like the next two: the backup displaces no scheduled one
     companions: tuple[str, ...] = ()  # ``forget``: the other volumes of the backup
     protected_backups: tuple[str, ...] = ()  # ``forget`` keeps these ids, also of ``companions``
+    owner: BackupOwner | None = None  # level 11
     password: bytes = b""  # the content of ``backup.secret``
     environment: bytes = b""  # the content of ``backup.env_secret``
     container: str = ""  # id of the running task's container, for a dump
@@ -118,6 +120,10 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     logins: tuple[str, ...] = ()
     # Level 11, for ``fetch`` and ``clone``: the settings that decide where the service looks for its data.
     writer: ContainerSpec | None = None
+
+    def get_owner(self) -> BackupOwner:
+        """Return what identifies the swarm's own backups, as far as the leader has sent it."""
+        return self.owner or BackupOwner(swarm=self.cluster_id, history=self.history)
 
     def __repr__(self) -> str:
         return f"VolumeStep(id={self.id}, action={self.action}, volume={self.volume})"
@@ -142,5 +148,6 @@ class VolumeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     damaged_backups: tuple[str, ...] | None = None  # ``verify``, ``forget``: all of them; None: not examined
     lacks_key: bool = False  # ``back-up-state``: only a former password opens the repository
     removed_keys: int | None = None  # level 10: how many keys ``rekey`` has removed, if it was asked to
+    other_writer: VolumeBackup | None = None  # level 11: what a backup has found of another swarm
     inaccessible: bool = False  # ``lookup``: the repository exists, but rejects the password
     outside: tuple[OutsideData, ...] | None = None  # None: no running task was inspected

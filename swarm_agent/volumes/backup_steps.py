@@ -10,14 +10,12 @@ import subprocess
 import tempfile
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO
 
-from msgspec.structs import replace
-
 from swarm_agent.agent.engine.engine_client import EngineClient, EngineError
 from swarm_agent.config import IMAGE_FOLDER
+from swarm_agent.objects import backup_choice
 from swarm_agent.objects.backup_credentials import parse_password, parse_variables
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import SwarmError
@@ -36,6 +34,7 @@ from swarm_agent.volumes.restic import (
     ResticRepository,
     ResticSnapshot,
     WrongPassword,
+    list_earlier,
 )
 from swarm_agent.volumes.storage import VolumeStorage
 from swarm_agent.volumes.transfers import Progress
@@ -141,21 +140,27 @@ class _Runner:
 
     async def rekey(self) -> VolumeReport | None:
         if self._step.remove_keys:
+            await self._check_source_has_stopped()
             return VolumeReport(id=self._step.id, removed_keys=await self.repository.remove_former_keys())
         await self.repository.add_key()
         return None
 
+    async def _check_source_has_stopped(self) -> None:
+        """Keep a rehearsal from removing the key of the swarm that it was restored from."""
+        owner = self._step.get_owner()
+        if owner.lineage in ("", backup_choice.ORIGINAL):
+            return
+        listing = [one.describe() for one in await self.repository.list_snapshots()]
+        other = backup_choice.find_other_writer(listing, owner, time.time_ns())
+        if other and backup_choice.is_ancestor(other.lineage or backup_choice.ORIGINAL, owner.lineage):
+            raise VolumeError(
+                "no key was removed, because the swarm that this one was restored from still uses the "
+                f"repository (backup {backup_choice.describe(other)}): give each swarm its own repository"
+            )
+
     async def list_backups(self) -> VolumeReport:
         snapshots = await self.repository.list_snapshots()
-        backups = (
-            replace(
-                _describe(one),
-                group=one.tags.get("group", ""),
-                swarm=one.tags.get("swarm", ""),
-                history=one.tags.get("history", ""),
-            )
-            for one in snapshots
-        )
+        backups = (one.describe() for one in snapshots)
         unknown = ", ".join(i for i in self.repository.unreadable if i not in self._step.damaged_backups)
         damage = f"repository {self.repository.location} is damaged: backup {unknown} cannot be listed"
         return VolumeReport(id=self._step.id, backups=tuple(backups), damage=damage if unknown else "")
@@ -179,7 +184,9 @@ class _Runner:
             watchers = [self.repository.detect_stall()] if self._policy.consistency == "stop" else []
             async with supervise(*watchers):
                 saved = await self.repository.back_up(source, tags, self.progress)
-        return VolumeReport(id=self._step.id, backups=(_describe(ResticSnapshot(saved, started, tags)),))
+        backup = _describe(ResticSnapshot(saved, started, tags))
+        other = backup_choice.find_other_writer(self.repository.preceding, self._step.get_owner(), backup.at)
+        return VolumeReport(id=self._step.id, backups=(backup,), other_writer=other)
 
     @contextlib.asynccontextmanager
     async def _open_source(self, root: Path) -> AsyncIterator[Path | int]:
@@ -260,7 +267,7 @@ class _Runner:
         snapshot = None
         try:
             snapshot = await self.repository.find_snapshot(
-                self._step.backup_id or "latest", self._step.cluster_id
+                self._step.backup_id or "latest", self._step.get_owner()
             )
             return await self._fetch(snapshot)
         except RepositoryDamaged as error:
@@ -272,16 +279,16 @@ class _Runner:
         except VolumeError:
             return ""
         earlier = [
-            f"{one.id[:8]} of {datetime.fromtimestamp(one.at // SECOND, UTC):%FT%TZ}"
-            for one in reversed(snapshots)
-            if (damaged is None or one.order < damaged.order) and one.id[:8] not in self._step.damaged_backups
+            backup_choice.describe(one)
+            for one in list_earlier(snapshots, damaged)
+            if one.id not in self._step.damaged_backups
         ]
         if not earlier:
             return "; there is no earlier backup"
         return f"; choose an earlier backup with --backup: {', '.join(earlier[:ALTERNATIVES])}"
 
     async def _fetch(self, snapshot: ResticSnapshot) -> VolumeReport:
-        backup = _describe(snapshot)
+        backup = snapshot.describe()
         is_dump = snapshot.tags.get("consistency") == "dump"
         image = await self._prepare_loader(backup) if is_dump else ""
         async with self._storage.stage(self._step, empty=True) as target, files.guard_disk(target):

@@ -22,6 +22,7 @@ from swarm_agent.images.blobs import HASH_STEP, PIECE, SYNC_BYTES
 from swarm_agent.images.builds.store_client import IMAGES
 from swarm_agent.images.disk import STAGING
 from swarm_agent.objects import limits
+from swarm_agent.objects.backup_choice import BackupOwner
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.system.waiting import defer_cancellation
 from swarm_agent.volumes import files, image_snapshots
@@ -93,12 +94,14 @@ class ImageStaging:
         for folder in (self._store, self._folder.parent, self._folder):
             folder.mkdir(mode=0o700, exist_ok=True)
 
-    async def save(self, repository: ResticRepository, swarm: str, *, again: bool = False) -> SavedImages:
+    async def save(
+        self, repository: ResticRepository, owner: BackupOwner, *, again: bool = False
+    ) -> SavedImages:
         """Store the blobs that are available. ``again``: read all, because the repository was damaged."""
         blobs = self.blobs
         if not blobs:
             return SavedImages()
-        earlier = [] if again else await image_snapshots.list_snapshots(repository, swarm)
+        earlier = [] if again else await image_snapshots.list_snapshots(repository, owner.swarm)
         earlier = [one for one in earlier if one.id[:8] not in repository.known_damaged]
         existing = {one.tags.get(CONTENT) for one in earlier}
         if (content := image_snapshots.hash_content(blobs)) in existing:
@@ -115,7 +118,8 @@ class ImageStaging:
         available = {digest: size for digest, size in blobs.items() if digest not in errors}
         content = image_snapshots.hash_content(available) if available else ""
         if content and content not in existing:
-            tags = {"swarm": swarm, CONTENT: content, "size": str(sum(available.values()))}
+            tags = {"swarm": owner.swarm, CONTENT: content, "size": str(sum(available.values()))}
+            tags |= {"lineage": owner.lineage} if owner.lineage else {}
             await repository.back_up(self._folder, tags, lambda *_: None, kind=KIND, parent=parent)
         return SavedImages(content, errors)
 

@@ -21,7 +21,9 @@ from typing import IO, NamedTuple
 import msgspec
 
 from swarm_agent.images.manifests import is_digest
+from swarm_agent.objects.backup_choice import ORIGINAL, BackupOwner
 from swarm_agent.objects.images import is_uploaded
+from swarm_agent.objects.spec.defaults import DAY
 from swarm_agent.system.programs import CHUNK
 from swarm_agent.system.waiting import defer_cancellation
 from swarm_agent.volumes.restic import RepositoryDamaged, ResticRepository, ResticSnapshot
@@ -130,9 +132,12 @@ async def _read_path(
         await defer_cancellation(reading)
 
 
-async def delete_unused(repository: ResticRepository, swarm: str) -> None:
-    """Delete the swarm's images that no snapshot of a state names, and those that were stored again."""
-    own = await list_snapshots(repository, swarm)
+async def delete_unused(repository: ResticRepository, owner: BackupOwner, now: int) -> None:
+    """Delete the swarm's images that no snapshot of a state names, and those that were stored again.
+
+    Those of another lineage stay for a day, because their swarm may be about to store its state.
+    """
+    own = await list_snapshots(repository, owner.swarm)
     if not own:
         return
     named = {one.tags.get(CONTENT) for one in await repository.list_snapshots()}
@@ -142,4 +147,6 @@ async def delete_unused(repository: ResticRepository, swarm: str) -> None:
         )
     latest = {one.tags.get(CONTENT): one.id for one in own}
     kept = {snapshot for content, snapshot in latest.items() if content in named}
+    foreign = (one for one in own if one.tags.get("lineage", ORIGINAL) != (owner.lineage or ORIGINAL))
+    kept |= {one.id for one in foreign if now < one.at + DAY}
     await repository.forget([one.id for one in own if one.id not in kept], prune=not repository.known_damaged)

@@ -19,7 +19,10 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from swarm_agent.objects import backup_choice
+from swarm_agent.objects.backup_choice import BackupOwner
 from swarm_agent.objects.backup_credentials import build_environment, locate_repository, redact
+from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import DamagedBackup
 from swarm_agent.system import syscalls
 from swarm_agent.system.waiting import defer_cancellation, supervise
@@ -63,6 +66,10 @@ class RepositoryLocked(VolumeError):
     """Another restic process holds a conflicting lock, or was killed while it did."""
 
 
+class RepositoryShared(VolumeError):
+    """Several swarms have a backup that may be the desired one."""
+
+
 class WrongPassword(VolumeError):
     """No key of the repository matches."""
 
@@ -80,11 +87,27 @@ class ResticSnapshot(NamedTuple):
     at: int  # nanoseconds since the epoch: the time that is shown, by the leader's clock if that is known
     tags: Mapping[str, str]
     root: str = ""  # the name of its one entry
+    host: str = ""
 
     @property
     def order(self) -> int:
         """The key that sorts backups as they were made. It is their time, unless a clock was wrong."""
         return _read_number(self.tags, "order") or self.at
+
+    def describe(self) -> VolumeBackup:
+        """Return its entry in a listing."""
+        return VolumeBackup(
+            id=self.id[:8],
+            at=self.at,
+            size=_read_number(self.tags, "size"),
+            group=self.tags.get("group", ""),
+            history=self.tags.get("history", ""),
+            swarm=self.tags.get("swarm", ""),
+            host=self.host,
+            lineage=self.tags.get("lineage", ""),
+            order=self.order,
+            since=_read_number(self.tags, "since"),
+        )
 
 
 class ResticRepository:
@@ -107,6 +130,7 @@ class ResticRepository:
         self._base, self._variables = base, variables
         self.cache = cache
         self.unreadable: tuple[str, ...] = ()  # the snapshots that the last listing left out, by short id
+        self.preceding: list[VolumeBackup] = []  # the listing just before the last ``back_up``
         self.known_damaged: Sequence[str] = ()  # short ids; a search for the latest backup may skip these
         self._damage = ""  # the first line of the latest command that shows damage
         self._password, self._former = password, [old for old in former if old != password]
@@ -227,22 +251,34 @@ class ResticRepository:
         return sorted(map(_parse_snapshot, rows or ()), key=lambda snapshot: snapshot.order)
 
     async def _add_order(self, tags: Mapping[str, str], kind: str) -> Mapping[str, str]:
-        """Make a new backup the latest, even if a wrong clock has dated another one after it."""
+        """Make a new backup the latest, even if a wrong clock has dated another one after it.
+
+        It also records when its history began, because retention may delete the first backup.
+        """
         try:
-            last = max((snapshot.order for snapshot in await self.list_snapshots(kind)), default=0)
+            self.preceding = [snapshot.describe() for snapshot in await self.list_snapshots(kind)]
         except RepositoryDamaged:
             return tags
+        if since := backup_choice.find_start(self.preceding, tags.get("swarm", ""), tags.get("history", "")):
+            tags = {**tags, "since": str(since)}
+        last = max((backup.order for backup in self.preceding), default=0)
         at = _read_number(tags, "started") or time.time_ns()
         return {**tags, "order": str(last + 1)} if last >= at else tags
 
-    async def find_snapshot(self, wanted: str, swarm: str = "") -> ResticSnapshot:
-        """``wanted``: the beginning of an id, or "latest", which prefers the backups of ``swarm``."""
+    async def find_snapshot(self, wanted: str, owner: BackupOwner | None = None) -> ResticSnapshot:
+        """``wanted``: the beginning of an id, or "latest", which prefers the backups of ``owner``."""
         snapshots = await self.list_snapshots()
-        own = [s for s in snapshots if s.tags.get("swarm") == swarm] or snapshots
-        found = own[-1:] if wanted == "latest" else [s for s in snapshots if s.id.startswith(wanted)]
         for id_ in self.unreadable:  # its time is unknown, so it may be the latest
             if id_.startswith(wanted[:8]) or (wanted == "latest" and id_ not in self.known_damaged):
                 raise self._describe_damage(f"the file snapshots/{id_}* of backup {id_} is corrupt")
+        if wanted == "latest" and snapshots:
+            listing = [one.describe() for one in snapshots]
+            try:
+                latest = backup_choice.list_preferred(listing, owner or BackupOwner())[-1]
+            except backup_choice.AmbiguousBackup as error:
+                raise RepositoryShared(f"in repository {self.location}, {error}") from None
+            return snapshots[listing.index(latest)]
+        found = [one for one in snapshots if one.id.startswith(wanted)]
         if len(found) != 1:
             count = "more than one" if found else "no"
             raise VolumeError(f"repository {self.location} has {count} backup {wanted!r}")
@@ -430,6 +466,14 @@ class ResticRepository:
         return RepositoryDamaged(f"repository {self.location} is damaged: {detail}")
 
 
+def list_earlier(snapshots: Sequence[ResticSnapshot], later: ResticSnapshot | None) -> list[VolumeBackup]:
+    """Return the backups that lead to ``later``, or all if that is unknown, newest first."""
+    listing = [one.describe() for one in snapshots]
+    if later is not None and later in snapshots:
+        listing = backup_choice.list_line(listing, later.describe())[:-1]
+    return listing[::-1]
+
+
 def _read_number(tags: Mapping[str, str], key: str) -> int:
     return int(tags[key]) if re.fullmatch("[0-9]{1,19}", tags.get(key, "")) else 0
 
@@ -438,7 +482,8 @@ def _parse_snapshot(row: Mapping[str, Any]) -> ResticSnapshot:
     tags = dict(tag.partition("=")[::2] for tag in row.get("tags") or ())
     by_node = round(datetime.fromisoformat(row["time"]).timestamp() * 1e6) * 1000
     root = Path(*(row.get("paths") or ())[:1]).name
-    return ResticSnapshot(row["id"], _read_number(tags, "started") or by_node, tags, root)
+    host = "".join(filter(str.isprintable, row.get("hostname", "")))
+    return ResticSnapshot(row["id"], _read_number(tags, "started") or by_node, tags, root, host)
 
 
 def _unwrap(scratch: Path, target: Path) -> None:

@@ -35,8 +35,9 @@ _PERIODS = {"hourly": "%F %H", "daily": "%F", "weekly": "%G %V", "monthly": "%Y 
 
 
 def build_tags(step: VolumeStep) -> dict[str, str]:
-    """Return the tags of a new backup that retention depends on."""
-    return _get_scope(step) | ({_UNSCHEDULED: "true"} if step.unscheduled else {})
+    """Return the tags of a new backup that retention and restores depend on."""
+    lineage = {"lineage": step.owner.lineage} if step.owner else {}
+    return _get_scope(step) | lineage | ({_UNSCHEDULED: "true"} if step.unscheduled else {})
 
 
 def _get_scope(step: VolumeStep) -> dict[str, str]:

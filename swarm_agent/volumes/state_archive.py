@@ -17,14 +17,25 @@ from typing import IO
 import msgspec
 
 from swarm_agent.agent.engine.engine_client import EngineClient
+from swarm_agent.objects import backup_choice
+from swarm_agent.objects.backup_choice import BackupOwner
 from swarm_agent.objects.backup_key import new_backup_key, shown
+from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.system import syscalls
 from swarm_agent.system.waiting import defer_cancellation
 from swarm_agent.volumes.processes import VolumeError
-from swarm_agent.volumes.restic import DUMP, RepositoryDamaged, ResticRepository, ResticSnapshot
+from swarm_agent.volumes.restic import (
+    DUMP,
+    RepositoryDamaged,
+    RepositoryShared,
+    ResticRepository,
+    ResticSnapshot,
+    list_earlier,
+)
 
 FILES = ("swarm.backup", "swarm.key")
 MAX_SUGGESTED = 5
+_IN_PLAYBOOK = "or with cluster_backup_id=ID for restore.yml"
 
 
 def open_buffer() -> IO[bytes]:
@@ -50,24 +61,37 @@ def _pack(output: IO[bytes], *contents: bytes) -> None:
     os.lseek(output.fileno(), 0, os.SEEK_SET)
 
 
-async def fetch(repository: ResticRepository, wanted: str, directory: Path) -> ResticSnapshot:
-    """Write the two files of a backup into a directory. ``wanted``: the beginning of an id, or "latest"."""
+async def fetch(repository: ResticRepository, wanted: str, directory: Path, own: str = "") -> ResticSnapshot:
+    """Write the two files of a backup into a directory.
+
+    ``wanted``: the beginning of an id, or "latest". ``own``: the id of a backup of this host's swarm.
+    """
     snapshots = await repository.list_snapshots()
     latest = {snapshot.tags.get("swarm"): snapshot for snapshot in snapshots}
     if wanted == "latest" and len(latest) > 1:
-        choices = ", ".join(f"{snapshot.id[:8]} of swarm {swarm}" for swarm, snapshot in latest.items())
-        raise VolumeError(f"repository {repository.location} has backups of several swarms: choose {choices}")
+        choices = ", ".join(
+            f"{one.id[:8]} of swarm {swarm} ({format_time(one)}, host {one.host})"
+            for swarm, one in latest.items()
+        )
+        raise RepositoryShared(
+            f"repository {repository.location} has backups of several swarms: "
+            f"choose {choices} with --backup ID, {_IN_PLAYBOOK}"
+        )
     known = [*(one.id for one in snapshots), *repository.unreadable]
     if wanted != "latest" and snapshots and not any(id_.startswith(wanted[:8]) for id_ in known):
         raise VolumeError(
             f"repository {repository.location} has no backup {wanted!r} of the state. "
-            f"Its newest backups: {_list_backups(snapshots[::-1])}"
+            f"Its newest backups: {_list_backups(list_earlier(snapshots, None))}"
         )
+    last = next((one.describe() for one in snapshots if one.id[:8] == own), None)
+    owner = BackupOwner(swarm=last.swarm, history=last.history) if last else None
     snapshot = None
     with open_buffer() as buffer:
         try:
-            snapshot = await repository.find_snapshot(wanted)
+            snapshot = await repository.find_snapshot(wanted, owner)
             await repository.read("dump", "--quiet", snapshot.id, f"/{DUMP}", stdout=buffer.fileno())
+        except RepositoryShared as error:
+            raise RepositoryShared(f"{error}, {_IN_PLAYBOOK}") from None
         except RepositoryDamaged as error:
             raise RepositoryDamaged(f"{error}. {_suggest_earlier(snapshots, snapshot)}") from None
         await asyncio.to_thread(_unpack, buffer, directory)
@@ -80,19 +104,15 @@ def format_time(snapshot: ResticSnapshot) -> str:
 
 def _suggest_earlier(snapshots: list[ResticSnapshot], damaged: ResticSnapshot | None) -> str:
     """``damaged``: None if not even its time and swarm can be read."""
-    earlier = snapshots[::-1]
-    if damaged is not None:
-        swarm = damaged.tags.get("swarm")
-        earlier = [one for one in earlier if one.order < damaged.order and one.tags.get("swarm") == swarm]
+    earlier = list_earlier(snapshots, damaged)
     if not earlier:
         return "There is no earlier backup"
-    how = "with --backup ID, or with cluster_backup_id=ID for restore.yml"
-    return f"Choose an earlier backup {how}: {_list_backups(earlier)}"
+    return f"Choose an earlier backup with --backup ID, {_IN_PLAYBOOK}: {_list_backups(earlier)}"
 
 
-def _list_backups(snapshots: list[ResticSnapshot]) -> str:
-    names = ", ".join(f"{one.id[:8]} of {format_time(one)}" for one in snapshots[:MAX_SUGGESTED])
-    more = f" and {len(snapshots) - MAX_SUGGESTED} more" if len(snapshots) > MAX_SUGGESTED else ""
+def _list_backups(backups: list[VolumeBackup]) -> str:
+    names = ", ".join(map(backup_choice.describe, backups[:MAX_SUGGESTED]))
+    more = f" and {len(backups) - MAX_SUGGESTED} more" if len(backups) > MAX_SUGGESTED else ""
     return names + more
 
 

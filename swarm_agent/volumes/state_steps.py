@@ -15,6 +15,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from swarm_agent.agent.engine.engine_client import EngineClient
+from swarm_agent.objects import backup_choice
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.volume_records import VolumeBackup
@@ -50,12 +51,12 @@ async def back_up(
     if report.error:
         return report
     try:
-        report = replace(await forget(), backups=report.backups)
+        report = replace(await forget(), backups=report.backups, other_writer=report.other_writer)
     except VolumeError as error:
         return _add_error(report, error)
     try:
         if step.with_images and step.backup and step.backup.keep:
-            await image_snapshots.delete_unused(repository, step.cluster_id)
+            await image_snapshots.delete_unused(repository, step.get_owner(), step.started_at)
     except VolumeError as error:
         return _add_error(report, error, "the backup was stored, but old images were not deleted: ")
     return report
@@ -86,7 +87,9 @@ async def _store(
             await state_archive.write(api, buffer)
         size = os.fstat(buffer.fileno()).st_size
         saved = await repository.back_up(buffer.fileno(), tags | {"size": str(size)}, lambda *_: None)
-    return replace(report, backups=(VolumeBackup(id=saved[:8], at=step.started_at, size=size),))
+    backup = VolumeBackup(id=saved[:8], at=step.started_at, size=size)
+    other = backup_choice.find_other_writer(repository.preceding, step.get_owner(), step.started_at)
+    return replace(report, backups=(backup,), other_writer=other)
 
 
 async def _store_images(
@@ -97,7 +100,7 @@ async def _store_images(
     report, limit = VolumeReport(id=step.id), step.backup.timeout // 2
     try:
         async with asyncio.timeout(limit / SECOND):
-            content, errors = await staging.save(repository, step.cluster_id, again=step.after_damage)
+            content, errors = await staging.save(repository, step.get_owner(), again=step.after_damage)
     except TimeoutError:
         cause = f"they take more than {duration_text(limit)}, half of the target's timeout"
         failure = VolumeError(cause + repository.format_last_errors())

@@ -31,7 +31,7 @@ async def verify(repository: ResticRepository, step: VolumeStep, progress: Progr
     """Raises RepositoryDamaged, or another VolumeError if that could not be decided."""
     damaged = None
     async with watch_progress(repository, progress):
-        snapshot = await repository.find_snapshot(step.backup_id or "latest", step.cluster_id)
+        snapshot = await repository.find_snapshot(step.backup_id or "latest", step.get_owner())
         await read_backup(repository, snapshot.id)
         if images := await image_snapshots.find_named(repository, snapshot):
             await read_backup(repository, images.id)

@@ -60,7 +60,7 @@ class LocalNode:
 
     def find_latest(self):
         repository = ResticRepository(self.policy.repository, "db", PASSWORD, {}, self.folder / "restic")
-        return asyncio.run(repository.find_snapshot("latest", "this")).id[:8]
+        return asyncio.run(repository.find_snapshot("latest", self.step.get_owner())).id[:8]
 
     def restic(self, *argv, **options):
         environment = {"PATH": os.environ["PATH"], "RESTIC_PASSWORD": PASSWORD, "TZ": "UTC"}

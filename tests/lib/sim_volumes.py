@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from swarm_agent.objects import backup_choice
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import DamagedBackup, VolumeReport
@@ -126,9 +127,13 @@ class SimStorage:
             case "backup":
                 backup = VolumeBackup(id=f"{self.world.count_backups():08x}", at=step.started_at)
                 listed = replace(backup, group=step.operation_id, history=step.history, swarm=step.cluster_id)
+                earlier = [one for one, _ in backups[name]]
+                order = max([backup.at, *(one.order + 1 for one in earlier)])
+                listed = replace(listed, lineage=step.get_owner().lineage, order=order)
+                other = backup_choice.find_other_writer(earlier, step.get_owner(), backup.at)
                 self.world.note_stored(name, backup.id)
                 backups[name].append((listed, list(await self._read_for_backup(step))))
-                return VolumeReport(id=step.id, backups=(backup,))
+                return VolumeReport(id=step.id, backups=(backup,), other_writer=other)
             case "forget":
                 deleted = tuple(self._forget(step))
                 left = tuple(one.id for one, _ in backups[name] if one.id in step.damaged_backups)
@@ -149,6 +154,8 @@ class SimStorage:
                 return VolumeReport(id=step.id, backups=found, inaccessible=self.world.rejects_password)
             case "fetch":
                 found = [one for one in backups[step.backup_of] if step.backup_id in ("latest", one[0].id)]
+                preferred = backup_choice.list_preferred([one for one, _ in found], step.get_owner())
+                found = [one for one in found if one[0] in preferred]
                 self._check_intact(found[-1][0])
                 backup, self.staged[name] = found[-1]
                 return VolumeReport(id=step.id, backups=(backup,))

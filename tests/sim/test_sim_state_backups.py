@@ -5,6 +5,7 @@ import base64
 
 import pytest
 
+from swarm_agent.objects.backup_choice import find_other_writer
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import DamagedBackup, VolumeReport
@@ -26,6 +27,7 @@ class Target:
         self.world, self.cluster = world, world.cluster
         self.steps, self.stored, self.error, self.hangs, self.report = [], [], "", False, {}
         self.actions, self.damage, self.reading_hangs = [], "", False
+        self.listing, self.listing_hangs = [], False
 
     async def start(self, managers=1, workers=0, **settings):
         await self.cluster.start(managers, workers)
@@ -41,6 +43,8 @@ class Target:
         async def execute(step, progress):
             if step.backup_of != "_swarm":
                 return await original(step, progress)
+            if step.action == "list-backups":
+                return await self._list(step)
             self.actions.append((step.action, step.after_damage, bool(step.backup.keep)))
             if step.action != "back-up-state":
                 return await self._read(step)
@@ -53,9 +57,19 @@ class Target:
                 raise SwarmError(self.error)
             self.stored.append(content)
             backups = (VolumeBackup(id=f"{len(self.stored):08x}"),)
-            return VolumeReport(id=step.id, backups=backups, check_number=step.check_number, **self.report)
+            other = find_other_writer(self.listing, step.get_owner(), step.started_at)
+            tags = {"swarm": step.cluster_id, "history": step.history, "lineage": step.get_owner().lineage}
+            self.listing.append(VolumeBackup(id=backups[0].id, at=step.started_at, **tags))
+            return VolumeReport(
+                id=step.id, backups=backups, check_number=step.check_number, other_writer=other, **self.report
+            )
 
         return execute
+
+    async def _list(self, step):
+        while self.listing_hangs:
+            await asyncio.sleep(1)
+        return VolumeReport(id=step.id, backups=tuple(self.listing))
 
     async def _read(self, step):
         while self.reading_hangs:

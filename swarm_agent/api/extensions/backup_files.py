@@ -123,7 +123,7 @@ async def _open(
         repository = backup_steps.open_repository(step, policy, Path(backend.state_dir, FOLDER))
         if volume := store.volumes.get(name):
             repository.known_damaged = verification.get_health(volume, policy).damaged_backups
-        snapshot = await repository.find_snapshot(wanted, step.cluster_id)
+        snapshot = await repository.find_snapshot(wanted, step.get_owner())
         damage = msgspec.structs.replace(damage, backup_id=snapshot.id[:8])
         reader = backup_files.BackupReader(repository, snapshot)
         entry = await reader.find_entry(path)

@@ -12,6 +12,7 @@ from swarm_agent.api.resolve import resolve
 from swarm_agent.api.volume_views import LiveVolumes, VolumeStartedView, show_backup
 from swarm_agent.control.volumes import (
     backup_retention,
+    backups,
     kept_copies,
     managed,
     planning,
@@ -21,7 +22,7 @@ from swarm_agent.control.volumes import (
 )
 from swarm_agent.dispatcher.volume_steps import add_credentials
 from swarm_agent.http.server import Response, json_response
-from swarm_agent.objects import features
+from swarm_agent.objects import backup_choice, features
 from swarm_agent.objects.commands import (
     ListVolumeBackups,
     QueryVolumes,
@@ -76,8 +77,8 @@ async def _choose_backups(backend: Leader, command: StartVolumeOperation) -> dic
         if isinstance(result, BaseException):
             raise result
         listings[one] = result
-    cluster_id = store.cluster.id if store.cluster else ""
-    return restores.match_backups(name, command.backup_id or "latest", listings, cluster_id)
+    owner = backups.build_owner(store, name)
+    return restores.match_backups(name, command.backup_id or "latest", listings, owner)
 
 
 def _plan(
@@ -171,9 +172,12 @@ async def list_backups(backend: Leader, command: ListVolumeBackups) -> Response:
     found = await _list(backend, command.volume, backup)
     volume = backend.store.volumes.get(command.volume)
     damaged = verification.get_health(volume, backup).damaged_backups if volume else ()
-    return json_response(
-        msgspec.to_builtins([replace(show_backup(one), damaged=one.id in damaged) for one in found])
-    )
+    try:
+        latest = backup_choice.list_preferred(found, backups.build_owner(backend.store, command.volume))[-1:]
+    except backup_choice.AmbiguousBackup:
+        latest = []
+    views = [replace(show_backup(one), damaged=one.id in damaged, latest=one in latest) for one in found]
+    return json_response(msgspec.to_builtins(views))
 
 
 async def record_damage(backend: Leader, command: ReportBackupDamage) -> Response:

@@ -96,10 +96,16 @@ def list_backups(path: str, arguments: argparse.Namespace) -> None:
         print(json.dumps(backups, indent=2))
     else:
         rows = (
-            (one["ID"], f"{one['At'][:19]}Z", format_bytes(one["Size"]), one.get("History") or "-")
+            (
+                one["ID"],
+                f"{one['At'][:19]}Z",
+                format_bytes(one["Size"]),
+                one.get("History") or "-",
+                one.get("Host") or "-",
+            )
             for one in backups
         )
-        print_table(("ID", "CREATED", "SIZE", "HISTORY"), rows)
+        print_table(("ID", "CREATED", "SIZE", "HISTORY", "HOST"), rows)
     for volume in () if query else call(path, "GET", "/swarm-agent/volumes"):
         if volume["Name"] == arguments.volume and (
             damage := (volume.get("BackupHealth") or {}).get("Damage")
@@ -127,6 +133,10 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
         "Force": arguments.force,
     } | ({"Alone": True} if arguments.alone else {})
     if finished := run_operation(path, arguments, "restore", body):
+        for name, result in finished.results.items():
+            if backup := result.get("Restored"):  # feature level 11
+                host = f" from host {backup['Host']}" if backup["Host"] else ""
+                print(f"{name}: restored backup {backup['ID']} of {backup['At'][:19]}Z{host}")
         copies = finished.volumes[arguments.volume]["Kept"]
         if kept := ", ".join(f"{copy['Name']} on {copy['Node']}" for copy in copies if copy["Name"]):
             print(f"earlier data is kept in {kept} until: swarmctl volume prune {arguments.volume} --force")
@@ -156,7 +166,9 @@ def register(verbs: Any) -> None:
     add_operation_arguments(verb)
     verb.add_argument("--node", metavar="NODE", help="the target; by default the owner, if it is available")
     source = verb.add_mutually_exclusive_group()
-    source.add_argument("--backup", metavar="ID", help="the backup to restore; by default the latest")
+    source.add_argument(
+        "--backup", metavar="ID", help="the backup to restore; by default this swarm's latest"
+    )
     source.add_argument("--copy", metavar="ID", help="a kept copy's name or snapshot number, from volume ls")
     verb.add_argument("--backup-of", metavar="NAME", help="restore this other volume's backup as VOLUME")
     verb.add_argument("--alone", action="store_true", help="not with the task's other volumes")

@@ -271,6 +271,12 @@ CODES: Final[dict[str, Code]] = {
         "a restore from the backup target would lack recent deployments, secrets and revocations",
         "swarmctl backup waits for a new backup, and shows why it fails",
     ),
+    "BACKUP_SECOND_WRITER": Code(
+        WARNING,
+        "Another swarm, such as a rehearsal of a recovery, stores backups in this swarm's repository",
+        "after the loss of this swarm, a restore needs the id of the right backup",
+        "stop the other swarm, or give it its own repository; the finding ends a day after its last backup",
+    ),
     "LABEL_IGNORED": Code(
         WARNING,
         "One of our labels is on the wrong object, or its prefix is misspelt",

@@ -16,6 +16,7 @@ from swarm_agent.control.volumes import (
     state_backups,
     verification,
 )
+from swarm_agent.objects import backup_choice
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.findings import INFO
@@ -78,6 +79,9 @@ def find_state_problems(view: View) -> Iterator[Finding]:
     if health.damage:
         text = f"the backups of the swarm's state have damage: {health.damage}"
         yield finding("STATE_BACKUP_DAMAGED", "", "state backup", text)
+    if other := status.other_writer:
+        text = f"another swarm has stored its state in the target, as backup {backup_choice.describe(other)}"
+        yield finding("BACKUP_SECOND_WRITER", "", "state backup", text)
 
 
 def list_notes(view: View, service: Service, now: int) -> list[str]:
@@ -178,6 +182,10 @@ def _list_backup_problems(view: View, volume: ManagedVolume, now: int) -> Iterat
             "VOLUME_BACKUP_OLD_PASSWORD",
             f'the keys of the repository of volume "{volume.id}" were not updated: {rekey.error}',
         )
+    known = volume.repository
+    if known and known.other_writer and known.location == backup.repository:
+        other = backup_choice.describe(known.other_writer)
+        yield "BACKUP_SECOND_WRITER", f'another swarm has stored volume "{volume.id}", as backup {other}'
     if first_backups.is_missing(view, volume, backup):
         yield "VOLUME_BACKUP_MISSING", f'volume "{volume.id}" has no backup in its repository yet'
     if backup_schedule.is_overdue(volume, backup, now):

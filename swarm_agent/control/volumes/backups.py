@@ -8,10 +8,12 @@ from msgspec.structs import replace
 
 from swarm_agent.control.names import meant
 from swarm_agent.objects import features
+from swarm_agent.objects.backup_choice import ORIGINAL, BackupOwner
 from swarm_agent.objects.errors import InvalidSpec, Unimplemented
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.labels.volume_options import (
     PREFIX,
+    STATE_REPOSITORY,
     STATE_SECRET,
     TARGET_LABEL,
     BackupPolicy,
@@ -25,6 +27,7 @@ from swarm_agent.objects.stored.volume_records import (
     BackupHealth,
     BackupRepository,
     ManagedVolume,
+    VolumeBackup,
     VolumeOperation,
 )
 from swarm_agent.objects.timetable import Timetable
@@ -177,6 +180,10 @@ def has_level_10(view: View) -> bool:
     return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_10
 
 
+def has_level_11(view: View) -> bool:
+    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_11
+
+
 def can_verify(view: View, node_id: str) -> bool:
     """Whether a node has the steps ``verify`` and ``repair``. Otherwise ``forget`` checks the repository."""
     node = view.nodes.get(node_id)
@@ -188,6 +195,29 @@ def can_verify(view: View, node_id: str) -> bool:
 def assign_history(view: View, volume: ManagedVolume, operation_id: str) -> ManagedVolume:
     """Begin a history with the first backup of a volume's present data."""
     return replace(volume, history=volume.history or operation_id[:8]) if has_level_6(view) else volume
+
+
+def end_history(volume: ManagedVolume) -> ManagedVolume:
+    """End the present history. The last backup keeps its name, by which a restore finds it."""
+    last = volume.last_backup
+    last = last and replace(last, history=last.history or volume.history)
+    return replace(volume, history="", last_backup=last)
+
+
+def build_owner(view: View, name: str) -> BackupOwner:
+    """Return what identifies the swarm's own backups of a volume, or of its state."""
+    if (cluster := view.cluster) is None:
+        return BackupOwner()
+    owner = BackupOwner(swarm=cluster.id, lineage=cluster.lineage or (ORIGINAL if has_level_11(view) else ""))
+    record = cluster.state_backup if name == STATE_REPOSITORY else view.volumes.get(name)
+    return replace(owner, history=record.history, last=record.last_backup) if record else owner
+
+
+def summarize(backup: VolumeBackup) -> VolumeBackup:
+    """Return the part of a listed backup that a record keeps at feature level 11."""
+    return VolumeBackup(
+        id=backup.id, at=backup.at, size=backup.size, history=backup.history, host=backup.host
+    )
 
 
 def complete_step(
@@ -259,6 +289,8 @@ def apply_report(
         health = replace(health, verified=None, attempted_at=0, error="", failures=0)
         new = BackupRepository(location=location, health=health)
         volume = replace(volume, repository=new, backup_secret="")
+    if has_level_11(view) and volume.repository:
+        volume = replace(volume, repository=replace(volume.repository, other_writer=report.other_writer))
     if has_level_10(view):
         secret = volume.backup_secret or operation.backup.secret
         volume = replace(volume, backup_secret=secret, awaits_first_backup=False)

@@ -124,6 +124,8 @@ def apply_report(
                 return update(volume, replace(operation, error=refusal))
             if operation.steps[0] == "fetch" and report.backups:
                 volume = _note_fetched(view, volume, operation, report.backups[0])
+                restored = backups.summarize(report.backups[0]) if backups.has_level_11(view) else None
+                changed = replace(changed, restored=restored)
             if report.removed_keys is not None and backups.has_level_10(view):
                 changed = replace(changed, removed_keys=report.removed_keys)
             done = replace(changed, done=True, size=max(operation.size, report.total))
@@ -417,7 +419,7 @@ def mark_diverged(volume: ManagedVolume) -> ManagedVolume:
     # a former or unconfirmed standby has snapshots whose numbers the record lacks
     known = {volume.owner, *(s.node_id for s in volume.standbys if s.epoch == volume.epoch)}
     surveyed = tuple(node_id for node_id in volume.surveyed if node_id in known)
-    return replace(protect_copies(volume), standbys=standbys, history="", surveyed=surveyed)
+    return replace(backups.end_history(protect_copies(volume)), standbys=standbys, surveyed=surveyed)
 
 
 def protect_copies(volume: ManagedVolume, since: int = 0) -> ManagedVolume:
@@ -429,6 +431,7 @@ def protect_copies(volume: ManagedVolume, since: int = 0) -> ManagedVolume:
 def reset_restored(volume: ManagedVolume) -> ManagedVolume:
     """A backup of the swarm lacks later moves and snapshots, so any other copy may be the newer one."""
     volume = volume if volume.epoch else lookups.set_state(volume, "due")
+    volume = replace(volume, repository=volume.repository and replace(volume.repository, other_writer=None))
     return replace(mark_diverged(volume), operations=(), surveyed=(), verification=None)
 
 

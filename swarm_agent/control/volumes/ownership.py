@@ -15,6 +15,7 @@ from swarm_agent.control.tasks import aim, at_work, lost_node, make, same_for_ta
 from swarm_agent.control.transaction import RESCHEDULE, Key, KeyKind, Transaction
 from swarm_agent.control.volumes import (
     arrival,
+    backups,
     claims,
     location,
     managed,
@@ -152,7 +153,7 @@ def _reconcile_record(tx: Transaction, volume: ManagedVolume, group: list[Member
     if volume.operation is None or operations.has_moved(volume.operation):
         changed = _drop_missing_copies(tx, changed)
     if _is_deleted(tx, changed):
-        changed = replace(operations.protect_copies(changed), history="")
+        changed = backups.end_history(operations.protect_copies(changed))
     lost = changed.epoch and managed.is_lost(store, changed)
     changed = replace(changed, lost_at=(changed.lost_at or tx.now) if lost else 0)
     if changed != volume:

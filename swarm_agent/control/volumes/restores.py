@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from swarm_agent.control.volumes import managed
+from swarm_agent.objects import backup_choice
+from swarm_agent.objects.backup_choice import BackupOwner
 from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.spec.defaults import MINUTE
 from swarm_agent.objects.stored.volume_records import VolumeBackup
@@ -23,7 +25,7 @@ def list_companions(view: View, name: str) -> list[str]:
 
 
 def match_backups(
-    name: str, wanted: str, listings: Mapping[str, Sequence[VolumeBackup]], cluster_id: str
+    name: str, wanted: str, listings: Mapping[str, Sequence[VolumeBackup]], owner: BackupOwner
 ) -> dict[str, str]:
     """A backup id for each volume of ``listings``, all from one backup. Raises FailedPrecondition.
 
@@ -31,7 +33,7 @@ def match_backups(
     """
     listed = listings[name]
     if wanted == "latest":
-        candidates = [backup for backup in listed if backup.swarm == cluster_id] or list(listed)
+        candidates = backup_choice.list_preferred(listed, owner)
     else:
         candidates = [backup for backup in listed if backup.id.startswith(wanted[:8])]
     if not candidates or (wanted != "latest" and len(candidates) > 1):

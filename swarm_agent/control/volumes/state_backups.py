@@ -26,6 +26,7 @@ from swarm_agent.control.volumes import (
     state_health,
 )
 from swarm_agent.control.volumes.backup_schedule import FailedBackup
+from swarm_agent.objects.backup_choice import UNSCHEDULED
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.labels.volume_options import (
@@ -38,14 +39,14 @@ from swarm_agent.objects.labels.volume_options import (
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import HOUR, MINUTE
 from swarm_agent.objects.stored.records import Service
-from swarm_agent.objects.stored.volume_records import StateBackup
+from swarm_agent.objects.stored.volume_records import StateBackup, VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.store import View
 
 CHANGE_DELAY = MINUTE  # combines a burst of changes
 CHANGE_INTERVAL = 3 * MINUTE
 MAX_LAG = 5 * MINUTE
-UNSCHEDULED = "-changes"  # ends the history of the backups outside the schedule
+LISTING_INTERVAL = 15 * MINUTE  # between two searches for another writer
 UNSCHEDULED_KEEP = (("daily", 7),)  # and, as with every calendar count, all of the last two days
 PRUNE_INTERVAL = 24 * HOUR
 
@@ -146,6 +147,7 @@ def record_attempt(
     if not report.backups:
         return replace(status, failures=failures)
     status = replace(status, failures=failures, last_backup=replace(report.backups[0], at=started_at))
+    status = replace(status, other_writer=report.other_writer)
     if report.check_number:
         status = replace(status, checks=status.checks + 1, checked_at=started_at)
     if not index or step.backup is None:
@@ -155,6 +157,17 @@ def record_attempt(
     if not step.unscheduled:
         return replace(status, scheduled_at=started_at, pruned_at=status.pruned_at or started_at)
     return replace(status, pruned_at=started_at) if step.backup.keep and not report.error else status
+
+
+def record_other_writer(status: StateBackup, other: VolumeBackup | None, index: int) -> StateBackup:
+    """Record the result of a listing, and request a backup if the other writer is new.
+
+    Without that backup, a later restore would take the other swarm for this one's successor.
+    """
+    known = status.other_writer.history.removesuffix(UNSCHEDULED) if status.other_writer else None
+    if other and other.history.removesuffix(UNSCHEDULED) != known:
+        status = replace(status, requested_index=max(index, status.requested_index))
+    return replace(status, other_writer=other)
 
 
 def check_key_removal(view: View, policy: BackupPolicy, services: Iterable[Service]) -> None:

@@ -44,7 +44,9 @@ def _reduce_service(service: Service) -> Service:
 def _reduce_volume(volume: ManagedVolume) -> object:
     """Where the data and its backups are. Later backups are found in the repository."""
     location = volume.repository.location if volume.repository else ""
-    return (volume.owner, volume.epoch, volume.replicated, location, volume.backup_secret)
+    reduced = (volume.owner, volume.epoch, volume.replicated, location, volume.backup_secret)
+    other = volume.repository.other_writer if volume.repository else None
+    return (*reduced, other.history) if other else reduced  # see ``state_backups.record_other_writer``
 
 
 def _reduce_issuers(issuers: CertificateIssuers) -> CertificateIssuers:

@@ -106,6 +106,7 @@ class Cluster(Record, frozen=True, kw_only=True, tag="cluster"):
     removed_nodes: dict[str, int] = {}  # node id -> when its last certificate expires
     mutes: dict[str, Mute] = {}  # by what they mute, such as "SERVICE_SHORT service web"
     state_backup: StateBackup | None = None  # level 6
+    lineage: str = ""  # level 11: see ``objects.backup_choice``; "": it was never restored
 
 
 # --- nodes -------------------------------------------------------------------------------------------------------

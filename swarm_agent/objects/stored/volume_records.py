@@ -43,8 +43,12 @@ class VolumeBackup(_Part, frozen=True, kw_only=True):
     at: int = 0
     size: int = 0
     group: str = ""  # the same for volumes that were backed up together; only in reports
-    history: str = ""  # only in a listing
+    history: str = ""  # in a listing, and in a volume's ``last_backup`` once that history has ended
     swarm: str = ""  # the id of the swarm that made it; only in a listing
+    host: str = ""  # Level 11, like the rest, which are only in a listing.
+    lineage: str = ""  # see ``objects.backup_choice``
+    order: int = 0  # sorts backups as they were made
+    since: int = 0  # the ``order`` of its history's first backup; 0: its own, or unknown
 
 
 class BackupHealth(_Part, frozen=True, kw_only=True):
@@ -68,6 +72,7 @@ class BackupRepository(_Part, frozen=True, kw_only=True):
     checks: int = 0  # how many it has passed
     checked_at: int = 0
     health: BackupHealth = BackupHealth()
+    other_writer: VolumeBackup | None = None  # Level 11. A recent backup of another swarm.
 
 
 class BackupLookup(_Part, frozen=True, kw_only=True):
@@ -109,6 +114,7 @@ class StateBackup(_Part, frozen=True, kw_only=True):
     scheduled_at: int = 0  # the start of the last scheduled backup that was stored
     pruned_at: int = 0  # when retention was last applied to the other backups
     secret: str = ""  # the name of the last secret that is known to open the repository
+    other_writer: VolumeBackup | None = None  # Level 11. As in ``BackupRepository``.
 
 
 class VolumeOperation(_Part, frozen=True, kw_only=True):
@@ -132,6 +138,7 @@ class VolumeOperation(_Part, frozen=True, kw_only=True):
     backup: BackupPolicy | None = None
     backup_id: str = ""  # restore: a restic snapshot, or "latest"
     backup_of: str = ""  # restore: the volume's name in the repository
+    restored: VolumeBackup | None = None  # restore: the backup that was fetched (feature level 11)
     deleted: tuple[VolumeBackup, ...] = ()  # backup: the newest that retention deleted (feature level 10)
     deleted_count: int = 0  # of all that it deleted
     removed_keys: int | None = None  # rekey: of earlier passwords; None: unknown (feature level 10)

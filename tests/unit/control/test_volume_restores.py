@@ -3,6 +3,7 @@
 import pytest
 
 from swarm_agent.control.volumes.restores import match_backups
+from swarm_agent.objects.backup_choice import BackupOwner
 from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 
@@ -29,7 +30,7 @@ def parse(text):
     ],
 )
 def test_volumes_come_from_one_backup(data, wal, wanted, expected):
-    arguments = ("data", wanted, {"data": parse(data), "wal": parse(wal)}, "own")
+    arguments = ("data", wanted, {"data": parse(data), "wal": parse(wal)}, BackupOwner(swarm="own"))
     if " " in expected:
         with pytest.raises(FailedPrecondition, match=expected):
             match_backups(*arguments)

@@ -11,6 +11,7 @@ import subprocess
 import pytest
 
 from devtools.hosts.shell import wait_for
+from swarm_agent.objects.backup_choice import BackupOwner
 from swarm_agent.volumes import restic
 from swarm_agent.volumes.processes import VolumeError
 from tests.cluster import backup_programs
@@ -119,8 +120,8 @@ async def test_deletion_spares_other_backups_and_live_locks(connect, source, tmp
         await repository.forget(saved[1:2])
     await repository.forget(saved[1:2])
     assert [snapshot.id[:8] for snapshot in await repository.list_snapshots()] == [saved[0], saved[2]]
-    assert (await repository.find_snapshot("latest", "former")).id.startswith(saved[0])
-    assert (await repository.find_snapshot("latest", "new")).id.startswith(saved[2])
+    assert (await repository.find_snapshot("latest", BackupOwner(swarm="former"))).id.startswith(saved[0])
+    assert (await repository.find_snapshot("latest", BackupOwner(swarm="new"))).id.startswith(saved[2])
 
 
 @run_in_loop

@@ -19,7 +19,9 @@ def restore(folder, state, fetched=None, **variables):
     inventory.write_text(f"localhost ansible_connection=local ansible_python_interpreter={sys.executable}")
     variables |= {"cluster_scratch": str(folder / "backup"), "cluster_before": {"state": state}}
     if fetched:
-        output = {"stdout": f"fetched {fetched} as swarm.backup and swarm.key in {folder}"}
+        output = {
+            "stdout": f"fetched {fetched} as swarm.backup and swarm.key in {folder}\nit was made on host web"
+        }
         variables |= {"cluster_backup_target": "offsite", "cluster_fetched": output}
     report = {"ansible.builtin.debug": {"var": "cluster_source_report"}}
     tasks = [{"ansible.builtin.import_tasks": str(TASKS)}, report]
@@ -31,7 +33,7 @@ def restore(folder, state, fetched=None, **variables):
 
 def test_running_swarm_is_accepted_only_as_the_backup_that_it_came_from(tmp_path):
     code, output = restore(tmp_path, "absent", FIRST)
-    assert (code, f"The state was restored from {FIRST}" in output) == (0, True)
+    assert (code, f"The state was restored from {FIRST} from host web;" in output) == (0, True)
     for fetched, wanted in ((FIRST, "1111"), (SECOND, "latest")):  # the restored swarm makes new backups
         code, output = restore(tmp_path, "active", fetched, cluster_backup_id=wanted)
         assert (code, f"has kept its state; it was restored earlier from {FIRST}" in output) == (0, True)

@@ -7,6 +7,9 @@
     cluster_source: >-
       {{ cluster_fetched.stdout | regex_search('backup [0-9a-f]+ of [^ ]+') if cluster_backup_target is defined
          else 'file ' ~ cluster_backup | ansible.builtin.basename }}
+    cluster_source_host: >-
+      {{ cluster_fetched.stdout | default('') | regex_findall('made on (host .+)')
+         | map('regex_replace', '^', ' from ') | join }}
     cluster_source_file: "{{ cluster_scratch | ansible.builtin.dirname }}/restored-from"
     cluster_was_running: "{{ cluster_before.state not in ['absent', 'inactive'] }}"
     cluster_former_source: "{{ cluster_recorded.content | default('') | ansible.builtin.b64decode }}"
@@ -42,6 +45,7 @@
     - name: Describe the origin of the state
       ansible.builtin.set_fact:
         cluster_source_report: >-
-          {{ 'The state was restored from ' ~ cluster_source ~ '; later changes are missing' if not cluster_was_running
+          {{ 'The state was restored from ' ~ cluster_source ~ cluster_source_host ~ '; later changes are missing'
+             if not cluster_was_running
              else 'The swarm was already running, and has kept its state'
                   ~ ('; it was restored earlier from ' ~ cluster_former_source if cluster_former_source else '') }}

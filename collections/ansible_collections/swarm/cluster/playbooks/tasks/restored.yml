@@ -31,6 +31,15 @@
              | rejectattr('service.Spec.Mode.GlobalJob', 'defined') }}
         cluster_others: "{{ cluster_listed | rejectattr('serving') }}"
 
+    - name: Report the backup of each restored volume
+      ansible.builtin.debug:
+        msg: >-
+          Volume {{ item.volume }} was restored from backup {{ item.id }} of {{ item.time }}
+          from host {{ item.host | default('unknown', true) }}
+      loop: "{{ cluster_volumes_restored.backups | default([]) }}"
+      loop_control:
+        label: "{{ item.volume }}"
+
     - name: Report the result
       ansible.builtin.debug:
         msg: >-

@@ -31,6 +31,8 @@ class VolumeClient:
         self.client = _client.Client.of(module)
         self.level = _client.require_manager(self.client)["Swarm"].get("FeatureLevel", 1)
         self.changed: list[str] = []
+        self.details: Json = {}  # more keys of the module's result
+        self.results: Json = {}  # of the finished operations, by volume
         if module.params["name"] == "":
             raise ApiError("name is empty")
         if module.params["name"] and self.level < LEVEL:
@@ -52,7 +54,7 @@ class VolumeClient:
                     action(name)
             except ApiError as error:
                 errors.append(f"{name}: {error}")
-        result = {"changed": bool(self.changed), "volumes": self.changed}
+        result = {"changed": bool(self.changed), "volumes": self.changed, **self.details}
         if errors:
             self.module.fail_json(msg=f"{label} {'; '.join(errors)}", **result)
         return result
@@ -84,15 +86,18 @@ class VolumeClient:
             errors = [one["Error"] for one in volume.get("Results", ()) if one["ID"] == started["ID"]]
             if errors != [""]:
                 raise ApiError(errors[0] if errors else f"the result of the {verb} is no longer known")
-            self._warn_of_omissions(verb, started)
+            self._read_results(verb, started)
         if started["Changed"]:
             self.changed += started["Volumes"]
         return started
 
-    def _warn_of_omissions(self, verb: str, started: Json) -> None:
+    def _read_results(self, verb: str, started: Json) -> None:
         for name in started["Volumes"]:
             for result in self.find(name).get("Results", ()):
-                if result["ID"] == started["ID"] and result.get("Omitted"):
+                if result["ID"] != started["ID"]:
+                    continue
+                self.results[name] = result
+                if result.get("Omitted"):
                     paths = ", ".join(result["Omitted"])
                     self.module.warn(
                         f"the {verb} of {name} left out the data in {paths}: see swarmctl doctor"

@@ -38,7 +38,9 @@ options:
     description: ID or host name of the target. By default the volume's node, or one that can run its task.
     type: str
   backup:
-    description: ID of the backup. By default the latest.
+    description:
+      - ID of the backup. By default the latest of this swarm, or of the swarm that it was restored from.
+      - Required if only other swarms have backups, and they wrote at the same time.
     type: str
   backup_of:
     description: Restore the backup of this other volume as O(name).
@@ -90,6 +92,12 @@ volumes:
   type: list
   elements: str
   sample: [shop_data]
+backups:
+  description: The backup that each volume was restored from. Empty in check mode and below feature level 11.
+  returned: success
+  type: list
+  elements: dict
+  sample: [{volume: shop_data, id: 5cbcea09, time: "2026-11-02T03:00:00Z", host: host-1}]
 """
 
 from ansible.module_utils.basic import AnsibleModule
@@ -151,6 +159,8 @@ def check_backup(volumes: _volumes.VolumeClient, name: str) -> None:
     wanted = params["backup"] or "latest"
     if not any(wanted == "latest" or backup["ID"].startswith(wanted[:8]) for backup in backups):
         raise ApiError(f"the repository has no backup {wanted!r}")
+    if wanted == "latest" and not any(backup.get("Latest", True) for backup in backups):
+        raise ApiError("several swarms have made backups: set backup to an id from swarmctl volume backups")
 
 
 def check_companions(volumes: _volumes.VolumeClient, name: str, body: _volumes.Json) -> None:
@@ -175,6 +185,11 @@ def restore(volumes: _volumes.VolumeClient, name: str) -> None:
         elif not params["replace"]:
             check_companions(volumes, name, body)
         volumes.operate(name, "restore", body)
+        volumes.details["backups"] = [
+            {"volume": member, "id": backup["ID"], "time": f"{backup['At'][:19]}Z", "host": backup["Host"]}
+            for member, result in volumes.results.items()
+            if (backup := result.get("Restored"))
+        ]
 
 
 def main() -> None:
@@ -197,6 +212,7 @@ def main() -> None:
 
     def run() -> _volumes.Json:
         volumes = _volumes.VolumeClient(module)
+        volumes.details["backups"] = []
         return volumes.apply("swarm_volume_restore", lambda name: restore(volumes, name), may_have_backups)
 
     _outcome.finish(module, "swarm_volume_restore", run)

@@ -152,6 +152,7 @@ LEVELS: dict[int, Level] = {
             "distinguishing the backups of a restored swarm from those of its source",
             "host addresses for single published ports",
             "restores that put PostgreSQL's data where its service expects it",
+            "checks of a deployment against the containers and data folders of Docker Compose",
             "restores that leave the volume of an unrelated container alone",
         )
     ),

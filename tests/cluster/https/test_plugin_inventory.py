@@ -25,7 +25,8 @@ STATE = (
 def write_inventories(made, folder):
     """Return a static inventory with many settings, and the plugin's, which has only those of SSH."""
     files = ["-keyout", f"{folder}/server-key.pem", "-out", f"{folder}/server-cert.pem"]
-    run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=api", *files])
+    command = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=api -addext extendedKeyUsage=serverAuth"
+    run([*command.split(), *files])
     (folder / "ca.pem").write_text((folder / "server-cert.pem").read_text())
     static = made.write_inventory([1], [2])
     content = json.loads(static.read_text())
@@ -69,6 +70,7 @@ def test_settings_and_the_last_proxy_are_kept(hosts, tmp_path, monkeypatch):  # 
     swarm.docker(1, *build_create_command("shop", HOST, "--replicas=0"))
     before = read_state()
     assert run_playbook(live).changed == set()
+    run_playbook(live, "--extra-vars=cluster_engine=false", playbook="upgrade")
     assert read_state() == before
 
     worker = f"--limit={hosts.name(2)}"

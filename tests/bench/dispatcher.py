@@ -22,7 +22,14 @@ import msgspec
 
 from swarm_agent.dispatcher.network_feed import NetworkFeed, NetworkFeeds
 from swarm_agent.objects.enums import NodeState, TaskState
-from swarm_agent.objects.spec.specs import NetworkCreate, NodeSpec, PortConfig, ServiceSpec, TaskTemplate
+from swarm_agent.objects.spec.specs import (
+    EndpointSpec,
+    NetworkCreate,
+    NodeSpec,
+    PortConfig,
+    ServiceSpec,
+    TaskTemplate,
+)
 from swarm_agent.objects.stored.records import (
     Network,
     NetworkAddress,
@@ -112,7 +119,10 @@ class World:
             Revision(id=f"{id_}.1", service_id=id_, template=TaskTemplate(), networks=(network,)),
             Service(
                 id=id_,
-                spec=ServiceSpec(name=f"stack-{number}_web"),
+                spec=ServiceSpec(
+                    name=f"stack-{number}_web",
+                    endpoint_spec=EndpointSpec(ports=(port,) if case.published else ()),
+                ),
                 revision_id=f"{id_}.1",
                 endpoint=ServiceEndpoint(ports=(port,) if case.published else (), virtual_ips=(vip,)),
             ),

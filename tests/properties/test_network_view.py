@@ -18,6 +18,7 @@ from swarm_agent.objects.spec.specs import (
     ClusterSpec,
     ContainerSpec,
     DNSConfig,
+    EndpointSpec,
     NetworkAttachmentConfig,
     NetworkCreate,
     NodeSpec,
@@ -73,6 +74,7 @@ LABELS: tuple[dict[str, str], ...] = (
     {"swarm-agent.http.hosts": "a.test", "swarm-agent.http.port": "80"},
     {"swarm-agent.http.hosts": "a.test,b.test", "swarm-agent.http.port": "80", "swarm-agent.http.path": "/x"},
     {"swarm-agent.publish.handover": "none"},
+    {"swarm-agent.publish.port-addresses": "127.0.0.1:80, 127.0.0.2::8080"},
     {"swarm-agent.publish.tasks": "local", "swarm-agent.publish.addresses": "127.0.0.1"},
 )
 
@@ -123,10 +125,15 @@ def a_service(rng: random.Random, id_: str) -> Service:
     )
     targets = tuple(NetworkAttachmentConfig(target=n) for n in NETWORKS if rng.random() < 0.5)
     template = TaskTemplate(networks=targets)
+    stated = ports if rng.random() < 0.8 else ()  # the endpoint lags behind a rollback
     return Service(
         id=id_,
         spec=ServiceSpec(
-            name=rng.choice((id_, "web")), mode=mode, labels=rng.choice(LABELS), task_template=template
+            name=rng.choice((id_, "web")),
+            mode=mode,
+            labels=rng.choice(LABELS),
+            task_template=template,
+            endpoint_spec=EndpointSpec(ports=stated),
         ),
         revision_id=rng.choice([r for r in REVISIONS if r.startswith(id_)]),
         endpoint=None if rng.random() < 0.2 else ServiceEndpoint(ports=ports, virtual_ips=vips),

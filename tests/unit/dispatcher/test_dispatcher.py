@@ -20,11 +20,13 @@ from swarm_agent.objects.spec.specs import (
     ContainerSpec,
     DNSConfig,
     DriverSpec,
+    EndpointSpec,
     FileTarget,
     NodeSpec,
     PortConfig,
     SecretReference,
     SecretSpec,
+    ServiceSpec,
     TaskDefaults,
     TaskTemplate,
 )
@@ -41,6 +43,7 @@ from swarm_agent.objects.stored.records import (
     Revision,
     RootCA,
     Secret,
+    Service,
     Task,
     TaskStatus,
 )
@@ -332,7 +335,9 @@ def test_a_port_a_node_picked_comes_back_in_its_view() -> None:
     )  # fmt: skip
     store = Store()
     node = Node(id="n1", spec=NodeSpec(), number=1, data_addr="10.0.0.1")
-    rows = (node, task, Revision(id="r", service_id="s", template=TaskTemplate()))
+    stated = EndpointSpec(ports=(PortConfig(protocol="udp", target_port=53, publish_mode="host"),))
+    service = Service(id="s", spec=ServiceSpec(name="w", endpoint_spec=stated))
+    rows = (node, service, task, Revision(id="r", service_id="s", template=TaskTemplate()))
     store.apply(1, 1, encode_entry(StoreEntry(1, tuple(Group("x", (Put(r, 0),)) for r in rows))))
     (port,) = told_view(store, "n1").ports
     assert (port.protocol, port.published, port.target, port.mode, port.backends) == (

@@ -9,7 +9,7 @@ from swarm_agent.dispatcher import assignments
 from swarm_agent.dispatcher.assignments import SILENT
 from swarm_agent.dispatcher.view_fields import select_of_node
 from swarm_agent.objects.enums import NodeState, TaskState
-from swarm_agent.objects.spec.specs import NodeSpec, PortConfig, ServiceSpec
+from swarm_agent.objects.spec.specs import EndpointSpec, NodeSpec, PortConfig, ServiceSpec
 from swarm_agent.objects.stored.records import (
     AnyRecord,
     NetworkAddress,
@@ -60,7 +60,11 @@ def task(
 def told(*rows: AnyRecord) -> tuple[tuple[str, ...], tuple[str, ...], list[str]]:
     """What the network is told of the service: backends, those that drain, tasks that are ready on the overlay."""
     store = Store()
-    service = Service(id="s", spec=ServiceSpec(name="web"), endpoint=ServiceEndpoint(ports=(PORT,)))
+    service = Service(
+        id="s",
+        spec=ServiceSpec(name="web", endpoint_spec=EndpointSpec(ports=(PORT,))),
+        endpoint=ServiceEndpoint(ports=(PORT,)),
+    )
     groups = tuple(Group(r.id, (Put(r, 0),)) for r in (service, *rows))
     assert all(store.apply(1, 1, encode_entry(StoreEntry(1, groups))).accepted)
     somewhere = next(task.node_id for task in store.tasks.all() if task.node_id)
@@ -129,7 +133,11 @@ def following(
 
 def store_of(*rows: AnyRecord) -> Store:
     store = Store()
-    service = Service(id="s", spec=ServiceSpec(name="web"), endpoint=ServiceEndpoint(ports=(PORT,)))
+    service = Service(
+        id="s",
+        spec=ServiceSpec(name="web", endpoint_spec=EndpointSpec(ports=(PORT,))),
+        endpoint=ServiceEndpoint(ports=(PORT,)),
+    )
     groups = tuple(Group(r.id, (Put(r, 0),)) for r in (service, *rows))
     assert all(store.apply(1, 1, encode_entry(StoreEntry(1, groups))).accepted)
     return store

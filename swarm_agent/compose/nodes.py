@@ -147,7 +147,7 @@ class _Builder:
             return self._anchors[event.anchor]
         tag = event.tag if event.tag in ("!reset", "!override") else ""
         if isinstance(event, yaml.ScalarEvent):
-            plain = event.implicit[0] or (tag and not event.value)
+            plain = event.implicit[0] or (tag and not event.value and not event.style)
             if plain and _is_too_long(event.value):
                 raise ComposeError(place, f"a number has more than {MAX_DIGITS} digits: quote it")
             value = unquoted_value(event.value) if plain else event.value

@@ -200,7 +200,7 @@ def generate_merges(seed, cases):
 PLAIN = ["a", "B1", "é", " ", "\t", "#", " #", "=", ":", "-", "}", "%", "\xa0", "\u2028", "\x1f", "`"]
 EXPANDED = ["$$", "$1", "$SET", "${A}", "$B", "${OWN}", "${UNSET:-d e}", "${EMPTY-d}", "${A:+${B}}", "$ "]
 ESCAPED = [
-    f"\\{text}" for text in (*"abcfnrtv\\'\"d ", "$A", "0", "012", "0101", "0351", "0400", "0189", "x41")
+    f"\\{text}" for text in (*'abcfnrtv\\"d ', "'s", "$A", "0", "012", "0101", "0351", "0400", "0189", "x41")
 ]
 
 

@@ -42,6 +42,7 @@ def test_later_value_replaces_the_earlier(field, first, second):
     ("first", "second", "result"),
     [
         ("labels: {driver: a, options: b}", "labels: {driver: c}", "labels: {driver: c, options: b}"),
+        ("environment: {A: b}", "environment: {A: !override ''}", "environment: [A=]"),
         ("user: a", "user: null", "user: a"),
         ("profiles: [a]", "profiles: !reset null", ""),
         ("environment: [A=1, B=2]", "environment: {A: !reset null}", "environment: [B=2]"),
@@ -54,6 +55,12 @@ def test_later_value_replaces_the_earlier(field, first, second):
 )
 def test_files_are_merged(first, second, result):
     assert read_web(first, second).spec == read_web(result).spec
+
+
+def test_included_empty_text_overrides_an_earlier_file():
+    included = "services: {web: {user: !override ''}}"
+    merged = read("services: {web: {image: app, user: a}}", "include: [a.yml]", a_yml=included, _env=None)
+    assert not merged.spec.services[0].task_template.container_spec.user
 
 
 def test_global_mode_can_empty_replicas():

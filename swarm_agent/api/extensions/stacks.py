@@ -179,7 +179,11 @@ async def _digests(
 
     async def ask(image: str) -> Json | None:
         if is_uploaded(image):
-            return await resolve_uploaded(backend, image)
+            if (uploaded := await resolve_uploaded(backend, image)) is None:
+                warnings.append(
+                    f"image {image} was not found in the swarm: upload it with swarmctl image push"
+                )
+            return uploaded
         allowed, login = open_for_image(backend, image), _login(image, registries)
         if isinstance(allowed, ScopedBackend):
             return {}  # it may not be looked up, and the policy will refuse it

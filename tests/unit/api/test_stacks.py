@@ -483,6 +483,18 @@ def test_failed_image_lookup_shows_the_engines_reason(shop, status):
     shop(story)
 
 
+def test_missing_uploaded_image_is_a_warning(shop):
+    async def story(s):
+        text = base64.b64encode(b"services: {a: {image: swarm.internal/a}}").decode()
+        body = {"Files": ["/c"], "Contents": {"/c": text}, "Name": "shop"}
+        assert (
+            "swarmctl image push"
+            in (await s.home.ask("POST", "/swarm-agent/compose", body))[1]["Warnings"][0]
+        )
+
+    shop(story)
+
+
 def test_a_registry_names_arm_and_nodes_its_variant(shop: Run) -> None:
     found = {
         "Descriptor": {"digest": "sha256:" + "0" * 64},

@@ -35,6 +35,7 @@ options:
   use_ssh_client:
     description:
       - Connect with the C(ssh) program instead of Paramiko. It reads all of your SSH configuration.
+      - Set this if a manager is a C(Host) alias with capital letters, which the Docker SDK otherwise looks up in lower case.
     type: bool
     default: false
   certificates:

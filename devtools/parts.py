@@ -134,7 +134,8 @@ _FEATURES = (
         covers=_AGENT
         + _daemon("api/ http/ cli/ observe/ compose/ dashboard/ discovery/ access/ policy/")
         + _daemon("control/deployments/")
-        + _collection("plugins/"),
+        + _collection("plugins/")
+        + "tests/unit/compose/generated_projects.py ",
     ),
     _cluster(
         "services",
@@ -142,9 +143,9 @@ _FEATURES = (
         f"{HOSTS} skopeo",
         "builds",
         "image-copies",
-        setup=f"{UNPACK}, {_BUILDX}",
+        setup=f"{UNPACK}, {_BUILDX}, devtools.hosts.images.notes",
         timeout=1200,
-        covers=_CONTROL + _AGENT + _NETWORK + _IMAGES,
+        covers="examples/notes/app/ " + _CONTROL + _AGENT + _NETWORK + _IMAGES,
     ),
     _cluster("faults", 9, ENGINE, env="SWARM_KILL_ALL=10", covers=_RAFT + _MEMBER),
     _cluster(

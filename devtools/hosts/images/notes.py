@@ -36,3 +36,7 @@ def _unpack(root: Path) -> None:
 
 def build() -> list[Image]:
     return build_images(Path(__file__), _RECIPES, _unpack)
+
+
+if __name__ == "__main__":
+    build()

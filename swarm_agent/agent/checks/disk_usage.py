@@ -127,15 +127,24 @@ def _escape(name: str) -> str:
     return "".join(char if char.isprintable() else "?" for char in name)
 
 
+def _find_mount(folder: Path) -> Path:
+    """Return where the folder's file system is mounted, preferably as a whole and not by a bind mount."""
+    device = folder.stat().st_dev
+    for line in Path("/proc/self/mountinfo").read_text(errors="replace").splitlines():
+        numbers, root, point = line.split(" ")[2:5]
+        with contextlib.suppress(OSError):
+            is_whole = (numbers, root) == (f"{os.major(device)}:{os.minor(device)}", "/")
+            if is_whole and Path(point).stat().st_dev == device:
+                return Path(point)
+    return next(one for one in (folder, *folder.parents) if os.path.ismount(one))
+
+
 def _find_low_mounts(folders: Sequence[Path]) -> list[Path]:
     mounts: dict[int, Path] = {}
     for folder in folders:
         with contextlib.suppress(OSError):
             if is_low(folder):
-                real = folder.resolve()
-                mounts[real.stat().st_dev] = next(
-                    one for one in (real, *real.parents) if os.path.ismount(one)
-                )
+                mounts[folder.stat().st_dev] = _find_mount(folder.resolve())
     return list(mounts.values())
 
 

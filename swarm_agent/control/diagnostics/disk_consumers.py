@@ -16,6 +16,7 @@ from swarm_agent.store import View
 
 _CODES = ("NODE_FULL", "ENGINE_DISK_FULL", "DISK_FILLING")
 _REMEDIES = 3
+_REMEDY_SHARE = 0.25  # of the largest consumer; removing a smaller one would hardly help
 _TEXTS: dict[str, tuple[str, str]] = {
     ConsumerKind.SERVICE_LOGS: (
         "the logs of service {name}",
@@ -69,7 +70,7 @@ def _explain(view: View, found: Finding, consumers: Sequence[DiskConsumer]) -> F
         subject, remedy = _TEXTS.get(one.kind, ("{name}", ""))
         size = f"{'at least ' if one.partial else ''}{format_bytes(one.size)}"
         sizes.append(f"{subject.format(name=one.name)} ({size})")
-        if remedy:
+        if remedy and one.size >= _REMEDY_SHARE * consumers[0].size:
             remove = _format_removal(view, one.name)
             remedies.append(remedy.format(name=shlex.quote(one.name), node=found.node, remove=remove))
     if not sizes:

@@ -63,6 +63,7 @@ def test_many_files_do_not_hide_a_large_log(tmp_path, monkeypatch):
 
 def test_first_finding_gets_consumers_and_quoted_remedies(tmp_path):
     add_container(tmp_path, "a", 900, "web")
+    add_container(tmp_path, "b", 50, "innocent")
     write(tmp_path / "home/me/old;\ndumps/2020/db.sql", 800)
     cluster = make_cluster()
     found = [
@@ -72,6 +73,7 @@ def test_first_finding_gets_consumers_and_quoted_remedies(tmp_path):
     assert first.what.startswith("full. Most space is taken by the logs of service web (9")
     assert first.do.startswith("docker service rm web ")
     assert f"du -xah '{tmp_path}/home/me/old;?dumps'" in first.do
+    assert "innocent" not in first.do
     assert second == found[1]
 
 

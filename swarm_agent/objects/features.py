@@ -149,6 +149,7 @@ LEVELS: dict[int, Level] = {
     ),
     LEVEL_11: Level(
         (
+            "early removal of unused images when any manager lacks space",
             "distinguishing the backups of a restored swarm from those of its source",
             "host addresses for single published ports",
             "restores that put PostgreSQL's data where its service expects it",

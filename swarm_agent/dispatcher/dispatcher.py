@@ -307,7 +307,8 @@ class Dispatcher:
         """Only to be sent after everything that is due, because it says what the node has then."""
         tasks = session.outbox.wanted(lambda revision: session.level >= features.needed_by(revision))
         feed = session.networks
-        return ExaminationWanted(request_id, tasks, feed.digests() if feed is not None else {}, port)
+        networks = feed.digests() if feed is not None else {}
+        return ExaminationWanted(request_id, tasks, networks, port, session.level >= features.LEVEL_11)
 
     def _too_old(self, session: NodeSession, task: Task, revision: Revision) -> bool:
         """Whether the node's release is too old for the task; if so, the task is rejected."""

@@ -245,6 +245,7 @@ class ExaminationWanted(msgspec.Struct, frozen=True, tag="examination"):
     tasks: dict[str, int] | None = None
     networks: dict[str, int] | None = None
     port: tuple[str, int] | None = None
+    disks: bool = False  # report what fills the disks (the node's feature level 11)
 
 
 class Leased(msgspec.Struct, frozen=True, tag="leased"):

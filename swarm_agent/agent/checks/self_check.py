@@ -204,7 +204,7 @@ class SelfCheck:
         paths, port, consumers, _ = await asyncio.gather(
             self._paths.measure(self._views.told),
             self._report_port(wanted.port),
-            self._survey_disks(),
+            self._report_disks(wanted),
             asyncio.gather(*map(self._check_thoroughly, self._checks)),
         )
         clock, state = self._environment.now(), ""
@@ -225,6 +225,9 @@ class SelfCheck:
     async def _check_thoroughly(self, check: _Confirmed) -> None:
         with self._supervisor.contain(SELF_CHECK):  # without a response, the node would count as silent
             await check.run(thorough=True)
+
+    async def _report_disks(self, wanted: ExaminationWanted) -> tuple[DiskConsumer, ...]:
+        return await self._survey_disks() if wanted.disks else ()
 
     async def _report_port(self, port: PortKey | None) -> PortReport | None:
         if port is None or self._views.done is None:

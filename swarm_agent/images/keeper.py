@@ -99,7 +99,7 @@ class ImageKeeper:
     async def _expire(self, *, pressure: bool) -> None:
         if pressure:
             self._copies.leases.drop_idle(self._clock())
-        may_ask = self._context.is_leader() or (pressure and self._store.level >= LEVEL_11)
+        may_ask = self._context.is_leader() or (pressure and self._store.feature_level >= LEVEL_11)
         if may_ask and retention.list_expired(self._store, self._context.now(), pressure=pressure):
             await self._execute(ExpireImages(pressure))
 

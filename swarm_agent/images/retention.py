@@ -8,6 +8,7 @@
    been committed. Leases are in memory, so a manager that starts gives one to every blob it finds.
 5. The copies of upstream images go at once when the swarm stops keeping them.
 6. While a manager lacks space, ``PRESSURE_GRACE`` and ``PRESSURE_LEASE_S`` apply in rules 2 and 4.
+7. Then a tag keeps a deployment's build only for ``GRACE``, or while it is used. A pushed image stays.
 """
 
 from __future__ import annotations
@@ -46,11 +47,17 @@ def list_references(view: View) -> Iterator[tuple[str, str]]:
         yield from ((normalize(image), "") for image in list_images(spec))
 
 
+def _may_expire(image: StoredImage, now: int, *, pressure: bool) -> bool:
+    age = now - image.pushed_at
+    if image.tags:  # the whole grace, because the deployment may still be uploading its other images
+        return pressure and image.built and age >= GRACE
+    return age >= (PRESSURE_GRACE if pressure else GRACE)
+
+
 def list_expired(view: View, now: int, *, pressure: bool = False) -> list[StoredImage]:
-    grace = PRESSURE_GRACE if pressure else GRACE
-    old = [image for image in view.images.all() if not image.tags and now - image.pushed_at >= grace]
-    used = {reference for reference, _ in list_references(view)} if old else ()
-    expired = {image.id for image in old if image.id not in used}
+    old = [image for image in view.images.all() if _may_expire(image, now, pressure=pressure)]
+    used = {reference for reference, _ in list_references(view)} if old else set()
+    expired = {image.id for image in old if used.isdisjoint((image.id, *image.names))}
     keeps = keeps_upstream(view)
     return [one for one in view.images.all() if one.id in expired or not (keeps or is_uploaded(one.id))]
 

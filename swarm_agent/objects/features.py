@@ -149,7 +149,8 @@ LEVELS: dict[int, Level] = {
     ),
     LEVEL_11: Level(
         (
-            "early removal of unused images when any manager lacks space",
+            "early removal of unused images when any manager lacks space, including named builds",
+            "reports of what fills a node's disks",
             "distinguishing the backups of a restored swarm from those of its source",
             "host addresses for single published ports",
             "restores that put PostgreSQL's data where its service expects it",

@@ -79,6 +79,7 @@ class MemoryStore:
 
     def __init__(self):
         self.blobs, self.partial, self.names = {}, {}, {}
+        self.built = set()  # names
         self.received = 0  # bytes on the wire
         self.fault = lambda method, when: None
 
@@ -117,6 +118,7 @@ class MemoryStore:
             if absent := self._list_absent(root):
                 return 409, {"message": "blobs are missing", "Missing": [{"Digest": absent[0], "Offset": 0}]}
             self.names[name] = root
+            (self.built.add if query.get("built") else self.built.discard)(name)
             return 200, {"Holders": ["one", "two"]}
         if last == "images":
             split = [(name.rpartition(":"), root) for name, root in self.names.items()]

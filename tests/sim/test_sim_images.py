@@ -313,6 +313,31 @@ def test_only_unneeded_images_yield_to_pressure(cause):
 
 
 @pytest.mark.slow
+def test_unused_build_yields_to_pressure_despite_its_tag(monkeypatch):
+    monkeypatch.setattr("swarm_agent.images.retention.GRACE", 200 * 10**9)
+
+    async def story(cluster):
+        m1 = cluster["m1"]
+        await cluster.until("level 11", lambda: "" if cluster.store.feature_level >= 11 else "lower")
+        images = {name: MadeImage(make_layer(n)) for n, name in enumerate(("unused", "used", "pushed"))}
+        await push(m1, "swarm.internal/pushed:1", images["pushed"])
+        for name, image in images.items():
+            await upload(m1, image)
+            body = {"Name": f"swarm.internal/{name}:latest", "Digest": image.digest}
+            await m1.api("POST", f"{IMAGES}?built=1", body)
+        await cluster.create("web", image="swarm.internal/used")
+        m1.image_space = 450 << 20
+        await asyncio.sleep(190)
+        assert has_intact(m1, images["unused"])
+        await asyncio.sleep(75)
+        assert not locate(m1, make_layer(0)).exists()
+        assert has_intact(m1, images["used"])
+        assert has_intact(m1, images["pushed"])
+
+    play(story, managers=1, workers=0)
+
+
+@pytest.mark.slow
 def test_full_disks_refuse_uploads_and_are_findings_until_there_is_space():
     async def story(cluster):
         m1, m2, m3 = (cluster[name] for name in ("m1", "m2", "m3"))

@@ -13,6 +13,7 @@ from swarm_agent.api import image_views, readiness
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.image_views import BlobProgressView, BlobView, MissingBlobsView
 from swarm_agent.api.leader.execute import at_leader
+from swarm_agent.api.query import flag
 from swarm_agent.http.server import HttpError, Request, Response, json_response
 from swarm_agent.images import catalog
 from swarm_agent.images.blobs import PIECE, BlobInventory
@@ -97,6 +98,8 @@ async def commit(backend: Reader, request: Request) -> Response:
     except BlobsMissing as err:
         missing = _list_progress(err.blobs, await backend.images.survey(err.blobs))
         return json_response({"message": str(err), "Missing": missing}, err.http_status)
+    if flag(request, "built") and backend.store.feature_level >= features.LEVEL_11:
+        image = msgspec.structs.replace(image, built=True)
     return await at_leader(backend, request, CommitImage(image, tag))
 
 

@@ -53,7 +53,10 @@ async def commit(backend: Leader, command: CommitImage) -> Response:
         holders = tuple(sorted({*kept, *given.holders}))
         tags = tuple(sorted({*(old.tags if old else ()), *filter(None, [tag])}))
         errors = {node: text for node, text in old.errors.items() if node not in holders} if old else {}
-        image = replace(given, tags=tags, holders=holders, errors=errors, pushed_at=backend.now())
+        built = given.built and (old is None or old.built or not old.tags)
+        image = replace(
+            given, tags=tags, holders=holders, errors=errors, pushed_at=backend.now(), built=built
+        )
         changed = old is None or (old.tags, old.blobs) != (image.tags, image.blobs)
         others = [other for other in store.images.by("name", name) if other.id != image.id]
         return [*(_untag(other, {tag}) for other in others), Put(image, old.version if old else 0)]

@@ -133,7 +133,7 @@ class ProjectBuilder:
             return False
         if not dry_run:
             try:
-                self._store.commit(name, digest)
+                self._store.commit(name, digest, built=True)
             except ImageIncomplete:
                 return False
         self._progress.note(f"{name}: unchanged")
@@ -149,7 +149,7 @@ class ProjectBuilder:
             def upload(name: str, built: list[_Built]) -> str:
                 prepared = uploader.prepare(name, [saved[each.tag] for each in built])
                 if not dry_run:
-                    uploader.upload(name, prepared)
+                    uploader.upload(name, prepared, built=True)
                 return prepared.digest
 
             digests = {}

@@ -89,9 +89,13 @@ class ImageStoreClient:
         _decode(status, data)
         return status != 202
 
-    def commit(self, name: str, digest: str) -> Json:
-        """Give an uploaded image its name, and wait until two managers hold it."""
-        image: Json = self.call("POST", IMAGES, {"Name": name, "Digest": digest}, COMMIT_TIMEOUT_S)
+    def commit(self, name: str, digest: str, *, built: bool = False) -> Json:
+        """Give an uploaded image its name, and wait until two managers hold it.
+
+        ``built`` marks the build of a deployment, whose name does not keep it on a full disk.
+        """
+        target = f"{IMAGES}?built=1" if built else IMAGES
+        image: Json = self.call("POST", target, {"Name": name, "Digest": digest}, COMMIT_TIMEOUT_S)
         return image
 
 

@@ -106,7 +106,7 @@ class Uploader:
             self._decompressed[digest] = self._scratch.decompress(data, f"layer {digest} of {name}")
         return self._decompressed[digest]
 
-    def upload(self, name: str, image: PreparedImage) -> None:
+    def upload(self, name: str, image: PreparedImage, *, built: bool = False) -> None:
         """Upload what is missing and name the image. Returns once two managers hold it, where two exist."""
         offsets = self._store.find_missing(image.sizes)  # of each blob that the swarm lacked at some time
         first = dict(offsets)
@@ -117,7 +117,7 @@ class Uploader:
                     offsets = dict.fromkeys(offsets, _DONE) | self._store.find_missing(image.sizes)
                 first = offsets | first
                 self._send(name, image, offsets, _count_remaining(image, first))
-                stored = self._store.commit(name, image.digest)
+                stored = self._store.commit(name, image.digest, built=built)
                 break
             except ImageRequestFailed as err:
                 if err.status not in _TRANSIENT:

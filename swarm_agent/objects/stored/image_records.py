@@ -29,6 +29,7 @@ class StoredImage(Record, frozen=True, kw_only=True, tag="storedimage"):
     pushed_at: int = 0  # of the last commit
     holders: tuple[str, ...] = ()  # ids of the managers that have all blobs
     errors: dict[str, str] = {}  # by node id: why a manager cannot get a copy
+    built: bool = False  # only deployments from source have named it (feature level 11)
 
     @property
     def repository(self) -> str:

@@ -87,6 +87,12 @@ def test_unchanged_build_restores_a_lost_blob(user, lost):
     assert len(user.store.blobs) == 3
 
 
+def test_new_and_unchanged_builds_are_marked_as_built(user):
+    for _ in range(2):
+        user.deploy()
+        assert user.store.built == {"swarm.internal/shop/web:latest"}
+
+
 def test_dry_run_predicts_the_digest_and_uploads_nothing(user):
     planned = user.deploy(dry_run=True)
     assert (user.store.received, user.store.names) == (0, {})

@@ -119,7 +119,11 @@ def list_paths(project: Project, folder: str) -> list[MountedPath]:
 
 def _list_uses(project: Project) -> Iterator[PathUse]:
     for service in project.spec.services:
-        binds = {mount.target: mount for mount in list_mounts(service) if mount.type == "bind"}
+        binds = {
+            posixpath.normpath(mount.target or ""): mount
+            for mount in list_mounts(service)
+            if mount.type == "bind"
+        }
         items = project.fields[f"service {service.name}"].entries("volumes") if binds else {}
         for target, item in items.items():
             mount = binds.get(target)

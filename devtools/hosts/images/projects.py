@@ -8,7 +8,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from devtools.hosts import releases
-from devtools.hosts.images import Image
+from devtools.hosts.images import Image, postgres
 from devtools.hosts.images.recipes import POSTGRES, Recipe, add_debian, build_images
 from devtools.hosts.shell import run
 
@@ -32,28 +32,6 @@ pm = static
 pm.max_children = 2
 clear_env = no
 """
-_POSTGRES_START = """\
-as_postgres="/usr/bin/setpriv --reuid=postgres --regid=postgres --clear-groups"
-export PGDATA=/var/lib/postgresql/data
-mkdir -p /var/run/postgresql
-chown postgres $PGDATA /var/run/postgresql
-if [ ! -s $PGDATA/PG_VERSION ]; then
-    echo "${POSTGRES_PASSWORD:-$(cat "$POSTGRES_PASSWORD_FILE")}" >/tmp/password
-    $as_postgres initdb --no-sync --encoding=UTF8 --pwfile=/tmp/password
-    echo 'host all all all scram-sha-256' >>$PGDATA/pg_hba.conf
-    $as_postgres postgres -h '' &
-    until pg_isready -q -U postgres; do sleep 0.2; done
-    for script in /docker-entrypoint-initdb.d/*; do
-        case $script in
-            *.sql) $as_postgres psql -v ON_ERROR_STOP=1 -f "$script" ;;
-            *.sh) $as_postgres "$script" ;;
-        esac
-    done
-    kill -INT $!
-    wait
-fi
-exec $as_postgres postgres -h '*' -c jit=off
-"""
 _POSTGRES_PROGRAMS = ("postgres", "initdb", "pg_isready", "psql")
 _PYTHON_PACKAGES = ("django", "asgiref", "sqlparse", "pytz", "psycopg2")
 _PYTHON_LIBRARIES = ("libpq.so.5", "libsqlite3.so.0", "libbz2.so.1.0", "liblzma.so.5")
@@ -76,11 +54,7 @@ RECIPES = {
         writable=("/var/www/uploads",),
     ),
     "images.test/postgres": Recipe(
-        {
-            "StopSignal": "SIGINT",
-            "Cmd": ["sh", "-ec", _POSTGRES_START],
-            "Volumes": {"/var/lib/postgresql/data": {}},
-        },
+        {**postgres.CONFIG, "Volumes": {"/var/lib/postgresql/data": {}}},
         ("/usr/bin/setpriv", *(f"{POSTGRES}/bin/{name}" for name in _POSTGRES_PROGRAMS)),
         data=(
             f"{POSTGRES}/lib/plpgsql.so",

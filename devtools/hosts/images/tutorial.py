@@ -8,7 +8,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from devtools.hosts import packages
-from devtools.hosts.images import Image
+from devtools.hosts.images import Image, postgres
 from devtools.hosts.images.recipes import POSTGRES, Recipe, add_debian, build_images
 from devtools.hosts.shell import run
 
@@ -23,19 +23,6 @@ http {
     server { listen 80; return 200 "nginx on $hostname"; }
 }
 """
-_POSTGRES_START = """\
-as_postgres="/usr/bin/setpriv --reuid=postgres --regid=postgres --clear-groups"
-export PGDATA=/var/lib/postgresql/data
-mkdir -p $PGDATA /var/run/postgresql
-chown postgres $PGDATA /var/run/postgresql
-if [ ! -s $PGDATA/PG_VERSION ]; then
-    $as_postgres initdb --no-sync --pwfile="$POSTGRES_PASSWORD_FILE"
-    echo 'host all all all scram-sha-256' >>$PGDATA/pg_hba.conf
-fi
-exec $as_postgres postgres -h '*' -c jit=off
-"""
-
-
 _RECIPES = {
     "traefik:v3": Recipe({"Entrypoint": ["traefik"]}, ("/usr/local/bin/traefik",)),
     "nginx:1": Recipe(
@@ -45,9 +32,10 @@ _RECIPES = {
         writable=("/var/lib/nginx",),
     ),
     "postgres:15": Recipe(
-        {"Cmd": ["sh", "-ec", _POSTGRES_START], "StopSignal": "SIGINT"},
+        postgres.CONFIG,
         (
             "/usr/bin/setpriv",
+            "/usr/bin/tar",
             *(
                 f"{POSTGRES}/bin/{name}"
                 for name in ("postgres", "initdb", "pg_isready", "psql", "pg_basebackup")

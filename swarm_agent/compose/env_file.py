@@ -6,7 +6,6 @@ project moves to a swarm.
 
 from __future__ import annotations
 
-import contextlib
 import re
 from collections import ChainMap
 from collections.abc import Callable, Iterator, Mapping
@@ -19,6 +18,7 @@ from swarm_agent.compose.nodes import ComposeError, Place
 _BLANK = r"[ \t\v\f\r\x85\xa0]"
 _GAP = re.compile(r"(?:\s++|#[^\n]*+)*+")
 _NAME = re.compile(rf"(?:export{_BLANK}+)?([^\s=:#'\"]++)[^\S\n]*+(?:([=:]){_BLANK}*+|(?=\n)|\Z)")
+_PLAIN_NAME = re.compile(_NAME.pattern.replace(_BLANK, r"[ \t]"))
 _STRICT_NAME = re.compile(r"[\w.\[\]-]+")
 # Unlike Python, Go does not count \x1c to \x1f as white space.
 _SPACES = " \t\v\f\r\x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(map(chr, range(0x2000, 0x200B)))
@@ -51,6 +51,7 @@ class _Entry(NamedTuple):
     quote: str
     text: str | None  # as written, or None for a name alone
     follows_quote: bool  # on the same line
+    may_be_comment: bool  # NAME= # text
 
 
 def parse_env_file(
@@ -74,7 +75,7 @@ def parse_env_file(
     earlier = dict(defaults or {})
     budget.charge_copy(Place(file, 1), len(variables) + len(earlier))
     known = ChainMap(dict(variables), earlier)
-    for place, name, quote, written, follows_quote in _split_entries(text, file, budget):
+    for place, name, quote, written, follows_quote, may_be_comment in _split_entries(text, file, budget):
         if follows_quote:
             warn(place, "the text after the closing quote is not part of the value; escape quotes with \\")
         if written is None:
@@ -87,7 +88,9 @@ def parse_env_file(
                 written, quote, VariableScope(known, unset.append, budget, place)
             )
         except ValueError as err:
-            raise ComposeError(place, f"{_describe(name, follows_quote=follows_quote)}{err}") from err
+            if not may_be_comment:
+                raise ComposeError(place, f"{_describe(name, follows_quote=follows_quote)}{err}") from err
+            found[name] = earlier[name] = ""
         if unset and not follows_quote:  # not named: it may be the rest of a password
             warn(
                 place,
@@ -125,18 +128,35 @@ def _describe(name: str, *, follows_quote: bool) -> str:
 
 
 def _split_entries(text: str, file: str, budget: ExpansionBudget) -> list[_Entry]:
-    r"""Split as Compose does, unless the file is only well-formed if ``'C:\data\'`` is a complete value."""
-    if "\\'" in text:
-        for quotes in (_QUOTED, _QUOTED_LITERALLY):
-            with contextlib.suppress(ComposeError):
-                entries = list(_scan(text, file, quotes, budget))
-                if not any(entry.follows_quote for entry in entries):
-                    return entries
-    return list(_scan(text, file, _QUOTED, budget))
+    r"""Split as Compose does, unless the file is only well-formed in the syntax of earlier releases.
+
+    There, ``'C:\data\'`` is a complete value, and only spaces and tabs can precede an opening quote.
+    """
+
+    def split_literally(names: re.Pattern[str]) -> list[_Entry]:
+        try:
+            found = list(_scan(text, file, names, _QUOTED_LITERALLY, budget))
+        except ComposeError:
+            return []
+        return [] if any(entry.follows_quote for entry in found) else found
+
+    try:
+        entries = list(_scan(text, file, _NAME, _QUOTED, budget))
+    except ComposeError:
+        if entries := split_literally(_PLAIN_NAME):
+            return entries
+        raise
+    if any(entry.follows_quote for entry in entries):
+        return split_literally(_NAME) or entries
+    return entries
 
 
 def _scan(
-    text: str, file: str, quotes: Mapping[str, re.Pattern[str]], budget: ExpansionBudget
+    text: str,
+    file: str,
+    names: re.Pattern[str],
+    quotes: Mapping[str, re.Pattern[str]],
+    budget: ExpansionBudget,
 ) -> Iterator[_Entry]:
     at, start, line = 0, 0, 1
     quote = prefix = ""
@@ -144,7 +164,7 @@ def _scan(
         follows_quote = bool(quote) and "\n" not in gap[0]
         line += text.count("\n", start, gap.end())
         start, place = gap.end(), Place(file, line)
-        name = _NAME.match(text, start)
+        name = names.match(text, start)
         if follows_quote:
             budget.charge(place, 1)
             if name is None or not _STRICT_NAME.fullmatch(name[1]):
@@ -160,7 +180,7 @@ def _scan(
             written, at = quoted[1], quoted.end()
         else:
             raise ComposeError(place, f"{prefix}the closing {quote} is missing")
-        yield _Entry(place, name[1], quote, written, follows_quote)
+        yield _Entry(place, name[1], quote, written, follows_quote, text.startswith(" #", name.end() - 1))
 
 
 def _expand(text: str, quote: str, scope: VariableScope) -> str:
@@ -178,5 +198,7 @@ def _unescape(match: re.Match[str]) -> str:
     digits = match[1][1:]
     if digits == "000":
         return match[0]  # no variable can hold a NUL
+    if digits == "044":
+        return "$$"
     # Compose drops the zero even if no octal byte follows.
     return chr(int(digits, 8)) if re.fullmatch(r"[0-3][0-7]{2}", digits) else f"\\{digits}"

@@ -86,6 +86,8 @@ def test_included_service_is_overridden_and_extended(section):
     ("text", "expected"),
     [
         (r"A='it\'s'", ["A=it's"]),
+        ("A= # such as ${...}", ["A="]),
+        ("A=\xa0'", ["A=\xa0'"]),
         (r"A='a\'#b'", ["A=a'#b"]),
         (r'A="\b\0101\d"', ["A=\bA\\d"]),
         ("A='C:\\a\\'\nB='b'", ["A=C:\\a\\", "B=b"]),

@@ -137,7 +137,7 @@ def _merge_subnets(base: YamlNode, over: YamlNode, reading: Reading, path: _Path
         return _merge_values(base, over, reading, path)
     charge_tree(reading.input, base, over.place)
     earlier = {str(_get(item, "subnet")): item for item in base.sequence}
-    pairs = ((earlier.get(str(_get(item, "subnet")), item), item) for item in over.value)
+    pairs = ((earlier.get(str(_get(item, "subnet"))) or item, item) for item in over.value)
     return over._replace(value=[merge(old, new, reading, (*path, "*")) for old, new in pairs])
 
 

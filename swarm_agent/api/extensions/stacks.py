@@ -122,7 +122,8 @@ async def read(backend: Reader, request: Request) -> Response:
     if readiness.is_managing(backend):
         project = await apply_host_paths(backend, project, is_admin=_is_admin(request))
     built = {build.service for build in project.builds}
-    spec, unknown = project.spec, []
+    spec = project.spec
+    unknown: list[str] = []
     if given.digests:
         pulled = {_image(service) for service in spec.services if service.name not in built}
         found, unknown = await _digests(backend, pulled, given.registries)

@@ -3,5 +3,5 @@ FROM ${IMAGE_PREFIX}python:3.11-slim
 WORKDIR /app
 COPY requirements.txt .
 RUN pip install --no-cache-dir -r requirements.txt
-COPY --chown=nobody . .
+COPY --chown=nobody:nogroup . .
 USER nobody

@@ -132,7 +132,7 @@ def test_failure_is_not_stored_below_its_level(monkeypatch):
     async def story(c):
         await start(c, routed("web:1"))
         await release(c, routed("crashes:1"))
-        monkeypatch.setattr(features, "LEVEL_10", 11)
+        monkeypatch.setattr(features, "LEVEL_10", features.latest() + 1)
         await deploy(c, routed("web:2"))
         assert [one.failure for one in c.store.stacks.get("shop").deployments] == [""] * 3
 

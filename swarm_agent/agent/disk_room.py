@@ -50,7 +50,7 @@ class Room:
         self._failed = ""  # reason of the last failed write, until a test write succeeds
         self._result: queue.SimpleQueue[str] | None = None  # of the test write in progress
         self.trouble = ""
-        self._released = False  # whether ballast was released for the present need
+        self._released: set[str] = set()  # the needs for which ballast was released
 
     @property
     def is_full(self) -> bool:
@@ -61,10 +61,12 @@ class Room:
         """Release ballast once for each ``need``, which names what may lack space. With "", refill it."""
         folder = self._folder / "net"  # netd releases it at boot
         if not need:
-            self._released = False
+            self._released.clear()
             await asyncio.to_thread(disk_reserve.fill_ballast, folder)
-        elif not self._released:
-            self._released = await asyncio.to_thread(disk_reserve.release_ballast, folder, need)
+        elif need not in self._released:
+            is_released = await asyncio.to_thread(disk_reserve.release_ballast, folder, need)
+            if is_released:
+                self._released.add(need)
 
     def failed(self, err: OSError) -> bool:
         """Report a failed write. Returns whether the disk is the reason (full, read-only, over quota, or an I/O error)."""

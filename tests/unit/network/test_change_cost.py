@@ -1,11 +1,13 @@
 """One change costs the same work however many services there are, and bursts are coalesced."""
 
 import asyncio
+import errno
 import sys
+from unittest.mock import AsyncMock
 
 import pytest
 
-from swarm_agent.agent.network_applier import BURST, INTERVAL_S, NetworkApplier
+from swarm_agent.agent.network_applier import BURST, INTERVAL_S, RETRY_S, NetworkApplier
 from swarm_agent.network.host.logged_files import LoggedFiles
 from swarm_agent.network.kernel import nft_batch, rules
 from swarm_agent.network.model.changes import SetPorts, changes
@@ -86,3 +88,27 @@ def test_burst_delays_only_additions(then):
         running.cancel()
 
     virtual_loop.run(main())
+
+
+def test_failed_views_share_one_series_of_retries(caplog):
+    async def main():
+        network, feed = FakeNodeNetwork(), ServiceFeed(0)
+        await network.start()
+        apply, network.apply = network.apply, AsyncMock(side_effect=OSError(errno.ENOSPC, "full"))
+        applier = NetworkApplier(network, lambda: None)
+        running = asyncio.create_task(applier.run())
+        for number in range(5):
+            feed.put_service(number)
+            feed.put_task(number)
+            applier.take(feed.receive())
+            await asyncio.sleep(RETRY_S / 5)
+        network.apply.reset_mock()
+        await asyncio.sleep(20 * RETRY_S)
+        assert 0 < network.apply.await_count <= 20
+        network.apply = apply
+        await asyncio.sleep(RETRY_S + INTERVAL_S)
+        assert network.view is applier.told
+        running.cancel()
+
+    virtual_loop.run(main())
+    assert "internal error" not in caplog.text

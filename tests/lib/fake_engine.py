@@ -389,6 +389,7 @@ class FakeEngine:
                 "Labels": c.labels,
                 "State": "running" if c.is_exit_lost else c.status,
                 "Created": c.created,
+                "Command": " ".join([*(c.body.get("Entrypoint") or ()), *(c.body.get("Cmd") or ())]),
                 "Image": c.body["Image"],
                 "Mounts": [_show_mount(m) for m in (c.body.get("HostConfig") or {}).get("Mounts") or ()],
                 "ImageID": _tagged(c.body["Image"]),

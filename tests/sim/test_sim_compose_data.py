@@ -25,11 +25,11 @@ def get_server(c):
     return list(c.hosts.values())[-1]
 
 
-async def compose_up(c, mount=VOLUME, labels=COMPOSE, restart="no"):
+async def compose_up(c, mount=VOLUME, labels=COMPOSE, restart="no", command=None):
     engine = get_server(c).engine
     engine.images["web:1"] = engine.registry["web:1"]
     host = {"Mounts": [mount], "RestartPolicy": {"Name": restart}}
-    body = {"Image": "web:1", "Labels": labels, "HostConfig": host}
+    body = {"Image": "web:1", "Cmd": command, "Labels": labels, "HostConfig": host}
     await engine.client().call("POST", "/containers/create", query={"name": "shop-db-1"}, body=body)
     await compose(c, "start")
 
@@ -230,3 +230,23 @@ def test_empty_start_can_be_undone(tmp_path, is_removed):
         await use_database(c, folder, f"{folder}/postgres")
 
     play(story, 11)
+
+
+@pytest.mark.parametrize("level", [10, 11])
+def test_database_waits_although_the_deployment_was_not_checked(tmp_path, level):
+    async def story(c):
+        server = get_server(c)
+        leave_database(c)
+        await compose_up(c, FOLDER, command=["postgres"])
+        inspect, server.folders.inspect = server.folders.inspect, lambda _: asyncio.Event().wait()
+        here = {"placement": {"constraints": [f"node.hostname=={server.name}"]}}
+        await deploy(c, tmp_path, "store", pg=db(FOLDER["Source"], command=["postgres"], deploy=here))
+        await asyncio.sleep(10)
+        server.folders.inspect = inspect
+        await asyncio.sleep(60)
+        assert [one.name for one in server.engine.running()] == ["shop-db-1"]
+        assert any("compose -p shop stop" in one.status.err for one in c.store.tasks.all())
+        await compose(c, "stop")
+        await c.until_running("store_pg", 1)
+
+    play(story, level)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import posixpath
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 
 from swarm_agent.agent.engine.engine_client import Engine, EngineError
 from swarm_agent.agent.foreign_data.host_files import HostFolders
@@ -34,6 +34,7 @@ from swarm_agent.objects.stored.records import Revision, Task
 from swarm_agent.system import slowness
 
 EXAMINE_S = 2.0  # less than the doctor waits for a node
+DATABASE_S = 20.0  # for a second attempt, so that a database also starts on an overloaded host
 
 
 class DataChecker:
@@ -45,7 +46,7 @@ class DataChecker:
         self._troubles: list[Trouble] = []
 
     async def check(
-        self, query: DataQuery, timeout_s: float = 0.0, only: Callable[[OutsideContainer], bool] | None = None
+        self, query: DataQuery, timeout_s: float = 0.0, starting: Task | None = None
     ) -> DataReport:
         """Return the report, which has an error if the engine or a disk fails or hangs."""
         mounts = [one for one in query.mounts if not is_system_path(one.source)]
@@ -53,7 +54,7 @@ class DataChecker:
             return DataReport()
         try:
             async with slowness.timeout(timeout_s or query.timeout_s):
-                containers = list(filter(only, await self._list_containers()))
+                containers = await self._list_containers(starting)
                 writers = await self._find_writers(mounts, containers) if mounts and containers else []
                 folders = await self._find_folders(query, containers) if query.paths else []
         except TimeoutError:
@@ -65,11 +66,12 @@ class DataChecker:
 
     async def check_start(self, task: Task, revision: Revision) -> None:
         """Raise Unavailable, so that the task waits, while another server has its database open."""
-
-        def is_namesake(one: OutsideContainer) -> bool:  # a hung disk of any other must not delay the task
-            return one.is_running and bool(one.service) and task.service_name.endswith(one.service)
-
-        report = await self.check(_build_query([(task, revision)]), only=is_namesake)
+        query = _build_query([(task, revision)])
+        report = await self.check(query, starting=task)
+        if report.error:
+            if not await self._may_have_database(query):
+                return
+            report = await self.check(query, DATABASE_S, task)
         if report.error:
             raise Unavailable(f"cannot check whether another container uses the task's data: {report.error}")
         for writer in report.writers:
@@ -92,11 +94,22 @@ class DataChecker:
             ]
         return self._troubles
 
-    async def _list_containers(self) -> list[OutsideContainer]:
+    async def _may_have_database(self, query: DataQuery) -> bool:
+        try:
+            async with slowness.timeout(query.timeout_s):
+                facts = await self._inspect_sources(query.mounts, ())
+        except (SwarmError, OSError):  # includes the timeout
+            return True
+        return any(one.may_be_database for one in facts.values())
+
+    async def _list_containers(self, starting: Task | None) -> list[OutsideContainer]:
+        """For a starting task, list only possible second servers: others may have a hung disk."""
         listed = await self._engine.call("GET", "/containers/json", query={"all": "1"}) or ()
-        found = [parse_container(one) for one in listed if LABEL_TASK not in (one.get("Labels") or {})]
+        by_task = [((one.get("Labels") or {}).get(LABEL_TASK), one) for one in listed]
+        commands = [one.get("Command", "") for id_, one in by_task if starting and id_ == starting.id]
+        found = [parse_container(one, commands) for id_, one in by_task if id_ is None]
         self._seen.extend({(one.project, one.folder) for one in found if one.folder}.difference(self._seen))
-        return [one for one in found if one.sources]
+        return [one for one in found if one.sources and (starting is None or _may_block(one, starting))]
 
     async def _find_writers(
         self, mounts: Sequence[WritableMount], containers: Sequence[OutsideContainer]
@@ -155,6 +168,8 @@ class DataChecker:
             if name == project and folder.startswith("/")
         }
         facts = await self._folders.inspect({path for _, path in candidates})
+        if any(one.is_hung for one in facts.values()):
+            raise TimeoutError
         users = {
             (one.project, path): one.name for one in containers if one.is_running for path in one.sources
         }
@@ -169,6 +184,11 @@ class DataChecker:
             for (relative, path), project in candidates.items()
             if facts[path].has_data
         ]
+
+
+def _may_block(container: OutsideContainer, task: Task) -> bool:
+    has_same_name = bool(container.service) and task.service_name.endswith(container.service)
+    return container.is_running and (has_same_name or container.runs_same_server)
 
 
 def _build_query(tasks: Iterable[tuple[Task, Revision]]) -> DataQuery:

@@ -60,7 +60,7 @@ class LocalFolders:
     def _read(self, path: str) -> PathFacts:
         now = time.monotonic()
         if now - self._reading.setdefault(path, now) > HUNG_S:
-            return PathFacts(path)
+            return PathFacts(path, is_hung=True)
         try:
             return read_facts(path)
         finally:
@@ -76,16 +76,17 @@ def read_facts(path: str) -> PathFacts:
     except (OSError, ValueError):
         return PathFacts(path)
     has_data = any(entry.name not in _PLACEHOLDERS for entry in _list_entries(real))
-    return PathFacts(str(real), has_data=has_data, is_database=_has_database(real, 2))
+    count = _count_databases(real, 2)
+    return PathFacts(str(real), has_data=has_data, is_database=count > 0, has_several_databases=count > 1)
 
 
-def _has_database(folder: Path, depth: int) -> bool:
+def _count_databases(folder: Path, depth: int) -> int:
     """Look into subfolders too, because PostgreSQL's files are often in ``pgdata`` or ``18/docker``."""
     entries = _list_entries(folder)
     if any(_DATABASE.fullmatch(entry.name) for entry in entries):
-        return True
+        return 1
     below = _list_folders(entries) if depth else []
-    return len(below) <= MAX_SUBFOLDERS and any(_has_database(one, depth - 1) for one in below)
+    return sum(_count_databases(one, depth - 1) for one in below) if len(below) <= MAX_SUBFOLDERS else 0
 
 
 def search_projects(root: Path, names: Collection[str]) -> Iterator[tuple[str, str]]:

@@ -5,7 +5,8 @@ The first rule that applies decides:
 1. Nothing, unless it can write to the same volume, or to the same path or one above or below it.
    Sockets, devices and the paths of the operating system do not count.
 2. ``database``: the data is a database, and the container is a Compose service of the same name, with
-   the same image or project name.
+   the same image or project name. Whatever the names, it is also enough that the data is a single database
+   and that both run the same server program. The task's program is known only just before its start.
 3. ``project``: its Compose project has the name of the stack.
 4. ``project``: the data is a database, and the container has the same image or service name.
 5. ``project``: it belongs to another Compose project, and two of these hold: the service name is the same,
@@ -16,7 +17,7 @@ The first rule that applies decides:
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from swarm_agent.objects.data_surveys import Relation, WritableMount
@@ -29,6 +30,13 @@ _SYSTEM = re.compile(
     r"|/(dev|proc|sys|run(?!/media/)|var/run|lib/modules|usr/bin|usr/share/zoneinfo|etc/ssl/certs)(/.*)?"
     r"|/etc/(localtime|timezone|hosts|hostname|resolv\.conf|machine-id|passwd|group)"
 )
+_MAX_COMMAND = 300  # characters that are matched
+# A server's program, possibly after an entrypoint script, or an option in its place.
+_SERVER = re.compile(
+    r"(?:\S*entrypoint\S* )?(?:\S*/)?"
+    r"(postgres|mysqld|mariadbd|mongod|(?:redis|valkey|rabbitmq)-server)(?: |$)"
+    r"|\S*docker-entrypoint\.sh -"
+)
 
 
 class PathFacts(NamedTuple):
@@ -38,6 +46,12 @@ class PathFacts(NamedTuple):
     is_special: bool = False
     has_data: bool = False
     is_database: bool = False
+    has_several_databases: bool = False
+    is_hung: bool = False  # so its contents are unknown
+
+    @property
+    def may_be_database(self) -> bool:
+        return self.is_database or self.is_hung
 
 
 class OutsideContainer(NamedTuple):
@@ -50,14 +64,15 @@ class OutsideContainer(NamedTuple):
     service: str
     folder: str
     sources: tuple[str, ...]
+    runs_same_server: bool  # as the task that is about to start
 
     @property
     def is_running(self) -> bool:
         return self.state in ("running", "paused", "restarting")
 
 
-def parse_container(listed: Json) -> OutsideContainer:
-    """Convert an entry of the engine's list of containers."""
+def parse_container(listed: Json, task_commands: Iterable[str] = ()) -> OutsideContainer:
+    """Convert an entry of the engine's list of containers. ``task_commands``: those of a starting task."""
     labels = listed.get("Labels") or {}
     names = [name.lstrip("/") for name in listed.get("Names") or ()]
     sources = (one.get("Name") or one.get("Source") for one in listed.get("Mounts") or () if one.get("RW"))
@@ -69,7 +84,14 @@ def parse_container(listed: Json) -> OutsideContainer:
         service=labels.get("com.docker.compose.service", ""),
         folder=labels.get(f"{PROJECT_LABEL}.working_dir", ""),
         sources=tuple(source for source in sources if source and not is_system_path(source)),
+        runs_same_server=any(_is_same_server(listed.get("Command", ""), one) for one in task_commands),
     )
+
+
+def _is_same_server(command: str, other: str) -> bool:
+    """The official images start their server if the command has only options, so that matches any server."""
+    first, second = _SERVER.match(command[:_MAX_COMMAND]), _SERVER.match(other[:_MAX_COMMAND])
+    return bool(first and second and len({first[1], second[1]} - {None}) <= 1)
 
 
 def is_system_path(source: str) -> bool:
@@ -85,13 +107,16 @@ def relate(
     if not shared:
         return None
     # Both can write only to the inner one of two nested paths.
-    is_database = any(max(own, facts[one], key=lambda path: len(path.real)).is_database for one in shared)
+    inner = [max(own, facts[one], key=lambda path: len(path.real)) for one in shared]
+    databases = [one for one in inner if one.may_be_database]
+    if container.runs_same_server and any(not one.has_several_databases for one in databases):
+        return "database"
     same_name = bool(container.service) and container.service == mount.service.removeprefix(f"{mount.stack}_")
     same_image = _to_repository(container.image) == _to_repository(mount.image)
     same_project = container.project == mount.stack.lower()
-    if is_database and same_name and (same_image or same_project):
+    if databases and same_name and (same_image or same_project):
         return "database"
-    if is_database and (same_image or same_name):
+    if databases and (same_image or same_name):
         return "project"
     if not container.project:
         return "unrelated"

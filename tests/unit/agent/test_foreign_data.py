@@ -3,6 +3,7 @@
 import asyncio
 import os
 import threading
+from types import SimpleNamespace
 
 import pytest
 
@@ -10,6 +11,9 @@ from swarm_agent.agent.foreign_data import host_files
 from swarm_agent.agent.foreign_data.checker import DataChecker
 from swarm_agent.agent.foreign_data.host_files import LocalFolders, search_projects
 from swarm_agent.objects.data_surveys import DataQuery, WritableMount
+from swarm_agent.objects.errors import Unavailable
+from swarm_agent.objects.spec.specs import STACK_LABEL, ContainerSpec, Mount, TaskTemplate
+from swarm_agent.objects.stored.records import Task
 
 
 class ListingEngine:
@@ -17,6 +21,8 @@ class ListingEngine:
         self.responses = {"/containers/json": containers, "/volumes": {"Volumes": volumes}}
 
     async def call(self, method, path, **_):
+        if isinstance(self.responses[path], Exception):
+            raise self.responses[path]
         return self.responses[path]
 
 
@@ -121,3 +127,64 @@ def test_hung_path_is_read_only_once(monkeypatch):
         await first
 
     asyncio.run(story())
+
+
+SERVER = "docker-entrypoint.sh postgres"
+
+
+def may_start(checker, folder):
+    task = Task(
+        id="t", service_id="s", revision_id="r", service_name="new_db", service_labels={STACK_LABEL: "new"}
+    )
+    spec = ContainerSpec(image="postgres:15", mounts=(Mount(type="bind", source=str(folder), target="/d"),))
+    try:
+        asyncio.run(checker.check_start(task, SimpleNamespace(template=TaskTemplate(container_spec=spec))))
+    except Unavailable:
+        return False
+    return True
+
+
+@pytest.mark.parametrize(
+    "more",
+    [{"image": "shop-db"}, {"image": f"sha256:{'1' * 64}"}, {"service": "pg"}, {"project": ""}],
+    ids=["built image", "moved tag", "renamed service", "plain container"],
+)
+@pytest.mark.parametrize(
+    ("ours", "theirs", "databases", "starts"),
+    [
+        (SERVER, SERVER, ["."], False),
+        ("docker-entrypoint.sh -c fsync=on", "/usr/bin/postgres -D /d", ["18/docker"], False),
+        (SERVER, "docker-entrypoint.sh pg_receivewal -U postgres", ["."], True),
+        ("restic backup /d/postgres", SERVER, ["."], True),
+        (SERVER, SERVER, ["first", "second"], True),
+    ],
+)
+def test_only_a_second_server_waits_under_other_names(tmp_path, more, ours, theirs, databases, starts):
+    for folder in databases:
+        put(tmp_path / folder / "PG_VERSION")
+        put(tmp_path / folder / "base/1/PG_VERSION")
+    own = container(str(tmp_path), Command=ours, State="created", Labels={"com.docker.swarm.task.id": "t"})
+    engine = ListingEngine([own, container(str(tmp_path), Command=theirs, **more)])
+    assert may_start(DataChecker(engine, LocalFolders(tmp_path)), tmp_path) == starts
+
+
+@pytest.mark.parametrize("error", [TimeoutError(), Unavailable("broken")])
+@pytest.mark.parametrize(("file", "starts"), [("upload", True), ("PG_VERSION", False)])
+def test_failed_listing_delays_only_databases(tmp_path, error, file, starts):
+    put(tmp_path / file)
+    assert may_start(DataChecker(ListingEngine(error), LocalFolders(tmp_path)), tmp_path) == starts
+
+
+def test_hung_folder_does_not_count_as_empty(tmp_path, monkeypatch):
+    entered, released = threading.Event(), threading.Event()
+    monkeypatch.setattr(host_files, "read_facts", lambda _: (entered.set(), released.wait()))
+    monkeypatch.setattr(host_files, "HUNG_S", 0)
+    folders = LocalFolders(tmp_path)
+    checker = DataChecker(ListingEngine([container("/nas/data", folder="/nas")]), folders)
+    threading.Thread(target=lambda: asyncio.run(folders.inspect(["/nas/data"]))).start()
+    entered.wait()
+    try:
+        report = asyncio.run(checker.check(DataQuery(projects=("shop",), paths=("data",))))
+        assert (may_start(checker, "/nas/data"), "does not respond" in report.error) == (False, True)
+    finally:
+        released.set()

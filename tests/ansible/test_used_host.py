@@ -89,11 +89,24 @@ def test_live_restore_flag_is_not_repeated_in_the_file(flag, wanted):
         ("dockerd -H fd://", {"hosts": ["unix:///run/docker.sock"], "mtu": 1400}, "hosts"),
         ("dockerd --label=a=b", {"labels": ["c=d"]}, "labels"),
         ("dockerd --live-restore=false", {}, "live-restore"),
+        ("dockerd -Hfd://", {"hosts": []}, "hosts"),
+        ("dockerd --default-ulimit nofile=5:5", {"default-ulimits": {}}, "default-ulimits"),
+        ("dockerd --default-address-pool=size=24", {"default-address-pools": []}, "default-address-pools"),
+        ("dockerd --no-proxy a", {"proxies": {"no-proxy": "b"}}, "no-proxy"),
     ],
 )
 def test_setting_that_repeats_a_flag_is_rejected(command, stated, key):
     (problem,) = problems(engine=FIT["engine"] | _engine_flags.inspect(command.split(), {}, {}, stated))
     assert f"dockerd has flags for {key}, and" in problem
+
+
+def test_runtimes_can_come_from_flags_and_settings():
+    assert _engine_flags.inspect(["--add-runtime", "a=/a"], {}, {}, {"runtimes": {}})["conflicts"] == []
+
+
+@pytest.mark.parametrize(("flag", "conflicts"), [("--debug", ["hosts"]), ("--config-file=/a.json", [])])
+def test_unapplied_key_in_daemon_json_is_compared_with_the_flags(flag, conflicts):
+    assert _engine_flags.inspect(["-H", "fd://", flag], {}, {"hosts": []}, {})["conflicts"] == conflicts
 
 
 @pytest.mark.parametrize(("name", "switching"), [("new", ["data-root"]), ("old", []), ("link", [])])

@@ -65,7 +65,7 @@ def engine_problems(host, guest):
     if engine.get("conflicts") and not guest:
         found.append(
             "dockerd has flags for %s, and would not start with the same keys in daemon.json: remove the flags (systemctl cat docker) "
-            "and restart the engine, or remove the keys from swarm_engine_settings" % ", ".join(engine["conflicts"])
+            "and restart the engine, or remove the keys from swarm_engine_settings and daemon.json" % ", ".join(engine["conflicts"])
         )
     if engine["swarm"] not in ("inactive", "") and not guest:
         found.append(

@@ -10,7 +10,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-# The flags whose key in daemon.json has another name.
+# The flags whose key in daemon.json has another name. Only --add-runtime is merged with its key.
 _KEYS = {
     "-D": "debug",
     "-G": "group",
@@ -19,27 +19,43 @@ _KEYS = {
     "-l": "log-level",
     "-p": "pidfile",
     "-s": "storage-driver",
-    "--add-runtime": "runtimes",
     "--authorization-plugin": "authorization-plugins",
+    "--cdi-spec-dir": "cdi-spec-dirs",
+    "--default-address-pool": "default-address-pools",
+    "--default-network-opt": "default-network-opts",
+    "--default-ulimit": "default-ulimits",
     "--dns-opt": "dns-opts",
     "--exec-opt": "exec-opts",
+    "--feature": "features",
     "--host": "hosts",
+    "--host-gateway-ip": "host-gateway-ips",
     "--insecure-registry": "insecure-registries",
     "--label": "labels",
     "--log-opt": "log-opts",
+    "--node-generic-resource": "node-generic-resources",
     "--registry-mirror": "registry-mirrors",
     "--storage-opt": "storage-opts",
 }
+
+
+def _list_keys(settings: dict[str, Any]) -> set[str]:
+    """Return the keys that can have a flag, which include those below ``proxies``."""
+    proxies = settings.get("proxies")
+    return {*settings, *(proxies if isinstance(proxies, dict) else ())}
 
 
 def inspect(
     command: list[str], engine: dict[str, Any], stored: dict[str, Any], stated: dict[str, Any]
 ) -> dict[str, Any]:
     """Return facts about an engine with this command line, the settings of its file and the inventory's."""
-    names = [word.partition("=")[0] for word in command if word.startswith("-")]
-    flags = {_KEYS.get(name, name.lstrip("-")) for name in names}
-    # The role adds live-restore, unless a flag has turned it on.
-    keys = set(stated) if engine.get("live_restore") else {*stated, "live-restore"}
+    names = [word.partition("=")[0] if word.startswith("--") else word[:2] for word in command]
+    flags = {name[2:] for name in names if name.startswith("--")}
+    flags |= {_KEYS[name] for name in names if name in _KEYS}
+    keys = _list_keys(stated)
+    if "config-file" not in flags:  # the role's restart would also apply the user's own edits
+        keys |= _list_keys(stored) - {"live-restore"}
+    if not engine.get("live_restore"):  # the role adds it, unless a flag has turned it on
+        keys.add("live-restore")
     root, desired = engine.get("root"), {**stored, **stated}.get("data-root")
     return {
         "flags": sorted(flags),

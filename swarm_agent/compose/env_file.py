@@ -65,7 +65,7 @@ def parse_env_file(
     """The values by name. A name alone takes its value from ``variables``, or else is None.
 
     Quotes are removed. Except in single quotes, variables are replaced by those of ``variables``, of earlier
-    lines and of ``defaults``. ``warn``: called for a value that has probably lost a part.
+    lines and of ``defaults``. ``warn``: called for a value that is probably not the intended one.
 
     Raises:
         ComposeError: with the line, and never with a part of a value.
@@ -75,7 +75,8 @@ def parse_env_file(
     earlier = dict(defaults or {})
     budget.charge_copy(Place(file, 1), len(variables) + len(earlier))
     known = ChainMap(dict(variables), earlier)
-    for place, name, quote, written, follows_quote, may_be_comment in _split_entries(text, file, budget):
+    for entry in _split_entries(text, file, budget):
+        place, name, quote, written, follows_quote, may_be_comment = entry
         if follows_quote:
             warn(place, "the text after the closing quote is not part of the value; escape quotes with \\")
         if written is None:
@@ -91,13 +92,27 @@ def parse_env_file(
             if not may_be_comment:
                 raise ComposeError(place, f"{_describe(name, follows_quote=follows_quote)}{err}") from err
             found[name] = earlier[name] = ""
-        if unset and not follows_quote:  # not named: it may be the rest of a password
-            warn(
-                place,
-                f"{name}: a variable in the value is not set and counts as empty; "
-                "to keep the dollar sign, put the value in single quotes",
-            )
+            continue
+        if not follows_quote:
+            for warning in _list_warnings(entry, unset):
+                warn(place, f"{name}: {warning}")
     return found
+
+
+def _list_warnings(entry: _Entry, unset: list[str]) -> Iterator[str]:
+    """Describe the surprises in a value without quoting it, because it may be a password."""
+    if unset:
+        yield (
+            "a variable in the value is not set and counts as empty; "
+            "to keep the dollar sign, put the value in single quotes"
+        )
+    if entry.may_be_comment:
+        yield 'the comment becomes the value, as in docker compose; for an empty value, write "" before it'
+    if entry.quote == '"' and any(match[1][0] in "abfv0" for match in _ESCAPE.finditer(entry.text or "")):
+        yield (
+            "a backslash in the value begins an escape sequence, as in docker compose; "
+            "to keep the text as written, put the value in single quotes"
+        )
 
 
 def parse_raw_env_file(

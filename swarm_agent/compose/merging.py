@@ -128,7 +128,20 @@ def _merge_mount(base: YamlNode, over: YamlNode, reading: Reading, path: _Path) 
     if inherits_source:
         text = f"{path[-1]} keeps its source from {base.place}; to drop that, write volumes: !override"
         reading.notes[Remark(*over.place, ".".join(path[:-1]), text)] = None
-    return _merge_values(base, over, reading, path) if inherits_source or kind is None else over
+    if inherits_source or kind is None:
+        return _merge_values(base, over, reading, path)
+    if _get(base, "source") == _get(over, "source") and _has_subpath(base) and not _has_subpath(over):
+        reading.warn(
+            over.place,
+            ".".join(path[:-1]),
+            f"{path[-1]} mounts the whole volume instead of the subpath from {base.place}; "
+            "repeat the subpath here to keep using its data",
+        )
+    return over
+
+
+def _has_subpath(mount: YamlNode) -> bool:
+    return "volume" in mount.mapping and bool(_get(mount.mapping["volume"], "subpath"))
 
 
 def _merge_subnets(base: YamlNode, over: YamlNode, reading: Reading, path: _Path) -> YamlNode:

@@ -74,6 +74,15 @@ def test_anonymous_volume_does_not_detach_a_named_one():
     assert any("/a keeps its source from /app/0.yml:1" in note.text for note in merged.notes)
 
 
+@pytest.mark.parametrize(
+    ("later", "is_reported"), [("['data:/a']", True), ("!override ['data:/a']", False), ("['/b:/a']", False)]
+)
+def test_lost_subpath_of_the_same_volume_causes_a_warning(later, is_reported):
+    first = "volumes: [{type: volume, source: data, target: /a, volume: {subpath: db}}]"
+    warnings = read_web(first, f"volumes: {later}").warnings
+    assert any("/a mounts the whole volume" in one.text for one in warnings) == is_reported
+
+
 @pytest.mark.parametrize("section", ["services", "jobs"])
 def test_included_service_is_overridden_and_extended(section):
     own = f"include: [a.yml]\n{section}: {{a: {{user: x}}, b: {{extends: a, command: [two]}}}}"
@@ -96,6 +105,22 @@ def test_included_service_is_overridden_and_extended(section):
 )
 def test_escapes_in_env_file(text, expected):
     assert ctr("env_file: a.env", a_env=text)["Env"] == expected
+
+
+@pytest.mark.parametrize(
+    ("value", "advice"),
+    [(" # hunter2", '""'), (r'"hunter2\b"', "single quotes"), (r'"hunter2\07"', "single quotes")],
+)
+def test_surprising_value_in_env_file_causes_a_warning(value, advice):
+    (warning,) = read("services: {a: {image: a, env_file: a.env}}", a_env=f"TOKEN={value}").warnings
+    assert warning.text.startswith("TOKEN: ")
+    assert advice in warning.text
+    assert "hunter2" not in str(warning)
+
+
+@pytest.mark.parametrize("value", ["#a", '"" # a', "a # b", r'"a\n\\b"', r"'\b'", r"\b", " # ${...}"])
+def test_ordinary_value_in_env_file_causes_no_warning(value):
+    assert not read("services: {a: {image: a, env_file: a.env}}", a_env=f"TOKEN={value}").warnings
 
 
 def test_shared_env_file_uses_each_services_variables():

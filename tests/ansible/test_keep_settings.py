@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from ansible.template import Templar, trust_as_template
 from ansible_collections.swarm.cluster.plugins.action.swarm_inventory import load_role_options
 from ansible_collections.swarm.cluster.plugins.module_utils import _platforms, _repository
 from ansible_collections.swarm.cluster.plugins.modules import swarm_firewall, swarm_installed_info
@@ -18,7 +19,7 @@ from tests.ansible.test_playbooks import COLLECTION
 from tests.lib.ansible_modules import run_module
 
 ROLE = COLLECTION / "roles/swarm_agent"
-KEEP_TASK = yaml.safe_load((ROLE / "tasks/keep_settings.yml").read_text())[-1]
+READ_TASK, KEEP_TASK = yaml.safe_load((ROLE / "tasks/keep_settings.yml").read_text())
 CONFIG = "/etc/swarm-agent/agent.toml"
 HOSTS = {
     "plain": {},
@@ -153,6 +154,14 @@ def test_mirror_and_pin_of_the_engine_are_derived(tmp_path, system, version):
         "swarm_engine_repository_url": url,
         "swarm_engine_repository_key_sha256": hashlib.sha256(b"key").hexdigest(),
     }
+
+
+@pytest.mark.parametrize(
+    ("repository", "ignored"), [("distribution", ["swarm_engine_version"]), ("docker", [])]
+)
+def test_pinned_version_is_kept_only_with_dockers_repository(repository, ignored):
+    template = trust_as_template(READ_TASK["swarm.cluster.swarm_installed_info"]["ignore"])
+    assert Templar(variables={"swarm_engine_repository": repository}).template(template) == ignored
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,9 @@
 # For swarm_keep_settings: gives each variable that the inventory does not define the host's present value.
 - name: Read the host's settings
   swarm.cluster.swarm_installed_info:
-    ignore: "{{ swarm_agent_guest_variables if cluster_playbook | default('') == 'migrate' else [] }}"
+    ignore: >-
+      {{ (swarm_agent_guest_variables if cluster_playbook | default('') == 'migrate' else [])
+         + (['swarm_engine_version'] if swarm_engine_repository | default('') == 'distribution' else []) }}
   vars:
     # migrate.yml begins and ends guest mode.
     swarm_agent_guest_variables: [swarm_engine_guest, swarm_agent_socket]

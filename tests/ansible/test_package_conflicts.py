@@ -156,6 +156,14 @@ def test_offline_folder_changes_a_server_only_on_request(tree, params, expected)
     assert apt.list_installed([]) == {"sample": "2", **expected}
 
 
+@pytest.mark.parametrize(("latest", "version"), [([], "1"), (["docker.io"], "2")])
+def test_offline_folder_changes_an_installed_haproxy_only_in_an_upgrade(tree, latest, version):
+    tree.publish("haproxy", installed=True)
+    apt = build_apt(archives=[tree.publish("haproxy", "2")], latest=latest)
+    apt.install_archives()
+    assert apt.list_installed([]) == {"haproxy": version}
+
+
 def test_interrupted_offline_installation_of_the_engine_is_completed(tree):
     archives = [tree.publish("docker.io", fields="Depends: runc\n"), tree.publish("runc")]
     subprocess.run([tree.root / "bin/dpkg", "--unpack", archives[0]], check=True)

@@ -132,7 +132,9 @@ class PackageManager(ABC):
     def list_protected(self) -> set[str]:
         """The packages in ``archives`` to skip: they would start, restart or replace a server unasked."""
         protected = {name for names in self.platform.proxy.values() for name in names}
-        if shutil.which("dockerd") and not self.params["latest"]:
+        if self.params["latest"]:
+            protected.difference_update(self.list_installed(protected))
+        elif shutil.which("dockerd"):
             protected.update(self.platform.engine_packages)
         candidates = self.list_candidates()
         needed = {name for command in find_missing(self.params) for name in candidates[command]}

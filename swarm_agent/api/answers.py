@@ -172,6 +172,7 @@ class ComposeReadView(ApiAnswer, frozen=True, kw_only=True):
     warnings: Maybe[list[str]] = UNSET
     notes: Maybe[list[str]] = UNSET
     builds: Maybe[list[ServiceBuild]] = UNSET
+    build_variables: Maybe[dict[str, str]] = UNSET  # for a client that does not parse its env files
 
 
 class StackListedView(ApiAnswer, frozen=True, kw_only=True):

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import functools
 import posixpath
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+
+from msgspec.structs import replace
 
 from swarm_agent.compose.budget import MAX_DEPTH, MAX_INCLUDES, ProjectTooLarge
 from swarm_agent.compose.env_file import parse_env_file
@@ -23,9 +25,23 @@ def load_project(reading: Reading) -> YamlNode:
     sources = reading.sources
     if not sources.files:
         raise ComposeError(Place("", 0), "no Compose file was given")
-    folder = Folder(posixpath.dirname(sources.files[0]), sources.environment.get("HOME", ""), reading.input)
-    tree = _Loader(reading, sources.environment).load(sources.files, folder, Place(sources.files[0], 1))
-    return _enabled(tree, reading)
+    start = Place(sources.files[0], 1)
+    variables = _read_variables(reading, sources.env_files, sources.environment, start, required=True)
+    reading.sources = replace(sources, environment=variables)
+    folder = Folder(posixpath.dirname(sources.files[0]), variables.get("HOME", ""), reading.input)
+    return _enabled(_Loader(reading, variables).load(sources.files, folder, start), reading)
+
+
+def _read_variables(
+    reading: Reading, files: Iterable[str], given: Mapping[str, str], place: Place, *, required: bool
+) -> dict[str, str]:
+    """Return the variables of env files. Later files override earlier ones, and ``given`` overrides all."""
+    defaults: dict[str, str] = {}
+    for path in files:
+        text = reading.text(path, place, required=required, keep_crlf=True)
+        found = parse_env_file(text or "", path, given, reading.warn_of_line, reading.input, defaults)
+        defaults |= {name: value for name, value in found.items() if value is not None}
+    return {**defaults, **given}
 
 
 _At = tuple[str, str, str]  # file, section and name of a service or job
@@ -182,19 +198,11 @@ class _Loader:
             if directory is None
             else folder.absolute(directory, str(directory.value))
         )
-        defaults: dict[str, str] = {}
-        for path in listed["env_file"] or [posixpath.join(own.path, ".env")]:
-            text = self._reading.text(path, item.place, required=bool(listed["env_file"]), keep_crlf=True)
-            found = parse_env_file(
-                text or "",
-                path,
-                self._variables,
-                self._reading.warn_of_line,
-                self._reading.input,
-                defaults,
-            )
-            defaults |= {name: value for name, value in found.items() if value is not None}
-        loader = _Loader(self._reading, {**defaults, **self._variables}, (*self._within, first))
+        files = listed["env_file"] or [posixpath.join(own.path, ".env")]
+        variables = _read_variables(
+            self._reading, files, self._variables, item.place, required=bool(listed["env_file"])
+        )
+        loader = _Loader(self._reading, variables, (*self._within, first))
         return self._joined(tree, loader.load(tuple(listed["path"]), own, item.place), item)
 
     def _joined(self, tree: YamlNode, included: YamlNode, item: YamlNode) -> YamlNode:

@@ -21,6 +21,7 @@ class Sources(msgspec.Struct, frozen=True, kw_only=True):
     files: tuple[str, ...]
     contents: Mapping[str, bytes | None]
     environment: Mapping[str, str] = {}
+    env_files: tuple[str, ...] = ()  # with defaults for the variables
     profiles: tuple[str, ...] = ()
     build: str = ""  # which services the client builds: none, "missing" (those without image:) or "all"
     max_values: int = MAX_VALUES

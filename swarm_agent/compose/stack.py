@@ -32,6 +32,7 @@ class Project(msgspec.Struct, frozen=True, kw_only=True):
     builds: tuple[ServiceBuild, ...] = ()
     fields: dict[str, ComposeFields] = {}  # of each object, by "KIND NAME"
     private_files: tuple[str, ...] = ()  # the paths of secrets and of files with variables
+    build_variables: dict[str, str] = {}  # the values of the builds' secrets
 
 
 class BadProject(InvalidSpec):
@@ -102,7 +103,8 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
     for kind in ("network", "secret", "config"):
         fields |= {f"{kind} {one.name}": one.fields for one in names.declared[f"{kind}s"].values()}
     private = [one.fields.text("file") for one in names.declared["secrets"].values()]
-    private += [path for path, _ in reading.env_files]
+    private += [path for path, _ in reading.env_files] + list(reading.sources.env_files)
+    secret = (name for build in builds.values() for name in build.options.secret_variables.values())
     return Project(
         name=name,
         spec=spec,
@@ -111,4 +113,5 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
         builds=tuple(builds.values()),
         fields=fields,
         private_files=tuple(filter(None, private)),
+        build_variables={name: reading.sources.environment[name] for name in secret},
     )

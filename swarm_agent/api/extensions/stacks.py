@@ -63,6 +63,7 @@ class ComposeRequest(msgspec.Struct, frozen=True, kw_only=True, rename="pascal",
     files: tuple[str, ...]
     contents: dict[str, bytes | None]
     environment: dict[str, str] = {}
+    env_files: tuple[str, ...] = ()
     profiles: tuple[str, ...] = ()
     name: str = ""
     digests: bool = True
@@ -92,6 +93,7 @@ async def read(backend: Reader, request: Request) -> Response:
         files=given.files,
         contents=given.contents,
         environment=given.environment,
+        env_files=given.env_files,
         profiles=given.profiles,
         build=build,
         max_values=MAX_ADMIN_VALUES if _is_admin(request) else MAX_VALUES,
@@ -147,6 +149,7 @@ async def read(backend: Reader, request: Request) -> Response:
             "Warnings": [*map(str, project.warnings), *unknown, *unmet],
             "Notes": [*map(str, project.notes), *map(str, advice)],
             **({"Builds": msgspec.to_builtins(project.builds)} if build else {}),
+            **({"BuildVariables": project.build_variables} if build and given.env_files else {}),
         }
     )
 

@@ -7,7 +7,7 @@ import base64
 import json
 import os
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _hidden_values
+from ansible_collections.swarm.cluster.plugins.module_utils import _env_files, _hidden_values
 from ansible_collections.swarm.cluster.plugins.module_utils._logins import find_logins
 from ansible_collections.swarm.cluster.plugins.module_utils._project_files import read_mounts
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, warn_if_unquoted
@@ -18,7 +18,7 @@ _FREE_TEXT = ("aliases", "args", "command", "content", "driver_opts", "entrypoin
 SETTLED_S = 5.0  # so long all services must stay as declared before a deployment has succeeded
 
 
-def read(client, compose, environment, with_logins=False, folder="", build="", **more):
+def read(client, compose, environment, with_logins=False, folder="", build="", env_files=None, **more):
     """The stack's specs, as the swarm reads them from ``compose``: paths of files on this host, and mappings. It asks for further files until it
     has all. On the controller, ``folder`` is the project's directory, and ``build`` selects the services to build."""
     target = "/swarm-agent/compose?mounts=1" + (build and "&build=" + build)
@@ -39,13 +39,18 @@ def read(client, compose, environment, with_logins=False, folder="", build="", *
         files.append(path)
     body = dict(more, Files=files, Contents=contents, Environment=environment)
     warnings = []
-    if with_logins:  # a credential store cannot list its registries, so the images come first
-        services = _send(client, target, dict(body, Digests=False))["Spec"].get("Services", ())
-        images = [service["TaskTemplate"]["ContainerSpec"]["Image"] for service in services]
-        body["Registries"] = find_logins(images, warnings, lambda message: Invalid("with_registry_auth", message))
-    answer = _send(client, target, body)
+    if env_files:
+        body["EnvFiles"] = [os.path.abspath(os.path.join(folder, os.path.expanduser(path))) for path in env_files]
+        contents.update((path, _content(path)) for path in body["EnvFiles"])
+    unread = _env_files.describe_unread(files, contents, environment) if env_files is None else []
+    with _env_files.explain_errors(unread):
+        if with_logins:  # a credential store cannot list its registries, so the images come first
+            services = _send(client, target, dict(body, Digests=False))["Spec"].get("Services", ())
+            images = [service["TaskTemplate"]["ContainerSpec"]["Image"] for service in services]
+            body["Registries"] = find_logins(images, warnings, lambda message: Invalid("with_registry_auth", message))
+        answer = _send(client, target, body)
     found = [path for path, content in contents.items() if content is not None and path not in inline]
-    return dict(answer, Warnings=warnings + answer["Warnings"], Files=found)
+    return dict(answer, Warnings=warnings + answer["Warnings"], Notes=unread + answer.get("Notes", []), Files=found)
 
 
 def _warn_about_numbers(definition, path):

@@ -13,7 +13,7 @@ description:
   - Fails if one of them fails, with the cause and the task's last log lines, or if another change supersedes the deployment.
     A run that changes nothing reports on the latest deployment.
   - What it deploys is the same as with C(docker stack deploy) and C(swarmctl stack deploy), so all three can be used on one stack.
-  - Variables in the files come from O(secret_variables) and the task's C(environment).
+  - Variables in the files come from O(secret_variables), the task's C(environment) and O(env_files), in this order of precedence.
   - With O(project_dir), services with C(build:) are built on the controller, and their images are uploaded to the managers.
   - Files and folders that are mounted by a relative path travel with the deployment, read-only. A missing or empty folder becomes a volume.
     A path that exists on a node stays a bind mount, so use O(project_dir) for files that all nodes need.
@@ -61,6 +61,14 @@ options:
       - Relative paths in a file begin at the first file's directory, those in a first mapping at C(/).
     type: list
     elements: raw
+  env_files:
+    description:
+      - Files with variables for the Compose files, such as C(.env). Paths are found like those of O(compose), and later files override earlier ones.
+      - Like C(docker stack deploy), and unlike C(swarmctl), the module reads no such file by default. It warns if the Compose files use
+        variables that only a C(.env) beside the first one has. An empty list turns that warning off.
+    type: list
+    elements: str
+    version_added: 0.9.0
   project_dir:
     description:
       - A directory on the controller, relative to the playbook's. Relative paths in O(compose) begin there.
@@ -320,6 +328,7 @@ class StackModule:
             Name=self.params["name"],
             Profiles=self.params["profiles"],
             Digests=self.params["resolve_image"] == "always",
+            env_files=self.params["env_files"],
             with_logins=self.params["with_registry_auth"],
         )
         if self.params["strict"] and project["Warnings"]:
@@ -445,6 +454,7 @@ def build_argument_spec():
         compose={"type": "list", "elements": "raw"},
         secret_variables={"type": "dict", "no_log": True},
         show_values={"type": "bool", "default": False},
+        env_files={"type": "list", "elements": "str"},
         project_dir={"type": "str"},
         build={"type": "bool", "default": False},
         engine={"type": "str"},

@@ -140,12 +140,14 @@ def prepare_project(action: Any, params: Json, task_vars: Json) -> str:
             params["compose"],
             variables,
             with_logins=params["with_registry_auth"],
+            env_files=params["env_files"],
             folder=str(folder),
             build="all" if params["build"] else "missing",
             Name=params["name"],
             Profiles=params["profiles"],
             Digests=params["resolve_image"] == "always",
         )
+        variables |= project.pop("BuildVariables", {})
         if params["strict"] and project["Warnings"]:
             raise Invalid("compose", "; ".join(project["Warnings"]))
         if params["build"] and "Builds" not in project:

@@ -218,7 +218,7 @@ ROUTES = add_dry_runs(
           state_backup_views.StateBackupRequested),
     route(NODE, ADMIN, "POST /swarm-agent/recover", backup.recover,
           "Restore a swarm from a backup; returns the node's id", str, takes="application/octet-stream",
-          query=("AdvertiseAddr", "ListenAddr", "DataPathAddr"), headers=("X-Backup-Key",)),
+          query=("AdvertiseAddr", "ListenAddr", "DataPathAddr", "ByDefault"), headers=("X-Backup-Key",)),
     route(LEADER, DEPLOYER, "POST /swarm-agent/plan", explain.parse_plan,
           "Preview a service's creation or update", answers.PlanView, takes=specs.ServiceSpec),
     route(LEADER, ADMIN, "POST /swarm-agent/rebalance", revisions.parse_rebalance,

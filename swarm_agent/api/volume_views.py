@@ -80,6 +80,7 @@ class VolumeBackupView(ApiAnswer, frozen=True, kw_only=True):
 
     ``Damaged``: in that list, whether it is known to lack data. ``Latest``: in that list, whether a restore
     of this volume alone takes it by default. ``Host``: where it was made, in that list and in ``Restored``.
+    ``OtherSwarm``: in that list, whether neither this swarm made it nor one that it was restored from.
     """
 
     id: str = msgspec.field(name="ID")
@@ -89,6 +90,7 @@ class VolumeBackupView(ApiAnswer, frozen=True, kw_only=True):
     damaged: bool = False
     host: str = ""
     latest: bool = False
+    other_swarm: bool = False
 
 
 class BackupHealthView(ApiAnswer, frozen=True, kw_only=True):

@@ -24,6 +24,7 @@ from swarm_agent.objects.backup_key import new_backup_key, shown
 from swarm_agent.objects.text_files import decode_text
 
 STATE_BACKUP: Final = "/swarm-agent/state-backup"
+DEFAULT_MARK: Final = ".by-default"  # ends the name of a file with the SHA-256 of the backup beside it
 RECONNECT_S: Final = 60.0  # a requested backup continues while the agent restarts or the leader changes
 PIECE: Final = 1 << 20
 RECOVER_S: Final = 120.0  # how long the agent may take to start a swarm from a backup
@@ -134,6 +135,7 @@ def fetch(path: str, arguments: argparse.Namespace) -> None:
     """Download a backup of the swarm's state from a backup target. Needs restic, but no swarm."""
     import asyncio  # noqa: PLC0415 - like the others, it would slow down every command
 
+    from swarm_agent.objects import backup_choice  # noqa: PLC0415
     from swarm_agent.volumes import processes, state_archive  # noqa: PLC0415
 
     directory = Path(arguments.directory)
@@ -144,7 +146,13 @@ def fetch(path: str, arguments: argparse.Namespace) -> None:
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         earlier = state_archive.list_set_aside(directory)
         with open_repository(arguments, directory) as repository:
-            snapshot = asyncio.run(state_archive.fetch(repository, arguments.backup, directory, own))
+            snapshot, listing = asyncio.run(state_archive.fetch(repository, arguments.backup, directory, own))
+        is_restored = backup_choice.is_restored(snapshot.describe().lineage)
+        archive = directory / state_archive.FILES[0]
+        mark = Path(f"{archive}{DEFAULT_MARK}")
+        mark.unlink(missing_ok=True)
+        if is_restored and arguments.backup == "latest":
+            mark.write_bytes(_compute_digest(archive.read_bytes()))
     except (OSError, processes.VolumeError) as err:
         raise Failed(f"no backup was fetched: {err}") from err
     for name in sorted(state_archive.list_set_aside(directory) - earlier):
@@ -154,6 +162,18 @@ def fetch(path: str, arguments: argparse.Namespace) -> None:
         f"fetched backup {snapshot.id[:8]} of {created} as {' and '.join(state_archive.FILES)} in {directory}"
     )
     print(f"it was made on host {snapshot.host}")
+    if is_restored:
+        sources = backup_choice.describe_sources(listing, snapshot.describe()) or "none"
+        print(
+            "note: The fetched state comes from a restored swarm, which was a recovery or a rehearsal. "
+            f"The last state of each swarm before it: {sources}"
+        )
+
+
+def _compute_digest(data: bytes) -> bytes:
+    import hashlib  # noqa: PLC0415 - it would slow down every command
+
+    return hashlib.sha256(data).hexdigest().encode()
 
 
 def recover(path: str, arguments: argparse.Namespace) -> None:
@@ -170,6 +190,9 @@ def recover(path: str, arguments: argparse.Namespace) -> None:
     connection.timeout = RECOVER_S
     try:
         data = Path(arguments.file).read_bytes()
+        mark = Path(f"{arguments.file}{DEFAULT_MARK}")
+        if mark.exists() and mark.read_bytes() == _compute_digest(data):
+            query += "&ByDefault=true"
         headers = {"X-Backup-Key": key, "Content-Length": str(len(data))}
         connection.request("POST", f"/swarm-agent/recover?{query}", _sent(data), headers)
         watch(

@@ -62,6 +62,7 @@ class Recovery(NamedTuple):
     meta: SnapshotMeta
     pieces: tuple[bytes, ...]
     node: Node
+    by_default: bool = False  # see ``objects.backup_choice``
 
 
 def parse_backup_key(text: str) -> bytes:

@@ -226,7 +226,7 @@ class Manager:
                 )
         if recovery is not None:
             await self._wait_to_lead("of the recovered cluster")
-            await extend_lineage(self.store, replica.propose, recovery)
+            await extend_lineage(self.store, replica.propose, recovery, replica.now())
             await mark_restored_claims(self.store, replica.propose)  # before any node can take a task
             await become_only_manager(self.store, replica.propose, recovery.node)
         if alone:

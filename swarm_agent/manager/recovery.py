@@ -25,13 +25,15 @@ def choose_log_start(me: Member, recovery: Recovery | None, *, alone: bool) -> B
     return (lambda log_, found: stand_alone(log_, found, me)) if alone else None
 
 
-async def extend_lineage(store: Store, propose: Propose, recovery: Recovery) -> None:
+async def extend_lineage(store: Store, propose: Propose, recovery: Recovery, now: int) -> None:
     """Distinguish the restored swarm's backups from those of its source, which may still be running.
 
     This is the only manager, so its own feature level counts, and not that of the backup.
     """
     while (cluster := store.cluster) and store.level >= features.LEVEL_11:
-        lineage = backup_choice.extend_lineage(cluster.lineage, recovery.meta.index, recovery.node.id)
+        lineage = backup_choice.extend_lineage(
+            cluster.lineage, recovery.meta.index, recovery.node.id, now, by_default=recovery.by_default
+        )
         write = Put(replace(cluster, lineage=lineage), cluster.version)
         if (await propose((Group("cluster", (write,)),))).accepted[0]:
             return

@@ -56,6 +56,7 @@ class StateBackupScheduler:
         self._unwatch: Callable[[], None] | None = None  # set while changes cause backups
         self._changed_at = 0  # the first change since the last attempt began
         self._behind_since = 0  # the first change that the target lacks
+        self._has_new_writer = False  # in a volume's repository, since the last attempt began
         self._failed: FailedBackup | None = None
         self._reading: asyncio.Task[None] | None = None  # a verification or repair
         self._read_location = ""
@@ -99,7 +100,7 @@ class StateBackupScheduler:
             return 0
         now = self._now()
         due = state_backups.find_due_time(self._store, policy, now, self._changed_at, self._failed)
-        if due <= now:
+        if due <= now or self._has_new_writer:
             await self._back_up(policy, now)
             return 0
         if self._reading is None and backups.has_level_10(self._store):
@@ -150,6 +151,9 @@ class StateBackupScheduler:
         self._unwatch, self._changed_at, self._behind_since = None, 0, 0
 
     def _on_commit(self, _index: int, changes: Sequence[Change]) -> None:
+        if any(map(state_changes.shows_new_writer, changes)):
+            self._has_new_writer = True
+            self._wake.set()
         if not self._changed_at and any(map(state_changes.needs_backup, changes)):
             self._changed_at = self._now()
             self._behind_since = self._behind_since or self._changed_at
@@ -171,7 +175,7 @@ class StateBackupScheduler:
         )
         if self._reading is not None:  # it takes no lock
             step = replace(step, backup=replace(policy, keep=()))
-        self._changed_at = 0
+        self._changed_at, self._has_new_writer = 0, False
         index, digest = (self._store.index, await self._compute_digest()) if self._unwatch else (0, "")
         report = await self._run_step(step, status, policy.timeout / SECOND + MARGIN_S)
         if report.error:

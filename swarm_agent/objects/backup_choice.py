@@ -1,15 +1,17 @@
 """Decides which backups in a repository are a swarm's own, and whether another swarm writes there. Pure.
 
 A restored swarm keeps its id, and may keep its host names. Its *lineage* distinguishes it: ``0`` for a swarm
-that was never restored, followed by ``.INDEX-ID`` for each restore. ``INDEX`` is the position of the restored
-state in the Raft log. Backups from below feature level 11 have only a history, which one swarm writes.
+that was never restored, followed by ``.INDEX-ID-TIME`` for each restore. ``INDEX`` is the position of the
+restored state in the Raft log. ``-default`` is appended if that state came from a restored swarm, and the
+user did not choose it. Backups from below feature level 11 have only a history, which one swarm writes.
 
 The latest backup is chosen by the first rule that applies:
 
 1. The present history has backups: its last one.
 2. This swarm has backups: its last one.
 3. A swarm that this one was restored from has backups: the last one of the nearest such swarm. If another
-   swarm has continued from the same state afterwards, the user must choose.
+   swarm has continued from the same state afterwards, the user must choose. The same applies if the
+   nearest swarm's state was taken by default, and another swarm wrote after that swarm began.
 4. The newest backup, preferably with this swarm's id. If another swarm wrote meanwhile, the user must choose.
 
 Every listing is sorted oldest first.
@@ -28,6 +30,7 @@ from swarm_agent.objects.spec.defaults import HOUR, SECOND
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 
 ORIGINAL = "0"
+BY_DEFAULT = "-default"
 UNSCHEDULED = "-changes"  # ends the history of the state's backups outside the schedule
 WRITER_MEMORY = 25 * HOUR  # so that a swarm with nightly backups stays reported
 MAX_NAMED = 5
@@ -55,13 +58,31 @@ class _History(NamedTuple):
     end: int
 
 
-def extend_lineage(lineage: str, index: int, id_: str) -> str:
+def extend_lineage(lineage: str, index: int, id_: str, now: int, *, by_default: bool) -> str:
     """Return the lineage of a swarm that is restored from the state at ``index``."""
-    return f"{lineage or ORIGINAL}.{index}-{id_[:8]}"
+    return f"{lineage or ORIGINAL}.{index}-{id_[:8]}-{now}{BY_DEFAULT if by_default else ''}"
+
+
+def is_restored(lineage: str) -> bool:
+    return is_ancestor(ORIGINAL, lineage)
 
 
 def is_ancestor(lineage: str, descendant: str) -> bool:
     return descendant.startswith(f"{lineage}.")
+
+
+def is_from_other_swarm(backup: VolumeBackup, owner: BackupOwner) -> bool:
+    """Whether a backup is known to be neither this swarm's nor that of one that it was restored from."""
+    if backup.swarm not in ("", owner.swarm):
+        return True
+    return bool(backup.lineage and owner.lineage) and not is_ancestor(backup.lineage, f"{owner.lineage}.")
+
+
+def describe_sources(listing: Sequence[VolumeBackup], backup: VolumeBackup) -> str:
+    """Name the last backup of each swarm that the writer of this backup descends from."""
+    last = {one.lineage or ORIGINAL: one for one in listing if one.swarm == backup.swarm}
+    sources = [one for lineage, one in last.items() if is_ancestor(lineage, backup.lineage)]
+    return ", ".join(describe(one) + _describe_lineage(one.lineage) for one in sources[-MAX_NAMED:])
 
 
 def describe(backup: VolumeBackup) -> str:
@@ -163,7 +184,27 @@ def _choose_own(histories: Sequence[_History], owner: BackupOwner) -> _History |
         nearest = _choose_newest(untagged)
     if nearest is None or nearest.lineage == owner.lineage:
         return nearest
+    _check_default_state(histories, nearest, owner)
     return _follow(histories, nearest, owner)
+
+
+def _check_default_state(histories: Sequence[_History], inherited: _History, owner: BackupOwner) -> None:
+    """Raise AmbiguousBackup if nobody chose the inherited swarm, and it ran beside another one.
+
+    The state's repository does not show that overlap if the other swarm has stored only volumes since.
+    """
+    restores = owner.lineage.removeprefix(f"{inherited.lineage}.").split(".")
+    if not all(one.endswith(BY_DEFAULT) for one in restores):
+        return
+    overlapping = _list_rivals(histories, inherited)
+    began = _read_time(inherited.lineage.rpartition(".")[2])
+    others = (one for one in histories if not is_ancestor(inherited.lineage, f"{one.lineage}."))
+    if rivals := [one for one in others if one in overlapping or 0 < began < one.backups[-1].at]:
+        cause = "this swarm's state may be that of a rehearsal, because another swarm wrote at the same time"
+        raise AmbiguousBackup(
+            f"{_refuse(cause, [*rivals, inherited])}, or restore the other swarm's state by its id "
+            "(docs/recovery.md)"
+        )
 
 
 def _follow(histories: Sequence[_History], inherited: _History, owner: BackupOwner) -> _History:
@@ -194,6 +235,11 @@ def _may_continue(other: _History, owner: BackupOwner) -> bool:
 def _read_index(restore: str) -> int:
     index = restore.partition("-")[0]
     return int(index[:20]) if index.isdecimal() else 0
+
+
+def _read_time(restore: str) -> int:
+    time = restore.removesuffix(BY_DEFAULT).rpartition("-")[2]
+    return int(time[:20]) if time.isdecimal() else 0
 
 
 def _choose_newest(histories: Sequence[_History]) -> _History:

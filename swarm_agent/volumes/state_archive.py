@@ -61,8 +61,10 @@ def _pack(output: IO[bytes], *contents: bytes) -> None:
     os.lseek(output.fileno(), 0, os.SEEK_SET)
 
 
-async def fetch(repository: ResticRepository, wanted: str, directory: Path, own: str = "") -> ResticSnapshot:
-    """Write the two files of a backup into a directory.
+async def fetch(
+    repository: ResticRepository, wanted: str, directory: Path, own: str = ""
+) -> tuple[ResticSnapshot, list[VolumeBackup]]:
+    """Write the two files of a backup into a directory. Return that backup, and the list of all backups.
 
     ``wanted``: the beginning of an id, or "latest". ``own``: the id of a backup of this host's swarm.
     """
@@ -95,7 +97,7 @@ async def fetch(repository: ResticRepository, wanted: str, directory: Path, own:
         except RepositoryDamaged as error:
             raise RepositoryDamaged(f"{error}. {_suggest_earlier(snapshots, snapshot)}") from None
         await asyncio.to_thread(_unpack, buffer, directory)
-    return snapshot
+    return snapshot, [one.describe() for one in snapshots]
 
 
 def format_time(snapshot: ResticSnapshot) -> str:

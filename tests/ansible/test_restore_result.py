@@ -81,10 +81,25 @@ def test_report_names_the_volumes_and_the_nodes_that_were_not_replaced(tmp_path)
     nodes = [{"Description": {"Hostname": name}, "Status": {"State": state}} for name, state in states]
     restored = {"volumes": ["shop_data"]}
     output = list_problems(tmp_path, [], cluster_found={"nodes": nodes}, cluster_volumes_restored=restored)[2]
-    assert "from their latest backups: shop_data" in output
+    assert "Volumes restored: shop_data. The backups of this swarm take precedence" in " ".join(
+        output.split()
+    )
     assert "Former nodes that are down: lost. Remove" in " ".join(output.split())
 
 
 def test_services_are_not_awaited_without_their_volumes(tmp_path):
     problems, polls, output = list_problems(tmp_path, ["broken"], cluster_volumes=False)
     assert (problems, polls, "Service broken is not ready" in output) == ([], 1, True)
+
+
+@pytest.mark.parametrize("failed", [False, True])
+def test_state_of_a_restored_swarm_is_reported(tmp_path, failed):
+    problems, _, output = list_problems(
+        tmp_path,
+        [],
+        cluster_fetched={"stdout": "it was made on host spare\nnote: Before it: 7432ddd0"},
+        cluster_volumes_restored={"failed": failed, "msg": "choose"},
+    )
+    assert "7432ddd0" in output
+    assert problems[:2] == (["choose", "Before it: 7432ddd0"] if failed else [])
+    assert ("cluster_backup_id=ID" in str(problems)) == failed

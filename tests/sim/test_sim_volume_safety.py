@@ -83,14 +83,16 @@ async def back_up_swarm(world):
     return b"".join(await host.process.run(host.daemon.host.backup(KEY)))
 
 
-async def restore_swarm(world, archive, workers):
+async def restore_swarm(world, archive, workers, **options):
     """Restore the swarm on a new manager. The workers reboot, and join it with their volumes."""
     cluster = world.cluster
     for host in [host for host in cluster.hosts.values() if host.process]:
         await host.power_cut()
     asyncio.get_running_loop().after_step = ClusterChecks(cluster)  # terms and tasks go back in time
     new = cluster.add_host(f"m{len(cluster.hosts)}")
-    await new.process.run(new.daemon.host.recover(RecoverOptions(advertise_addr=new.addr), archive, KEY))
+    await new.process.run(
+        new.daemon.host.recover(RecoverOptions(advertise_addr=new.addr, **options), archive, KEY)
+    )
     await cluster.any_leader()
     for name in workers:
         await cluster[name].lose_state()

@@ -9,6 +9,7 @@ import msgspec
 
 from swarm_agent.api.backend import Backend, Reader
 from swarm_agent.api.leader.execute import note
+from swarm_agent.api.query import flag
 from swarm_agent.api.state_backup_views import show_state_backup
 from swarm_agent.http.server import HttpError, Request, Response, Streamed, json_response
 from swarm_agent.manager.backup import parse_backup_key
@@ -62,7 +63,7 @@ async def recover(backend: Backend, request: Request) -> Response:
         )
     key = parse_backup_key(request.header(KEY_HEADER))
     options = normalise(
-        {k: v for k, v in request.query.items() if v},
+        {k: flag(request, k) if k == "ByDefault" else v for k, v in request.query.items() if v},
         RecoverOptions,
     )
     return json_response(await backend.host.recover(options, await request.body(MAX_ARCHIVE), key))

@@ -172,11 +172,20 @@ async def list_backups(backend: Leader, command: ListVolumeBackups) -> Response:
     found = await _list(backend, command.volume, backup)
     volume = backend.store.volumes.get(command.volume)
     damaged = verification.get_health(volume, backup).damaged_backups if volume else ()
+    owner = backups.build_owner(backend.store, command.volume)
     try:
-        latest = backup_choice.list_preferred(found, backups.build_owner(backend.store, command.volume))[-1:]
+        latest = backup_choice.list_preferred(found, owner)[-1:]
     except backup_choice.AmbiguousBackup:
         latest = []
-    views = [replace(show_backup(one), damaged=one.id in damaged, latest=one in latest) for one in found]
+    views = [
+        replace(
+            show_backup(one),
+            damaged=one.id in damaged,
+            latest=one in latest,
+            other_swarm=backup_choice.is_from_other_swarm(one, owner),
+        )
+        for one in found
+    ]
     return json_response(msgspec.to_builtins(views))
 
 

@@ -16,6 +16,8 @@ from swarm_agent.cli.terminal import print_table
 from swarm_agent.cli.volumes.operations import add_operation_arguments, run_operation
 from swarm_agent.objects.units import format_bytes
 
+_NOTES = {"Latest": "default", "OtherSwarm": "other-swarm"}
+
 
 def _build_target(arguments: argparse.Namespace) -> str:
     return f"/swarm-agent/volumes/{quote(arguments.volume, safe='')}"
@@ -102,10 +104,11 @@ def list_backups(path: str, arguments: argparse.Namespace) -> None:
                 format_bytes(one["Size"]),
                 one.get("History") or "-",
                 one.get("Host") or "-",
+                ",".join(note for key, note in _NOTES.items() if one.get(key)) or "-",
             )
             for one in backups
         )
-        print_table(("ID", "CREATED", "SIZE", "HISTORY", "HOST"), rows)
+        print_table(("ID", "CREATED", "SIZE", "HISTORY", "HOST", "NOTE"), rows)
     for volume in () if query else call(path, "GET", "/swarm-agent/volumes"):
         if volume["Name"] == arguments.volume and (
             damage := (volume.get("BackupHealth") or {}).get("Damage")

@@ -24,6 +24,7 @@ from swarm_agent.control.volumes import (
 from swarm_agent.control.volumes.steps import compute_deadline, get_rule
 from swarm_agent.objects import features
 from swarm_agent.objects.stored.volume_records import (
+    BackupRepository,
     KeptCopy,
     ManagedVolume,
     VolumeBackup,
@@ -136,14 +137,14 @@ def apply_report(
 def _note_fetched(
     view: View, volume: ManagedVolume, operation: VolumeOperation, backup: VolumeBackup
 ) -> ManagedVolume:
-    """Learn of a backup that is newer than the record, as after a restore of the swarm."""
+    """Record a backup that is newer than the record or in a new location, as after a restore of the swarm."""
     policy, last = managed.find_backup(view, volume.id), volume.last_backup
-    own = policy and operation.backup and policy.repository == operation.backup.repository
-    if (
-        not own
-        or operation.backup_of != volume.id
-        or (last and (last.id == backup.id or not last.at < backup.at <= operation.started_at))
-    ):
+    location = operation.backup.repository if operation.backup else ""
+    if policy is None or policy.repository != location or operation.backup_of != volume.id:
+        return volume
+    if volume.repository and volume.repository.location != location:
+        volume = replace(volume, repository=BackupRepository(location=location), backup_secret="")
+    if last and (last.id == backup.id or not last.at < backup.at <= operation.started_at):
         return volume
     backup = replace(backup, at=min(backup.at, operation.started_at))  # a later time would hide failures
     results = {k: r for k, r in volume.results.items() if k != "backup" or r.started_at > backup.at}

@@ -78,6 +78,15 @@ def needs_backup(change: Change) -> bool:
     return change.old is None or change.new is None or _reduce(change.old) != _reduce(change.new)
 
 
+def shows_new_writer(change: Change) -> bool:
+    """Whether a volume's backup has found another swarm. The state is then backed up without a delay."""
+    old, new = (
+        row.repository.other_writer if isinstance(row, ManagedVolume) and row.repository else None
+        for row in (change.old, change.new)
+    )
+    return new is not None and (old is None or old.history != new.history)
+
+
 def hash_row(row: Record) -> int:
     """The sum for all rows identifies a state. With it, a new leader detects changes, including removals."""
     data = msgspec.msgpack.encode((type(row).__name__, row.id, _reduce(row)), order="deterministic")

@@ -436,6 +436,7 @@ class RecoverOptions(Spec, frozen=True, kw_only=True):
     advertise_addr: str | None = None
     listen_addr: str | None = None
     data_path_addr: str | None = None
+    by_default: bool | None = None  # the backup is a restored swarm's, and was taken only as the newest
 
 
 class JoinRequest(Spec, frozen=True, kw_only=True):

@@ -9,6 +9,7 @@ import pytest
 
 from swarm_agent.cli import backups
 from swarm_agent.cli.client import Failed
+from swarm_agent.cli.volumes import backups as volume_backups
 from swarm_agent.volumes import state_archive
 
 
@@ -61,3 +62,14 @@ def test_backup_does_not_write_into_an_existing_partial_file(tmp_path, back_up):
     back_up()
     assert (tmp_path / "out").lstat().st_mode == stat.S_IFREG | 0o600
     assert (tmp_path / "linked").read_text() == "own"
+
+
+def test_list_marks_the_default_and_other_swarms(monkeypatch, capsys):
+    backup = {"ID": "1", "At": "2026-01-01T03:00:00Z", "Size": 1, "Host": "web"}
+    listed = [backup, backup | {"Latest": True}, backup | {"OtherSwarm": True}]
+    monkeypatch.setattr(volume_backups, "call", lambda *_: listed)
+    volume_backups.list_backups(
+        "", Namespace(volume="db", json=False, repository="/r", secret="", env_secret="")
+    )
+    ends = [line.split()[-2:] for line in capsys.readouterr().out.splitlines()]
+    assert ends == [["HOST", "NOTE"], ["web", "-"], ["web", "default"], ["web", "other-swarm"]]

@@ -14,6 +14,7 @@ WRITERS = {
     "r": {"lineage": "0.50-r"},  # restored from production
     "s": {"lineage": "0.50-r"},
     "x": {"lineage": "0.90-x"},  # restored from a later state of production
+    "t": {"lineage": f"0.50-t-{2 * HOUR + 1}"},  # restored just after the second backup
     "u": {"lineage": "0", "swarm": "unrelated"},
     "P": {},
     "Q": {},
@@ -41,7 +42,12 @@ def build_owner(lineage, history="", ended="", last="deleted"):
 
 
 NEW = BackupOwner(swarm="new", lineage="0")
+AFTER_T = build_owner(WRITERS["t"]["lineage"] + ".70-y-default")
 CHOICES = {
+    "second loss with the default state": ("ppt", AFTER_T, "t3"),
+    "default state of a rehearsal without volume backups": ("ppp", AFTER_T, "p3"),
+    "default state after a chosen one": ("prp", build_owner("0.50-r.70-y.90-z-default"), "r2"),
+    "default state after a resolved overlap": ("prprx", build_owner("0.90-x.99-y-default"), "x5"),
     "production beside a rehearsal": ("prpr", build_owner("0", "p"), "p3"),
     "production after a restore of the volume": ("prr", build_owner("0", ended="p"), "p1"),
     "production without the volume's record": ("pqr", build_owner("0"), "q2"),
@@ -76,6 +82,10 @@ def test_latest_backup_follows_the_own_history(letters, owner, expected):
     ("letters", "owner", "named"),
     [
         ("prpr", NEW, "p3 .*original.* r4 .*restored"),
+        ("prp", build_owner("0.50-r.70-y-default", ended="p"), "p3 .*original.* r2"),
+        ("prp", build_owner("0.50-r.70-y-default.90-z-default"), "p3 .* r2"),
+        ("PrP", build_owner("0.50-r.70-y-default", ended="p"), "P3 .* r2"),
+        ("pppt", AFTER_T, "p3 .* t4"),
         ("prp", NEW, "r2 .* p3"),
         ("prps", NEW, "p3 .* s4"),
         ("pup", NEW, "u2 .* p3"),

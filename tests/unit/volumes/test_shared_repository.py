@@ -7,10 +7,14 @@ import pytest
 from msgspec.structs import replace
 
 from swarm_agent.objects.backup_choice import BackupOwner
+from swarm_agent.objects.backup_key import KEY_BYTES, shown
 from swarm_agent.objects.spec.defaults import DAY
-from swarm_agent.volumes import backup_steps, image_snapshots
+from swarm_agent.volumes import backup_steps, image_snapshots, state_archive
 from swarm_agent.volumes.processes import VolumeError
+from swarm_agent.volumes.restic import ResticRepository
 from tests.lib.local_backups import PASSWORD, LocalNode, release  # noqa: F401
+from tests.unit.api.backend_double import play
+from tests.unit.api.test_swarmctl_calls import swarmctl
 
 pytestmark = [pytest.mark.part("restic"), pytest.mark.usefixtures("release")]
 
@@ -50,3 +54,39 @@ def test_images_of_another_swarms_unfinished_backup_are_kept(node):
     for age, count in ((0, 1), (2 * DAY, 0)):
         asyncio.run(image_snapshots.delete_unused(repository, REHEARSAL["owner"], time.time_ns() + age))
         assert len(asyncio.run(image_snapshots.list_snapshots(repository, "this"))) == count
+
+
+def test_state_of_a_restored_swarm_is_marked_unless_it_was_chosen(tmp_path, capsys):
+    repository = ResticRepository(str(tmp_path), "_swarm", PASSWORD, {}, tmp_path / "cache")
+    (tmp_path / "password").write_text(PASSWORD)
+    fetch = "fetch-backup", f"--repository={tmp_path}", f"--password-file={tmp_path}/password", str(tmp_path)
+
+    async def store(lineage):
+        with state_archive.open_buffer() as buffer:
+            state_archive._pack(buffer, lineage.encode(), shown(bytes(KEY_BYTES)).encode())
+            tags = {"swarm": "this", "history": lineage, "lineage": lineage}
+            return (await repository.back_up(buffer.fileno(), tags, lambda *_: None))[:8]
+
+    async def is_restored_by_default(home):
+        await swarmctl(
+            home, capsys, "restore", f"--key-file={tmp_path}/swarm.key", f"{tmp_path}/swarm.backup"
+        )
+        return home.backend.host.called[-1][0].by_default
+
+    async def scenario(home):
+        home.backend.state = "inactive"
+        await repository.prepare(create=True)
+        production = await store("0")
+        assert "note:" not in await swarmctl(home, capsys, *fetch)
+        assert not await is_restored_by_default(home)
+        rehearsal = await store("0.50-r")
+        note = (await swarmctl(home, capsys, *fetch)).partition("\nnote: ")[2]
+        assert "comes from a restored swarm" in note
+        assert production in note
+        assert await is_restored_by_default(home)
+        (tmp_path / "swarm.backup").write_text("another backup")
+        assert not await is_restored_by_default(home)
+        await swarmctl(home, capsys, *fetch, f"--backup={rehearsal}")
+        assert not await is_restored_by_default(home)
+
+    play(tmp_path, scenario)

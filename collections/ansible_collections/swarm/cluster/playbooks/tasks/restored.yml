@@ -6,6 +6,7 @@
     # A service cannot be expected to run without the data that was left out on purpose.
     cluster_waits: "{{ cluster_volumes | default(true) | bool and cluster_images | default(true) | bool }}"
     cluster_attempts: "{{ cluster_timeout | default(300) | int // 3 + 1 }}"
+    cluster_source_notes: "{{ cluster_fetched.stdout | default('') | regex_findall('(?m)^note: (.+)') }}"
   block:
     - name: Wait until the services run
       swarm.cluster.swarm_service_info:
@@ -44,7 +45,9 @@
       ansible.builtin.debug:
         msg: >-
           {{ ([cluster_source_report | default(''),
-               'Volumes restored from their latest backups: ' ~ cluster_names | join(', ') if cluster_names else '',
+               cluster_source_notes | join(' '),
+               'Volumes restored: ' ~ cluster_names | join(', ') ~ '. The backups of this swarm take precedence over '
+               ~ 'newer ones of other swarms, which swarmctl volume backups marks' if cluster_names else '',
                'Services that run: ' ~ cluster_running | join(', ') | default('none', true)]
               + cluster_stopped
               + ['Former nodes that are down: ' ~ cluster_lost | join(', ') ~ '. Remove each that will not return, '
@@ -62,8 +65,13 @@
         cluster_problems: >-
           {{ ([cluster_image_problem] if cluster_images_restored.missing | default([]) else [])
              + ([cluster_volumes_restored.msg] if cluster_volumes_restored is failed else [])
+             + (cluster_source_notes + [cluster_choices] if cluster_volumes_restored is failed and cluster_source_notes else [])
              + (cluster_stopped if cluster_waits | bool else []) }}
       vars:
+        cluster_choices: >-
+          To keep this state and choose the backup of a volume, run swarmctl volume restore VOLUME --backup ID --force on a
+          manager, and then this playbook again. To use another state, run reset.yml on all hosts, remove the volumes that were
+          already restored, and run this playbook with -e cluster_backup_id=ID
         cluster_image_problem: >-
           Services need the missing images {{ cluster_images_restored.missing | join(', ') }}. Deploy or push them again, or
           run this playbook again with cluster_images_dir. {{ cluster_images_fetched.stderr | default('') }}

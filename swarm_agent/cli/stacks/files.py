@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import base64
 import os
+import re
 import sys
 from pathlib import Path
 
@@ -47,13 +48,16 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
             images = [service["TaskTemplate"]["ContainerSpec"]["Image"] for service in services]
             body["Registries"] = find_logins(images, warnings, Failed)
         answer = _read_files(path, target, body)
+    except Failed as err:
+        err.args = (_shorten_positions(str(err)),)
+        raise
     finally:  # an error may come from a file that the user did not name
         _print_files(body, env_files)
     for note in answer.get("Notes", ()):
-        print(f"note: {note.removeprefix(f'{Path.cwd()}/')}", file=sys.stderr)
+        print(f"note: {_shorten_positions(note)}", file=sys.stderr)
     warnings += answer["Warnings"]
     for warning in warnings:
-        print(f"warning: {_relative(warning)}", file=sys.stderr)
+        print(f"warning: {_shorten_positions(warning)}", file=sys.stderr)
     if warnings and arguments.strict:
         raise Failed("nothing was changed, because there are warnings and --strict was given")
     build_images(path, arguments, answer, body["Environment"])
@@ -148,5 +152,10 @@ def _environment(arguments: argparse.Namespace, folder: Path, warnings: list[str
     return {**found, **own}
 
 
-def _relative(text: str) -> str:
-    return text.replace(f"{Path.cwd()}/", "")
+def _relative(name: str) -> str:
+    return name.removeprefix(f"{Path.cwd()}/")
+
+
+def _shorten_positions(text: str) -> str:
+    """Make the ``FILE:LINE`` that starts a line relative. Other paths may be advice, and must stay whole."""
+    return re.sub(r"(?m)^/[^\n]*?:\d+:", lambda position: _relative(position[0]), text)

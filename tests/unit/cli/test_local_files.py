@@ -1,6 +1,9 @@
 """Files that swarmctl finds on its own, and that Docker's tools tolerate."""
 
 import argparse
+from unittest.mock import Mock
+
+import pytest
 
 from swarm_agent.cli import contexts
 from swarm_agent.cli.stacks import files
@@ -16,3 +19,18 @@ def test_directory_named_env_is_ignored(tmp_path, monkeypatch):
     monkeypatch.setenv("TAG", "1")
     (tmp_path / ".env").mkdir()
     assert files._environment(argparse.Namespace(env_file=None), tmp_path, [])["TAG"] == "1"
+
+
+def test_only_file_positions_become_relative(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "compose.yaml").touch()
+    remark = f"compose.yaml:4: write {tmp_path}/postgres in place of ./postgres"
+    responses = [{"Warnings": [f"{tmp_path}/{remark}"]}, files.Failed(f"{tmp_path}/{remark}\n" * 2)]
+    monkeypatch.setattr(files, "call", Mock(side_effect=responses))
+    arguments = Mock(compose_file=[], env_file=[], with_registry_auth=False, strict=True)
+    with pytest.raises(files.Failed, match="--strict"):
+        files.load_project("", arguments)
+    assert f"warning: {remark}\n" in capsys.readouterr().err
+    with pytest.raises(files.Failed) as error:
+        files.load_project("", arguments)
+    assert str(error.value).splitlines() == [remark, remark]

@@ -182,7 +182,9 @@ class MountResolver:
         is_bound = bool(self._look_up(path.absolute).present)
         if not left or (is_bound and any(one.folder.path == path.absolute for one in left)):
             return
-        text = left_data.describe(path, left, has_volume=path.volume in self._deployed.volumes)
+        was_bound = self._look_up(path.absolute).was_used or bool(self._list_former(path))
+        has_volume = path.volume in self._deployed.volumes
+        text = left_data.describe(path, left, has_volume=has_volume, was_bound=was_bound and not has_volume)
         is_sent = local is not None and local.kind == "files"
         is_deployed = path.volume in self._deployed.mounted
         is_error = left_data.is_refused(path, left, is_deployed=is_deployed, is_sent=is_sent)
@@ -237,14 +239,18 @@ class MountResolver:
             self._warn(path, f"is sent from here, but may also exist on {_join(unknown)} (no response)")
         self._warn_of_replaced(path)
 
+    def _list_former(self, path: MountedPath) -> list[str]:
+        """Return the host paths that had this path's data, unless a volume or a config has replaced them."""
+        written = () if self._deployed.is_known(path) else self._deployed.written
+        return [one for one in written if path.resembles(one) and one not in self._bound]
+
     def _refuse_lost(self, path: MountedPath) -> bool:
-        former = [one for one in self._deployed.written if path.resembles(one) and one not in self._bound]
         if self._look_up(path.absolute).was_used:
             text = (
                 f"was the host path {path.absolute}, which no node that responds has now: "
                 "bring it back, or write a named volume to start without its data"
             )
-        elif former and not self._deployed.is_known(path):
+        elif former := self._list_former(path):
             text = (
                 f"would start without its data, because the stack wrote to the host path {_join(former)}: "
                 "mount that path instead. To do without the data, write a named volume, or add :ro to files"

@@ -29,15 +29,19 @@ def is_refused(path: MountedPath, left: Sequence[LeftData], *, is_deployed: bool
     return not is_deployed and any(folder.is_database or not is_sent for folder in own)
 
 
-def describe(path: MountedPath, left: Sequence[LeftData], *, has_volume: bool) -> str:
-    """Return where the data is, how to use it, and how to do without it."""
+def describe(path: MountedPath, left: Sequence[LeftData], *, has_volume: bool, was_bound: bool) -> str:
+    """Return where the data is, how to use it, and how to do without it.
+
+    ``was_bound``: the stack has used a host path here, so it would also be refused without the folder.
+    """
     places = " and in ".join(f"{folder.path} on {node}" for node, folder in left[:_MAX_NAMED])
     node, folder = next((one for one in left if one.folder.container), left[0])
     start = f"is volume {path.volume}, and not" if has_volume else "would not have"
+    remedy = "write a named volume" if was_bound else "rename that folder"
     text = (
         f"{start} the data that Compose project {folder.project} has in {places}. "
         f"To use that data, write {folder.path} in place of {path}. "
-        f"To {'keep the volume' if has_volume else 'do without it'}, rename that folder"
+        f"To {'keep the volume' if has_volume else 'do without it'}, {remedy}"
     )
     if folder.container:
         stop = format_stop(folder.container, folder.project)

@@ -153,8 +153,22 @@ def plan_return(view: View, stack: Stack, target: Deployment) -> StackRestoratio
             and specs_differ(now.spec, restored.spec)
         ):
             warnings.append(f"service {name} was changed since its last deployment, and loses that change")
+        if now:
+            warnings += _describe_other_data(now.spec, restored.spec)
     warnings += _describe_route_secrets(view, stack, plan, later)
     return plan._replace(warnings=warnings + plan.warnings)
+
+
+def _describe_other_data(present: ServiceSpec, restored: ServiceSpec) -> list[str]:
+    """Return a warning for each writable mount that returns to another volume or host path."""
+    mounts = defaults.container(present.task_template).mounts or ()
+    sources = {one.target: one.source for one in mounts if one.source and not one.read_only}
+    return [
+        f"service {present.name} returns to {one.source} at {one.target}, "
+        f"and no longer uses the data in {sources[one.target]}"
+        for one in defaults.container(restored.task_template).mounts or ()
+        if one.source and sources.get(one.target, one.source) != one.source
+    ]
 
 
 def plan_undo(view: View, stack: Stack) -> StackRestoration:

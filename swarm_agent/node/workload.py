@@ -84,6 +84,7 @@ class Workload:
             images=images,
             port_access=PortAccess(environment.connect, environment.sockets, environment.forward_port),
             check_paths=self._check_mounts,
+            find_endangered=self.data.find_endangered,
         )
         self.worker.must_halt = read_stopped_tasks(node_files.state_dir).__contains__
         self.usage = UsageSampler(

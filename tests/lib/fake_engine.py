@@ -695,6 +695,8 @@ def _inspect(container: Container) -> dict[str, Any]:
         state["Health"] = {"Status": container.health}
     config = {"Image": container.body["Image"], "Labels": container.labels}
     config["User"] = container.body.get("User", "")
+    config |= {key: container.body.get(key) for key in ("Entrypoint", "Cmd", "Env")}
+    mounts = (container.body.get("HostConfig") or {}).get("Mounts") or ()
     host = {"RestartPolicy": (container.body.get("HostConfig") or {}).get("RestartPolicy") or {"Name": "no"}}
     return {
         "Id": container.id,
@@ -702,6 +704,7 @@ def _inspect(container: Container) -> dict[str, Any]:
         "State": state,
         "Config": config,
         "HostConfig": host,
+        "Mounts": [_show_mount(one) | {"Destination": one["Target"]} for one in mounts],
     }
 
 

@@ -1,15 +1,18 @@
 """Deployments beside the containers and data folders of Docker Compose."""
 
 import asyncio
+import signal
 
 import pytest
 
+from swarm_agent.agent.foreign_data.checker import DataChecker
 from tests.lib.sim_host import ApiError
 from tests.sim.test_sim_large_stack import without_threads  # noqa: F401
 from tests.sim.test_sim_relative_mounts import deploy, play
 
 VOLUME = {"Type": "volume", "Source": "shop_cache", "Target": "/data"}
 FOLDER = {"Type": "bind", "Source": "/srv/shop/postgres", "Target": "/data"}
+POSTGRES = ["postgres", "-D", "/data/one"]
 COMPOSE = {
     "com.docker.compose.project": "shop",
     "com.docker.compose.service": "db",
@@ -198,6 +201,10 @@ def test_laptop_does_not_start_without_the_servers_folder(tmp_path, state):
         assert ("compose -p shop stop" in str(refusal.value)) == (state == "running")
         if state in ("stopped", "down"):
             await use_database(c, tmp_path)
+            await c.api("DELETE", "/swarm-agent/stacks/shop")
+            with pytest.raises(ApiError, match="To do without it, write a named volume"):
+                await deploy(c, tmp_path, db=db("./postgres"))
+            await deploy(c, tmp_path, db=db())
 
     play(story, 11)
 
@@ -228,6 +235,9 @@ def test_empty_start_can_be_undone(tmp_path, is_removed):
             with pytest.raises(ApiError, match=advice):
                 await deploy(c, folder, db=db("./postgres"))
         await use_database(c, folder, f"{folder}/postgres")
+        if not is_removed:
+            undone = await c.api("POST", "/swarm-agent/stacks/shop/rollback", {"To": 1, "DryRun": True})
+            assert f"no longer uses the data in {folder}/postgres" in str(undone["Warnings"])
 
     play(story, 11)
 
@@ -250,3 +260,112 @@ def test_database_waits_although_the_deployment_was_not_checked(tmp_path, level)
         await c.until_running("store_pg", 1)
 
     play(story, level)
+
+
+async def start_postgres(c, folder, source="cache"):
+    """Return the task's container. Only its data keeps the service on the server."""
+    await compose_up(c)
+    await get_server(c).engine.client().call("DELETE", "/containers/shop-db-1", query={"force": "1"})
+    get_server(c).paths.add(FOLDER["Source"])
+    await asyncio.sleep(30)
+    await deploy(c, folder, db=db(source, command=POSTGRES))
+    await c.until_running("shop_db", 1)
+    (task,) = get_server(c).engine.running()
+    return task
+
+
+@pytest.mark.parametrize(("mount", "source"), [(VOLUME, "cache"), (FOLDER, "/srv/shop/postgres")])
+def test_task_yields_to_a_second_postgres_and_returns(tmp_path, mount, source):
+    async def story(c):
+        task = await start_postgres(c, tmp_path, source)
+        await compose_up(c, mount, labels={}, command=POSTGRES)
+        await asyncio.sleep(1)
+        assert task.signals == [signal.SIGKILL]
+        await asyncio.sleep(900)
+        assert [one.name for host in c.hosts.values() for one in host.engine.running()] == ["shop-db-1"]
+        errors = str([one.status.err for one in c.store.tasks.all()])
+        assert "killed to protect its data" in errors
+        assert "docker stop shop-db-1" in errors
+        await compose(c, "stop")
+        await c.until_running("shop_db", 1)
+        assert len(get_server(c).engine.running()) == 1
+
+    play(story, 11)
+
+
+def test_other_containers_do_not_end_a_postgres_task(tmp_path):
+    async def story(c):
+        task = await start_postgres(c, tmp_path)
+        for mount, command in [
+            (VOLUME, ["psql", "-U", "postgres"]),
+            (VOLUME, ["pg_dump", "postgres"]),
+            (VOLUME, ["pg_basebackup", "-U", "postgres", "-D", "/data/one"]),
+            (VOLUME, ["bash"]),
+            (VOLUME, ["postgres", "-D", "/data/two"]),
+            (VOLUME | {"ReadOnly": True}, POSTGRES),
+            (FOLDER, POSTGRES),
+        ]:
+            await compose_up(c, mount, command=command)
+            await asyncio.sleep(5)
+            assert task.running, (mount, command)
+            assert "DATABASE_SHARED" not in str(await c.api("GET", "/swarm-agent/doctor"))
+            await get_server(c).engine.client().call("DELETE", "/containers/shop-db-1", query={"force": "1"})
+
+    play(story, 11)
+
+
+def test_pair_that_already_runs_is_critical_and_stays(tmp_path):
+    async def story(c):
+        task = await start_postgres(c, tmp_path)
+        await get_server(c).kill()
+        await compose_up(c, command=POSTGRES)
+        get_server(c).start()
+        await asyncio.sleep(90)
+        found = (await c.api("GET", "/swarm-agent/doctor"))["Findings"]
+        (finding,) = [one for one in found if one["Code"].endswith("_SHARED")]
+        assert (finding["Code"], finding["Severity"]) == ("DATABASE_SHARED", "critical")
+        assert "docker rm -f shop-db-1" in str(finding)
+        await compose(c, "stop")
+        await compose(c, "start")
+        await asyncio.sleep(5)
+        assert task.running
+
+    play(story, 11)
+
+
+def test_check_that_hangs_kills_no_task_later(tmp_path):
+    async def story(c):
+        task, folders = await start_postgres(c, tmp_path), get_server(c).folders
+        inspect = folders.inspect
+
+        async def inspect_slowly(paths):
+            await asyncio.sleep(30)
+            return await inspect(paths)
+
+        folders.inspect = inspect_slowly
+        await compose_up(c, FOLDER | {"Source": "/fake/volumes/shop_cache"}, command=POSTGRES)
+        await asyncio.sleep(60)
+        folders.inspect = inspect
+        await asyncio.sleep(90)
+        assert task.running
+        assert "DATABASE_SHARED" in str(await c.api("GET", "/swarm-agent/doctor"))
+
+    play(story, 11)
+
+
+def test_task_yields_to_a_server_that_starts_right_after_its_check(tmp_path, monkeypatch):
+    async def story(c):
+        task, check_start = await start_postgres(c, tmp_path), DataChecker.check_start
+
+        async def check_and_start_compose(*arguments):
+            await check_start(*arguments)
+            await compose_up(c, command=POSTGRES)
+            await asyncio.sleep(1)
+
+        monkeypatch.setattr(DataChecker, "check_start", check_and_start_compose)
+        get_server(c).engine.fail(task)
+        await asyncio.sleep(60)
+        assert [one.name for one in get_server(c).engine.running()] == ["shop-db-1"]
+        assert any("killed to protect" in one.status.err for one in c.store.tasks.all())
+
+    play(story, 11)

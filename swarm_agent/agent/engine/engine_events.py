@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Callable
 
 from swarm_agent.agent.engine.engine_client import Engine, EngineError, json_lines
 from swarm_agent.http.client import EngineUnreachable
+from swarm_agent.objects.json_types import Json
 
 log = logging.getLogger(__name__)
 
@@ -35,13 +36,16 @@ async def network_events(engine: Engine) -> AsyncIterator[str | None]:
 
 
 async def container_events(
-    engine: Engine, lost: Callable[[bool], None] = lambda _: None
+    engine: Engine,
+    lost: Callable[[bool], None] = lambda _: None,
+    outside: Callable[[Json], None] = lambda _: None,
 ) -> AsyncIterator[str | None]:
     """Yields ids of tasks whose containers have changed; None if any may have. Never ends.
 
     ``lost`` is called with True when the stream breaks, and with False when it cannot be opened.
+    ``outside`` is called with the events of containers that belong to no task.
     """
-    filters = '{"type":["container"],"label":["com.docker.swarm.task.id"]}'
+    filters = '{"type":["container"]}'
     while True:
         was_open = False
         try:
@@ -49,7 +53,11 @@ async def container_events(
                 was_open = True
                 yield None
                 async for event in json_lines(pieces):
-                    yield event["Actor"]["Attributes"].get("com.docker.swarm.task.id", "")
+                    task_id = event["Actor"]["Attributes"].get("com.docker.swarm.task.id")
+                    if task_id is None:
+                        outside(event)
+                    else:
+                        yield task_id
         except (EngineError, EngineUnreachable) as err:
             log.warning("lost the engine's event stream for containers, reconnecting: %s", err)
             lost(was_open)

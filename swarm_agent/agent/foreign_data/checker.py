@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import itertools
 import posixpath
 from collections import deque
@@ -9,14 +10,16 @@ from collections.abc import Iterable, Sequence
 
 from swarm_agent.agent.engine.engine_client import Engine, EngineError
 from swarm_agent.agent.foreign_data.host_files import HostFolders
+from swarm_agent.agent.foreign_data.postgres_servers import find_data_directory, find_server_command
 from swarm_agent.agent.foreign_data.relations import (
+    PROJECT_LABEL,
     OutsideContainer,
     PathFacts,
     is_system_path,
     parse_container,
     relate,
 )
-from swarm_agent.agent.tasks.container import LABEL_TASK
+from swarm_agent.agent.tasks.container import LABEL_TASK, container_name
 from swarm_agent.agent.tasks.runner import Runner
 from swarm_agent.objects.data_surveys import (
     MAX_REPORTED,
@@ -30,6 +33,7 @@ from swarm_agent.objects.data_surveys import (
 )
 from swarm_agent.objects.errors import SwarmError, Unavailable
 from swarm_agent.objects.examination import Trouble
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.stored.records import Revision, Task
 from swarm_agent.system import slowness
 
@@ -44,6 +48,7 @@ class DataChecker:
         self._engine, self._folders = engine, folders
         self._seen: deque[tuple[str, str]] = deque(maxlen=1000)  # projects and their folders
         self._troubles: list[Trouble] = []
+        self._pairs: set[tuple[str, str]] = set()  # tasks and containers that were running on one database
 
     async def check(
         self, query: DataQuery, timeout_s: float = 0.0, starting: Task | None = None
@@ -54,8 +59,11 @@ class DataChecker:
             return DataReport()
         try:
             async with slowness.timeout(timeout_s or query.timeout_s):
-                containers = await self._list_containers(starting)
+                listed = await self._list_all()
+                containers = self._parse_outside(listed, starting)
                 writers = await self._find_writers(mounts, containers) if mounts and containers else []
+                if starting:
+                    writers += [one for _, one in await self._find_running_servers(listed, [starting])]
                 folders = await self._find_folders(query, containers) if query.paths else []
         except TimeoutError:
             return DataReport(error="the Docker Engine or a file system does not respond")
@@ -80,12 +88,19 @@ class DataChecker:
 
     async def examine(self, runners: Iterable[Runner]) -> Sequence[Trouble]:
         """Return the related containers of these tasks. A check that fails keeps the last results."""
+        runners = list(runners)
         tasks = [(one.task, one.controller.revision) for one in runners if not one.status.state.terminal]
-        report = await self.check(_build_query(tasks), EXAMINE_S)
-        if not report.error:
+        report, pairs = await asyncio.gather(
+            self.check(_build_query(tasks), EXAMINE_S), self._find_pairs(_list_writing(runners))
+        )
+        if not report.error and pairs is not None:
+            self._pairs = {(task.id, one.container) for task, one in pairs}
+            servers = {one.container: _describe_pair(task, one) for task, one in pairs}
             related = {one.container: one for one in report.writers if one.relation != "unrelated"}
+            related |= {one.container: one for _, one in pairs}
             self._troubles = [
-                Trouble(
+                servers.get(name)
+                or Trouble(
                     code="DATA_SHARED",
                     entry=f"container {name}",
                     what=f"service {one.service} shares its data: {one.describe()}",
@@ -93,6 +108,56 @@ class DataChecker:
                 for name, one in sorted(related.items())
             ]
         return self._troubles
+
+    async def find_endangered(
+        self, container: str, runners: Sequence[Runner]
+    ) -> list[tuple[Task, OtherWriter]]:
+        """Return the running tasks for which this container is a new second PostgreSQL server.
+
+        A task that has already run beside it is left out, because its files may no longer survive a crash.
+        """
+        found = await self._match_server(container, _list_writing(runners))
+        return [(task, one) for task, one in found if (task.id, one.container) not in self._pairs]
+
+    async def _find_pairs(self, tasks: Sequence[Task]) -> list[tuple[Task, OtherWriter]] | None:
+        try:
+            async with slowness.timeout(EXAMINE_S):
+                return await self._find_running_servers(await self._list_all(), tasks) if tasks else []
+        except (SwarmError, OSError):  # includes the timeout
+            return None
+
+    async def _find_running_servers(
+        self, listed: Sequence[Json], tasks: Sequence[Task]
+    ) -> list[tuple[Task, OtherWriter]]:
+        servers = [one for one in listed if find_server_command(one.get("Command", ""))]
+        ids = {_get_task_id(one) for one in servers}
+        own = [task for task in tasks if task.id in ids]
+        outside = [parse_container(one) for one in servers if _get_task_id(one) is None]
+        return [pair for one in outside if one.is_running for pair in await self._match_server(one.name, own)]
+
+    async def _match_server(self, container: str, tasks: Sequence[Task]) -> list[tuple[Task, OtherWriter]]:
+        """Return the tasks that are PostgreSQL servers with the same data directory as this container."""
+        other = await self._inspect_container(container) if tasks else None
+        directory = find_data_directory(other) if other else None
+        if other is None or directory is None or other["State"]["Status"] == "exited":
+            return []
+        inspected = await asyncio.gather(*(self._inspect_container(container_name(one)) for one in tasks))
+        own = [
+            (task, found)
+            for task, one in zip(tasks, inspected, strict=True)
+            if one and (found := find_data_directory(one))
+        ]
+        sources = {directory.source, *(one.source for _, one in own)}
+        facts = await self._inspect_paths({one: one for one in sources}) if len(sources) > 1 else {}
+
+        def resolve(source: str, relative: str) -> str:
+            return posixpath.normpath(posixpath.join(facts[source].real if facts else source, relative))
+
+        return [
+            (task, _build_writer(task, one.source, other))
+            for task, one in own
+            if resolve(*one) == resolve(*directory)
+        ]
 
     async def _may_have_database(self, query: DataQuery) -> bool:
         try:
@@ -102,10 +167,12 @@ class DataChecker:
             return True
         return any(one.may_be_database for one in facts.values())
 
-    async def _list_containers(self, starting: Task | None) -> list[OutsideContainer]:
+    async def _list_all(self) -> Sequence[Json]:
+        return await self._engine.call("GET", "/containers/json", query={"all": "1"}) or ()
+
+    def _parse_outside(self, listed: Sequence[Json], starting: Task | None) -> list[OutsideContainer]:
         """For a starting task, list only possible second servers: others may have a hung disk."""
-        listed = await self._engine.call("GET", "/containers/json", query={"all": "1"}) or ()
-        by_task = [((one.get("Labels") or {}).get(LABEL_TASK), one) for one in listed]
+        by_task = [(_get_task_id(one), one) for one in listed]
         commands = [one.get("Command", "") for id_, one in by_task if starting and id_ == starting.id]
         found = [parse_container(one, commands) for id_, one in by_task if id_ is None]
         self._seen.extend({(one.project, one.folder) for one in found if one.folder}.difference(self._seen))
@@ -134,7 +201,9 @@ class DataChecker:
     ) -> dict[str, PathFacts]:
         """Return the facts by source. A volume without a local folder has its name in place of a path."""
         paths = {source: source for one in containers for source in one.sources}
-        paths |= {one.source: one.device or one.source for one in mounts}
+        return await self._inspect_paths(paths | {one.source: one.device or one.source for one in mounts})
+
+    async def _inspect_paths(self, paths: dict[str, str]) -> dict[str, PathFacts]:
         listed = await self._engine.call("GET", "/volumes", query={"filters": '{"driver":["local"]}'})
         for volume in listed.get("Volumes") or ():
             if volume["Name"] in paths:
@@ -146,13 +215,17 @@ class DataChecker:
         """Return whether the engine starts this stopped container when it starts itself."""
         if container.state != "exited":
             return False
+        found = await self._inspect_container(container.name)
+        return bool(found and (found["HostConfig"].get("RestartPolicy") or {}).get("Name") == "always")
+
+    async def _inspect_container(self, name: str) -> Json | None:
         try:
-            found = await self._engine.call("GET", f"/containers/{container.name}/json")
+            found: Json = await self._engine.call("GET", f"/containers/{name}/json")
         except EngineError as err:
             if err.status == 404:
-                return False
+                return None
             raise
-        return bool((found["HostConfig"].get("RestartPolicy") or {}).get("Name") == "always")
+        return found
 
     async def _find_folders(
         self, query: DataQuery, containers: Sequence[OutsideContainer]
@@ -184,6 +257,37 @@ class DataChecker:
             for (relative, path), project in candidates.items()
             if facts[path].has_data
         ]
+
+
+def _get_task_id(listed: Json) -> str | None:
+    labels: dict[str, str] = listed.get("Labels") or {}
+    return labels.get(LABEL_TASK)
+
+
+def _list_writing(runners: Iterable[Runner]) -> list[Task]:
+    """Return the tasks that have a process and a writable mount."""
+    running = (one for one in runners if one.controller.container.pid)
+    return [one.task for one in running if _build_query([(one.task, one.controller.revision)]).mounts]
+
+
+def _build_writer(task: Task, source: str, inspected: Json) -> OtherWriter:
+    return OtherWriter(
+        service=task.service_name,
+        source=source,
+        container=inspected["Name"].lstrip("/"),
+        project=(inspected["Config"].get("Labels") or {}).get(PROJECT_LABEL, ""),
+        relation="database",
+        is_running=True,
+    )
+
+
+def _describe_pair(task: Task, writer: OtherWriter) -> Trouble:
+    return Trouble(
+        code="DATABASE_SHARED",
+        entry=f"container {writer.container}",
+        what=f"container {writer.container} and task {container_name(task)} of service {writer.service} "
+        f"both run PostgreSQL on {writer.source}",
+    )
 
 
 def _may_block(container: OutsideContainer, task: Task) -> bool:

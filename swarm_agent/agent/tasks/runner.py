@@ -69,6 +69,7 @@ class Runner:
         self._diagnose = diagnose
         self.stuck: Stuck | None = None
         self.halted = False
+        self.kill_reason = ""  # set if the node has killed the process, which is no fault of the task
         self._detail = ""  # about its image
         controller.report_detail = self._set_detail
         controller.report_message = lambda message: self._move(self.status.state, message, self.status.err)
@@ -306,6 +307,8 @@ class Runner:
         return 0 if at is None else int((asyncio.get_running_loop().time() - at) * SECOND)
 
     def _fail(self, err: str, message: str = "") -> None:
+        if self.kill_reason:
+            err, message = self.kill_reason, NODE_FAULT
         if self.desired >= TaskState.SHUTDOWN:
             self._move(TaskState.SHUTDOWN, "shutdown", err)
             return

@@ -12,6 +12,7 @@ from swarm_agent.agent.engine.engine_client import Engine
 from swarm_agent.agent.engine.engine_events import container_events, network_events
 from swarm_agent.agent.engine.engine_health import EngineHealth
 from swarm_agent.agent.engine.images import Images
+from swarm_agent.agent.foreign_data.second_server import FindEndangered, SecondServerGuard
 from swarm_agent.agent.session.assigned import Assigned
 from swarm_agent.agent.tasks import container_check
 from swarm_agent.agent.tasks.container_controller import (
@@ -75,6 +76,7 @@ class Worker:
         images: Images | None = None,
         port_access: PortAccess | None = None,
         check_paths: CheckPaths | None = None,
+        find_endangered: FindEndangered | None = None,
     ) -> None:
         """``container_left``: called when any container of this host has left a network."""
         self._engine_networks_changed = engine_networks_changed
@@ -107,6 +109,7 @@ class Worker:
         self.health = health
         self.must_halt: Callable[[str], bool] = lambda _task_id: False  # see ``node.shutdown``
         self.runners: dict[str, Runner] = {}
+        self._guard = SecondServerGuard(find_endangered, self.runners, processes, now)
         self._closing: dict[str, asyncio.Task[None]] = {}
         self._ending: dict[str, Runner] = {}  # those of them
         self._again: dict[str, Assigned] = {}  # assigned again while their old container is being removed
@@ -138,7 +141,7 @@ class Worker:
             await asyncio.gather(task, return_exceptions=True)
         self._again.clear()
         ending = list(self._closing.values())
-        await cancel_tasks(ending)
+        await cancel_tasks([*ending, *self._guard.checks])
         await asyncio.gather(*(r.detach() for r in self.runners.values()))
         self.runners.clear()
 
@@ -370,7 +373,9 @@ class Worker:
 
     # --- events of the engine and the network ----------------------------------------------------------------------
     async def _listen(self) -> None:
-        async for task_id in container_events(self._engine, self.health.record_lost_events):
+        async for task_id in container_events(
+            self._engine, self.health.record_lost_events, self._guard.handle_event
+        ):
             if task_id is None or not self.owns(task_id):
                 self._look.set()
             runners = self.runners.values() if task_id is None else filter(None, (self.runners.get(task_id),))

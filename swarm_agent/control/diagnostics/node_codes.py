@@ -316,6 +316,15 @@ NODE_CODES: Final[dict[str, Code]] = {
         "and check its data",
         examined=True,
     ),
+    "DATABASE_SHARED": Code(
+        CRITICAL,
+        "Two PostgreSQL servers run on a service's data",
+        "each overwrites the other's files, and stopping them in the wrong order can destroy the database",
+        "on {node}, in this order: docker exec TASK pg_dumpall -U postgres > dump.sql; docker rm -f {name} "
+        "(not docker stop or compose down); at once, docker stop -t 600 TASK. Then check the data, "
+        "and restore the dump if it is damaged",
+        examined=True,
+    ),
     "CONTAINER_STUCK": Code(
         WARNING,
         "The engine cannot stop or remove a container",

@@ -71,6 +71,32 @@ class Checkout:
             psql = ("exec", name, "psql", "-U", "postgres", "-qAtc")
             assert int(self.host.docker(*psql, sql + "select count(*) from t")) == self.rows
 
+    def find_task(self, service):
+        name = f"name={self.file.parent.name}_{service}"
+        return self.host.docker("ps", "-q", "-f", name, "-f", "health=healthy").strip()
+
+    def wait_for_tasks(self):
+        until(lambda: all(map(self.find_task, SERVICES)), "healthy tasks", 120)
+
+    def query(self, service, sql):
+        return self.host.docker("exec", self.find_task(service), "psql", "-U", "postgres", "-qAtc", sql)
+
+    def start_inserts(self, service, table):
+        """Insert rows until the server ends. Returns the task, whose /tmp/rows has the acknowledged ones."""
+        task = self.find_task(service)
+        self.query(service, f"create table {table}(n serial)")
+        sql = f"insert into {table} default values returning 'row ' || n \\watch 0.005"
+        script = 'echo "$0" | psql -U postgres -qAt >/tmp/rows'
+        self.host.docker("exec", "-d", task, "sh", "-c", script, sql)
+        until(lambda: int(self.query(service, f"select count(*) from {table}")) > 20, "inserts", 60)
+        return task
+
+    def read_acknowledged(self, task):
+        until(lambda: task not in self.host.docker("ps", "-q"), "the task's end", 30)
+        copy = self.file.with_name("rows")
+        self.host.docker("cp", f"{task}:/tmp/rows", str(copy))
+        return set(re.findall(r"row (\d+)", copy.read_text()))
+
 
 @pytest.fixture(scope="module")
 def stations(tmp_path_factory):
@@ -115,3 +141,39 @@ def test_laptop_finds_the_data_of_a_project_that_is_down(stations):
     server.add_rows()
     server.run("docker compose run -d --name returned db sleep 600")
     until(lambda: "container returned" in server.run("swarmctl doctor || true"), "the finding", 60)
+
+
+def test_late_compose_up_loses_no_acknowledged_row(stations):
+    server = Checkout(stations[SERVER], "/mnt/srv/late")
+    server.run("docker compose up --wait; docker compose down; swarmctl stack deploy late")
+    # The second round starts existing containers, so the engine reports no creation.
+    for table, stop in (("created", "stop"), ("started", "down")):
+        tasks = {service: server.start_inserts(service, table) for service in SERVICES}
+        server.run("docker compose up --wait")
+        acknowledged = {service: server.read_acknowledged(task) for service, task in tasks.items()}
+        until(
+            lambda: server.host.swarm("stack", "ps", "--no-trunc", "late").count("compose -p late stop") == 2,
+            "both replacements to wait",
+            60,
+        )
+        server.run(f"docker compose {stop}")
+        server.wait_for_tasks()
+        for service, rows in acknowledged.items():
+            assert len(rows) >= 20
+            assert rows - set(server.query(service, f"select n from {table}").split()) == set()
+    server.run("swarmctl stack rm late")
+
+
+def test_advice_for_two_running_servers_keeps_the_rows(stations):
+    server = Checkout(stations[SERVER], "/mnt/srv/both")
+    server.run("docker compose up --wait; docker compose down; swarmctl stack deploy both")
+    task = server.start_inserts("db", "t")
+    server.host.kill_agent()
+    server.run("docker compose up --wait db")
+    server.host.start_agent()
+    until(lambda: "docker rm -f both-db-1" in server.run("swarmctl doctor || true"), "the finding", 90)
+    assert server.find_task("db") == task
+    server.run(f"docker rm -f both-db-1; docker stop -t 600 {task}")
+    rows = server.read_acknowledged(task)
+    server.wait_for_tasks()
+    assert rows - set(server.query("db", "select n from t").split()) == set()

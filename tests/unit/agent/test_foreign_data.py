@@ -10,6 +10,7 @@ import pytest
 from swarm_agent.agent.foreign_data import host_files
 from swarm_agent.agent.foreign_data.checker import DataChecker
 from swarm_agent.agent.foreign_data.host_files import LocalFolders, search_projects
+from swarm_agent.agent.foreign_data.postgres_servers import find_data_directory
 from swarm_agent.objects.data_surveys import DataQuery, WritableMount
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.spec.specs import STACK_LABEL, ContainerSpec, Mount, TaskTemplate
@@ -165,6 +166,7 @@ def test_only_a_second_server_waits_under_other_names(tmp_path, more, ours, thei
         put(tmp_path / folder / "base/1/PG_VERSION")
     own = container(str(tmp_path), Command=ours, State="created", Labels={"com.docker.swarm.task.id": "t"})
     engine = ListingEngine([own, container(str(tmp_path), Command=theirs, **more)])
+    engine.responses["/containers/old/json"] = {"Config": {"Cmd": theirs.split()}}  # without PGDATA
     assert may_start(DataChecker(engine, LocalFolders(tmp_path)), tmp_path) == starts
 
 
@@ -188,3 +190,42 @@ def test_hung_folder_does_not_count_as_empty(tmp_path, monkeypatch):
         assert (may_start(checker, "/nas/data"), "does not respond" in report.error) == (False, True)
     finally:
         released.set()
+
+
+def inspect_postgres(*command):
+    return {
+        "Config": {"Entrypoint": ["docker-entrypoint.sh"], "Cmd": command, "Env": ["PGDATA=/pg/data/"]},
+        "HostConfig": {},
+        "Mounts": [{"Name": "db", "Destination": "/pg", "RW": True}],
+    }
+
+
+@pytest.mark.parametrize(
+    ("command", "relative"),
+    [
+        ("postgres", "data"),
+        ("-c max_connections=5", "data"),
+        ("postgres -D /pg/other", "other"),
+        ("postgres -D /etc/pg -c data_directory=/pg", "."),
+        ('bash -ec chown postgres /key && exec gosu postgres postgres -D "$PGDATA"', "data"),
+        ("sh -c echo\nexec docker-entrypoint.sh postgres", "data"),
+        ("sh -c export PGDATA=/pg/other; postgres", None),
+        ("sh -c exec gosu postgres psql -U postgres -l", None),
+        ("sh -c pg_dump -U \\\n postgres -Fc", None),
+        ("postgres -D /elsewhere", None),
+        ("postgres --version", None),
+        ("postgres -C port", None),
+        ("pg_basebackup -U postgres -D /pg/data", None),
+        ("psql postgres", None),
+        ("bash", None),
+    ],
+)
+def test_only_a_postgres_server_has_a_data_directory(command, relative):
+    assert find_data_directory(inspect_postgres(*command.split(" "))) == (relative and ("db", relative))
+
+
+def test_data_directory_is_in_the_innermost_mount_and_its_subpath():
+    found = inspect_postgres("postgres")
+    found["Mounts"].append({"Name": "inner", "Destination": "/pg/data", "RW": True})
+    found["HostConfig"]["Mounts"] = [{"Target": "/pg/data", "VolumeOptions": {"Subpath": "one"}}]
+    assert find_data_directory(found) == ("inner", "one")

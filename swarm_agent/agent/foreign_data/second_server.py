@@ -1,0 +1,79 @@
+"""Kills a task's PostgreSQL server when a container outside the swarm is about to open its data directory.
+
+The other server then recovers as after a crash. A regular stop would write a checkpoint during that recovery.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import signal
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+
+from swarm_agent.agent.tasks.host_processes import ContainerProcesses
+from swarm_agent.agent.tasks.runner import Runner
+from swarm_agent.objects.data_surveys import OtherWriter
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.errors import SwarmError
+from swarm_agent.objects.json_types import Json
+from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.stored.records import Task
+
+log = logging.getLogger(__name__)
+
+LATE_S = 10.0  # after the event; a later kill would discard commits that a dump of the task can still save
+POLL_S = 0.05
+
+FindEndangered = Callable[[str, Sequence[Runner]], Awaitable[list[tuple[Task, OtherWriter]]]]
+
+
+class SecondServerGuard:
+    def __init__(
+        self,
+        find: FindEndangered | None,
+        runners: Mapping[str, Runner],
+        processes: ContainerProcesses,
+        now: Callable[[], int],
+    ) -> None:
+        self._find, self._runners, self._processes, self._now = find, runners, processes, now
+        self.checks: set[asyncio.Task[None]] = set()
+
+    def handle_event(self, event: Json) -> None:
+        """Check a container outside the swarm. ``create`` counts, because at ``start`` it already runs."""
+        if self._find is not None and event["Action"] in ("create", "start"):
+            check = asyncio.create_task(self._check(self._find, event), name="second server")
+            self.checks.add(check)
+            check.add_done_callback(self.checks.discard)
+
+    async def _check(self, find: FindEndangered, event: Json) -> None:
+        container, now = event["Actor"]["ID"], self._now()
+        loop = asyncio.get_running_loop()
+        deadline = loop.time() + LATE_S - (now - event.get("timeNano", now)) / SECOND
+        runners = list(self._runners.values())
+        try:
+            async with asyncio.timeout_at(deadline):
+                while runners:
+                    # These may have passed their own check just before the other container started.
+                    starting = [one for one in runners if _is_about_to_run(one)]
+                    self._kill(await find(container, runners))
+                    if event["Action"] != "start" or loop.time() > deadline - 1:
+                        break
+                    runners = starting
+                    await asyncio.sleep(POLL_S)
+        except (SwarmError, OSError) as err:  # includes the timeout
+            log.warning("cannot check whether container %.12s opens a task's database: %r", container, err)
+
+    def _kill(self, found: Sequence[tuple[Task, OtherWriter]]) -> None:
+        for task, writer in found:
+            runner = self._runners.get(task.id)
+            if runner is not None and runner.controller.container.pid:
+                self._processes.send_signal(runner.controller.container, signal.SIGKILL)
+                runner.kill_reason = (
+                    f"the task was killed to protect its data, because container {writer.container} "
+                    f"outside the swarm is a second PostgreSQL server on {writer.source}"
+                )
+                log.warning("%s: %s", task.name, runner.kill_reason, extra={"task": task.id})
+
+
+def _is_about_to_run(runner: Runner) -> bool:
+    return runner.status.state == TaskState.STARTING and not runner.controller.container.pid

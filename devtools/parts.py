@@ -164,7 +164,7 @@ _FEATURES = (
         split="",
         timeout=1800,
         covers="tests/cluster/projects/ devtools/hosts/images/projects.py "
-        + _daemon("compose/ cli/stacks/ control/scheduler/ agent/tasks/"),
+        + _daemon("compose/ cli/stacks/ control/scheduler/ agent/tasks/ agent/foreign_data/"),
     ),
     _cluster(
         "parity",

@@ -77,6 +77,7 @@ class NodeDescriber:
             self._held_ports.ports,
             self._host_net,
             self._node_files.membership.data_addr,
+            self.health.record_info,
         )
         port = self._config.volume_port
         tools = self._environment.volume_tools(port, self._config.volume_pool)

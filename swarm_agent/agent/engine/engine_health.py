@@ -1,7 +1,7 @@
 """Keeps the node's conditions about its engine: unavailable, out of disk space, failing, and without netd.
 
-An idle node only pings the engine and netd, and reads the free space. The costlier checks run when an
-operation is slow or has failed, and while a condition lasts.
+An idle node pings the engine and netd, and reads the free space. The costlier checks run when an operation
+is slow or has failed, while a condition lasts, and when ``probe_schedule`` asks for the test container.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from swarm_agent.agent.conditions import LocalConditions
 from swarm_agent.agent.engine import engine_disks, engine_probe
 from swarm_agent.agent.engine.engine_client import OWN_CONNECTION, Engine, EngineError
 from swarm_agent.agent.engine.engine_disks import DiskStatistics
+from swarm_agent.agent.engine.probe_schedule import ProbeSchedule
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.objects.stored.conditions import (
     ENGINE_DISK,
@@ -81,6 +82,7 @@ class EngineHealth:
         self._flapping = False
         self._missed_exit_at = -math.inf
         self._crashed_at: list[float] = []
+        self._schedule = ProbeSchedule()
         self._clean = False  # whether no test container is left, also by an earlier agent
         self._failed_write: tuple[float, int] | None = None  # when, and the free bytes then
 
@@ -94,6 +96,10 @@ class EngineHealth:
     def suspect(self) -> None:
         """Have the engine checked now."""
         self._suspected.set()
+
+    def record_info(self, info: Mapping[str, Any]) -> None:
+        """Note the runtime's version in a response to ``/info``, for which the engine runs that program."""
+        self._schedule.record_version((info.get("RuncCommit") or {}).get("ID", ""))
 
     def record_lost_events(self, was_open: bool) -> None:
         """Count the engine's crashes by its event stream.
@@ -141,6 +147,7 @@ class EngineHealth:
                 yield
             if starts:  # a create does not need containerd
                 self._succeeded_at = _now()
+                self._schedule.postpone(_now())
         finally:
             self._calls.remove(began)
 
@@ -189,6 +196,7 @@ class EngineHealth:
         return bool(self._conditions.get(ENGINE_UNAVAILABLE) or self._conditions.get(ENGINE_FAILING))
 
     async def run(self) -> None:
+        self._schedule.start(_now())
         while True:
             thorough = self._suspected.is_set() or self._info is None or self.unavailable or self._is_stuck()
             self._suspected.clear()
@@ -199,6 +207,8 @@ class EngineHealth:
                     await self._check_network()
                     if self._needs_probe():
                         await self._probe()
+                    elif self._schedule.is_due(_now()) and not (self._calls or self._conditions.blocking):
+                        await self._probe(is_routine=True)
                     if not (self._clean or self.unavailable):
                         self._clean = await engine_probe.clean(self._engine)
             except Exception:  # without these checks, a condition would never clear
@@ -277,8 +287,9 @@ class EngineHealth:
         wanted = self._conditions.get(ENGINE_FAILING) or self._is_stuck() or self._is_unproven()
         return bool(wanted) and not self.unavailable and _now() >= self._probed_at + PROBE_INTERVAL_S
 
-    async def _probe(self) -> None:
+    async def _probe(self, *, is_routine: bool = False) -> None:
         began, self._clean = _now(), False
+        previous = self._probed_at
         try:
             async with asyncio.timeout(STUCK_S * slowness.get_load_factor()):
                 error = await engine_probe.probe(self._engine)
@@ -288,6 +299,10 @@ class EngineHealth:
             return await self._check_response(thorough=True)
         finally:
             self._probed_at = _now()
+        if error and is_routine and not self._schedule.record_failure(_now()):
+            self._probed_at = previous  # a task that waits for the result needs a test of its own
+            return None
+        self._schedule.postpone(_now())
         if not error and self._conditions.get(ENGINE_FAILING):
             self._repaired_at = _now()
         if not (error and self._conditions.get(ENGINE_FAILING)):  # a new wording is not worth a write

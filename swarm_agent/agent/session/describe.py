@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from typing import Any, NamedTuple
 
 from swarm_agent.agent.engine.engine_client import Engine, EngineError, json_lines
@@ -80,10 +80,12 @@ async def describe(
     held_ports: tuple[HeldPort, ...] = (),
     host_net: HostNet = _NO_NET,
     data_addr: str = "",
+    on_info: Callable[[dict[str, Any]], None] = lambda _: None,
 ) -> NodeDescription:
     """The node's description. ``configured``: generic resources from the agent's configuration; ``host_net``: the host's own
     networks. Raises the errors of the engine client."""
     info: dict[str, Any] = await engine.call("GET", "/info")
+    on_info(info)
     plugins = [
         EnginePlugin(type=kind, name=name)
         for kind, names in sorted((info.get("Plugins") or {}).items())

@@ -45,6 +45,7 @@ def disaster(user):
     state.loss_since = min(state.loss_since, snapshot.at)
     lab.rent(state.hosts)
     user.begin(_RESTORE)
+    user.record_repair()
     user.claim(health.compare_processes(lab) + health.compare_nodes(lab))
     missing = set(stored) - set(user.probes.read_rows(state.hosts))
     user.claim([f"{len(missing)} rows of the backup are missing"] if missing else [])

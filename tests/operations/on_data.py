@@ -94,7 +94,7 @@ def restore(user):
     before = user.probes.read_rows(user.state.hosts)
     snapshot, stored = check_newest_backup(user.lab)
     user.state.loss_since = min(user.state.loss_since, snapshot.at)
-    user.disturb(stops_database=True)
+    user.disturb(stops_database=True, max_outage_s=verdicts.RECOVERY_S)
     user.effects.append(VOLUME_BUSY)
     user.begin("swarmctl volume restore notes_data")
     _wait_for_released_database(user)
@@ -120,7 +120,7 @@ def _claim_owner(user, is_right):
 def move(user):
     owner = user.probes.find_database(user.state.hosts).host
     target = user.choose_host([number for number in user.state.hosts if number != owner])
-    user.disturb(stops_database=True)
+    user.disturb(stops_database=True, max_outage_s=verdicts.RECOVERY_S)
     user.effects.append(VOLUME_BUSY)
     user.begin(f"swarmctl volume move notes_data {user.lab.hosts.name(target)}")
     _claim_owner(user, lambda number: number == target)
@@ -140,6 +140,7 @@ def failover(user):
     user.note(f"cut the power of {lab.hosts.name(owner)}")
     start = time.time()
     lab.hosts.kill(owner)
+    user.amend_disturbance(injected_at=time.time())
     try:
         wait_for_notification(user, owner, Alert("NODE_DOWN", "heartbeat"), start)
         command = "swarmctl volume failover notes_data --force"
@@ -153,5 +154,6 @@ def failover(user):
     finally:
         user.note(f"start {lab.hosts.name(owner)}")
         lab.hosts.start(owner)
+        user.record_repair()
     health.settle(lab)
     _prune(user, f"{_PRUNE} --force")

@@ -14,10 +14,13 @@ from tests.operations.user import AGENT_RESTARTED, VOLUME_BUSY
 
 PLAYBOOK = "ansible-playbook swarm.cluster"
 UNREPORTED_FAULT_S = 20  # how long a fault lasts that causes no notification
-# The agent finds these faults when a container does not start, and starts none without a reason.
-_FOUND_BY_A_START = ("runc_missing", "runc_hanging", "pids_exhausted")
-_PINNED_SERVICE = "pinned"
-_WEB_IMAGE = "$(docker service inspect --format '{{.Spec.TaskTemplate.ContainerSpec.Image}}' notes_web)"
+IDLE_PROBE_S = 300  # after this time without a start, a host tests its runtime
+# These faults impair a host's proxy and tasks, as do those that can mark its node down.
+_IMPAIRING_HOST = ("manager_stopped", "memory_pressure", "overlay_port_blocked", "large_packets_dropped")
+_ON_IDLE_HOST = ("runc_missing",)  # no web server dies, so no failed start reveals it
+_ENDING_TASKS = ("pids_exhausted",)
+# The host's web servers get requests from all proxies, but cannot use the database.
+_IMPAIRING_QUERIES = ("netd_stopped", "netd_frozen", "large_packets_dropped")
 _ROOT_CERTIFICATE = "/var/lib/swarm-agent/certificates/swarm-root-ca.crt"
 _RUNNING_VERSION = "cut -d/ -f4 /proc/$(systemctl show --value -p MainPID swarm-agent)/cmdline"
 
@@ -77,7 +80,7 @@ def drain(user):
     number = user.remember_host(lambda: user.choose_host(user.state.hosts))
     command = f"{PLAYBOOK}.drain --limit {user.lab.hosts.name(number)}"
     if user.has_database(number):
-        user.disturb(stops_database=True)
+        user.disturb(stops_database=True, max_outage_s=verdicts.RECOVERY_S)
         user.effects.append(VOLUME_BUSY)
     user.effects.append(user.lab.hosts.name(number))
     try:
@@ -88,14 +91,15 @@ def drain(user):
 
 
 @contextlib.contextmanager
-def _supplying_power(lab, number):
+def _supplying_power(user, number):
     """A host that reboots is a container that has ended."""
     over = threading.Event()
 
     def watch():
         while not over.wait(1):
-            if not lab.is_on(number):
-                lab.hosts.start(number)
+            if not user.lab.is_on(number):
+                user.lab.hosts.start(number)
+                user.record_repair()
 
     watcher = threading.Thread(target=watch, daemon=True)
     watcher.start()
@@ -109,10 +113,12 @@ def _supplying_power(lab, number):
 def reboot(user):
     lab, number = user.lab, user.remember_host(lambda: user.choose_host(user.state.hosts))
     init = lab.machines.find_init(number)
-    user.disturb([number], stops_database=user.has_database(number))
+    # Each run of the playbook gets as long to take the host down as to bring it back.
+    outage_s = 2 * verdicts.RECOVERY_S * (1 + user.operation.is_interrupted)
+    user.disturb([number], stops_database=user.has_database(number), max_outage_s=outage_s)
     if user.operation.is_interrupted:
         user.rebooting_host = lab.hosts.name(number)
-    with _supplying_power(lab, number):
+    with _supplying_power(user, number):
         user.begin(f"{PLAYBOOK}.reboot --limit {lab.hosts.name(number)}")
     user.claim(["the host has not rebooted"] if lab.machines.find_init(number) == init else [])
     user.claim(health.compare_nodes(lab))
@@ -141,7 +147,7 @@ def remove_host(user):
     name, remaining = lab.hosts.name(number), [other for other in state.managers if other != number]
     user.note(f"remove {name} from DNS")
     lab.point_domain(remaining)
-    user.disturb([number], stops_database=user.has_database(number))
+    user.disturb([number], stops_database=user.has_database(number), max_outage_s=verdicts.RECOVERY_S)
     user.effects.append(VOLUME_BUSY)
     if number in state.hosts:
         user.begin(f"{PLAYBOOK}.reset --limit {name}")
@@ -158,7 +164,9 @@ def remove_host(user):
 def wait_for_notification(user, number, alert, since):
     name, reports = user.lab.hosts.name(number), user.state.reports
     health.wait_until_empty(
-        "the notification", lambda: verdicts.judge_notification(list(reports), since, name, alert)
+        "the notification",
+        lambda: verdicts.judge_notification(list(reports), since, name, alert),
+        health.SETTLE_S + IDLE_PROBE_S * ("ENGINE_FAILING" in alert.codes),
     )
 
 
@@ -174,15 +182,20 @@ def _apply(user, number, step, **variables):
 def repair_fault(user):
     number, name = user.state.repair
     _apply(user, number, FAULTS[name].repair)
-    if name in _FOUND_BY_A_START:
-        user.type(f"docker service ls -q --filter name={_PINNED_SERVICE} | xargs -r docker service rm")
     user.state.repair = None
 
 
-def _pin_task(user, number):
-    """Make the host start a task, since the scheduler may replace the dead web server elsewhere."""
-    options = f"--name {_PINNED_SERVICE} --constraint node.hostname=={user.lab.hosts.name(number)}"
-    user.type(f"docker service create -d --no-resolve-image {options} {_WEB_IMAGE} sleep infinity")
+def describe_impairment(entry, has_database):
+    """Return the fields of a fault's disturbance. A proxy and a running database need no engine."""
+    impairs_host = entry.down is not False or entry.name in _IMPAIRING_HOST
+    impairs_tasks = impairs_host or entry.name in _ENDING_TASKS
+    return {
+        "stops_database": has_database,
+        "fails_writes": (has_database and impairs_tasks) or entry.name in _IMPAIRING_QUERIES,
+        "keeps_serving": not impairs_host,
+        "is_planned": entry.graceful,
+        "can_be_down": entry.down is not False or entry.name == "manager_stopped",
+    }
 
 
 def fault(user):
@@ -191,20 +204,14 @@ def fault(user):
     number = user.choose_host({one.host for one in servers})
     server = next(one.pid for one in servers if one.host == number)
     pid = int(user.lab.machines.run(number, f"ps -o ppid= {server}"))  # the container's init
-    user.disturb(
-        [number],
-        stops_database=user.has_database(number),
-        is_planned=entry.graceful,
-        can_be_down=entry.down is not False or entry.name == "manager_stopped",
-    )
+    user.disturb([number], **describe_impairment(entry, user.has_database(number)))
     user.state.repair, start = (number, entry.name), time.time()
     user.lab.save()
     try:
         _apply(user, number, entry.inject, WEB_PID=pid, RELAY_PID=pid)
-        if not entry.graceful:
+        if not entry.graceful and entry.name not in _ON_IDLE_HOST:
             _apply(user, number, "kill -KILL $WEB_PID || true", WEB_PID=pid)
-        if entry.name in _FOUND_BY_A_START:
-            _pin_task(user, number)
+        user.amend_disturbance(injected_at=time.time())
         user.scene.has_begun.set()
         if entry.alert:
             wait_for_notification(user, number, entry.alert, start)
@@ -215,3 +222,4 @@ def fault(user):
         raise
     finally:
         repair_fault(user)
+        user.record_repair()

@@ -113,7 +113,8 @@ def one_off(user):
     """The command runs once, with the service's variables and networks, and its output arrives."""
     text = f"task {user.take_serial()}"
     statement = "INSERT INTO notes (text) VALUES (%s) RETURNING text"
-    program = f"import notes; print(notes.query('{statement}', '{text}'))"
+    hook = "sys.excepthook = lambda kind, error, _: print('error:', kind, error)"  # a traceback is no cause
+    program = f"import notes, sys; {hook}; print(notes.query('{statement}', '{text}'))"
     output = user.begin(f'swarmctl run notes_web -- python3 -c "{program}"')
     user.claim([] if text in output else ["the output is missing"])
     if not user.partner:

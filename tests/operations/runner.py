@@ -223,9 +223,9 @@ class Runner:
         lost = verdicts.list_lost_rows(acknowledged, present, state.given_up)
         state.given_up |= lost
         state.loss_since = verdicts.NEVER
-        failed = sum(bool(one.error) for one in requests)
+        failed = [verdicts.format_request(one) for one in sorted(requests) if one.error]
         rows = f"{len(lost)} of {len(acknowledged)} rows lost"
-        lab.log(f"    settled: {failed} of {len(requests)} requests failed, {rows}")
+        lab.log(f"    settled: {len(failed)} of {len(requests)} requests failed, {rows}", "\n".join(failed))
         self._check_levels()
         lab.save()
 

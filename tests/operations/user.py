@@ -37,6 +37,7 @@ class User:
         self.operation, self.option, self.scene = operation, operation.option, scene
         self.partner, self.is_second = None, False
         self.effects = []
+        self._disturbance = None  # the index of this user's last one
         self.rebooting_host = ""  # that this user's interrupted command may have left switched off
         self.is_done, self.is_idle = threading.Event(), threading.Event()
 
@@ -76,12 +77,20 @@ class User:
             setattr(self.expected, field, set(self.scene.declared[field]))
 
     def disturb(self, numbers=(), *, stops_database=False, **fields):
-        """Note that these hosts are away, or the database is, until the step has settled."""
+        """Note that these hosts are away, or the database is, at most until the step has settled."""
         names = tuple(map(self.lab.hosts.name, numbers))
         disturbance = verdicts.Disturbance(time.time(), hosts=names, stops_database=stops_database, **fields)
         self.state.disturbances.append(disturbance)
+        self._disturbance = self.state.disturbances.index(disturbance)
         self.scene.avoided.update(numbers)
         self.effects += [*names, *[AGENT_RESTARTED] * bool(names), *[DATABASE_STOPPED] * stops_database]
+
+    def amend_disturbance(self, **fields):
+        disturbances = self.state.disturbances
+        disturbances[self._disturbance] = disturbances[self._disturbance]._replace(**fields)
+
+    def record_repair(self):
+        self.amend_disturbance(repaired_at=time.time())
 
     # Commands
 

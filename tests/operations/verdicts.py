@@ -9,6 +9,10 @@ from collections import Counter
 from typing import NamedTuple
 
 NEVER = 1e11  # JSON has no infinity
+# The documented timeouts in a row: an election, the grace after it, missed heartbeats, an unreported exit.
+DETECTION_S = 1 + 4 + 3.5 + 4.5
+# An engine proves stable, a lease is fenced, the restart delay and a health check pass, and programs start.
+RECOVERY_S = 10 + 16 + 5 + 5 + 24
 MESSAGE_DELAY_S = 120  # a finding is reported within this time
 FLAPPING_S = 1800 + MESSAGE_DELAY_S
 RECENT_S = 3600 + MESSAGE_DELAY_S
@@ -16,6 +20,14 @@ _ABOUT_THE_LAST_HOUR = ("UPDATE_ROLLED_BACK", "DEPLOYMENT_FAILED", "OOM_KILLED")
 _DATABASE_AWAY = ("VOLUME_UNAVAILABLE", "ROUTE_FAILING")
 _DAMAGE = ("MANAGERS_DIFFER", "VOLUME_BACKUP_DAMAGED", "STATE_BACKUP_DAMAGED")  # no operation causes any
 _HOST = re.compile(r"\b[a-z][\w-]*-\d+\b")
+_QUOTED_LOG = re.compile(r"^ +\| .*", re.MULTILINE)  # of the task that swarmctl's error is about
+_CRASH = re.compile(r"Traceback \(most recent call last\)|^goroutine \d+ \[", re.MULTILINE)
+# An error of swarmctl, docker or Ansible, with its indented lines.
+_ERROR = re.compile(
+    r"^(?:swarmctl: |fatal: |failed: |\[ERROR\]|[Ee]rror\b|Cannot connect|\S+: [Ee]rror (?:response|during))"
+    r".*(?:\n[ \t].*)*",
+    re.MULTILINE,
+)
 
 
 class Request(NamedTuple):
@@ -33,9 +45,13 @@ class Disturbance(NamedTuple):
     end: float = NEVER
     hosts: tuple[str, ...] = ()  # off or faulty
     stops_database: bool = False
-    is_planned: bool = True  # only the requests that need those hosts or the database may fail
+    is_planned: bool = True  # otherwise any request may fail until the swarm has detected it
     can_be_down: bool = True  # false if their agents stay connected
     keeps_serving: bool = False  # requests to those hosts must succeed all the same
+    fails_writes: bool | None = None  # overrides ``stops_database`` for requests, not for findings
+    injected_at: float = 0  # if that took until after ``start``
+    repaired_at: float = NEVER
+    max_outage_s: float = NEVER  # from the first failed request, if the product decides when it ends
 
     def overlaps(self, start, end):
         return self.start <= end and start <= self.end
@@ -88,8 +104,15 @@ def _format_numbers(numbers):
 
 
 def judge_error(output, causes):
-    """``causes``: regular expressions for what was really in the command's way."""
-    if any(re.search(cause, " ".join(output.split()), re.IGNORECASE) for cause in causes):
+    """Require one of ``causes``, regular expressions for what was in the command's way, in its error.
+
+    Progress and warnings do not count, because they name services and hosts whatever has failed.
+    """
+    if _CRASH.search(_QUOTED_LOG.sub("", output)):
+        return ["it crashed with a traceback"]
+    errors = _ERROR.findall(output)
+    text = " ".join(" ".join(errors + _QUOTED_LOG.findall(output)).split())
+    if errors and any(re.search(cause, text, re.IGNORECASE) for cause in causes):
         return []
     return [f"its error names no true cause (accepted: {'; '.join(causes) or 'none'})"]
 
@@ -143,18 +166,34 @@ def judge_writers(sightings):
 # Requests
 
 
-def _is_excused(request, disturbance):
+def _needs_impaired_part(request, disturbance):
     is_away = request.host in disturbance.hosts and not disturbance.keeps_serving
-    needs_it = is_away or (request.row and disturbance.stops_database)
-    return disturbance.overlaps(request.start, request.end) and (needs_it or not disturbance.is_planned)
+    fails_writes = (
+        disturbance.stops_database if disturbance.fails_writes is None else disturbance.fails_writes
+    )
+    return is_away or (request.row and fails_writes)
+
+
+def _list_excused(failed, disturbance):
+    """Return the requests from before a fault's detection, and those that need what has yet to recover."""
+    during = [one for one in failed if disturbance.overlaps(one.start, one.end)]
+    detected_at = max(disturbance.start, disturbance.injected_at) + DETECTION_S
+    undetected = [one for one in during if not disturbance.is_planned and one.start <= detected_at]
+    dependent = [one for one in during if _needs_impaired_part(one, disturbance)]
+    first = min((one.start for one in dependent), default=NEVER)
+    recovered_at = min(disturbance.repaired_at + RECOVERY_S, first + disturbance.max_outage_s)
+    return undetected + [one for one in dependent if one.start <= recovered_at]
+
+
+def format_request(one):
+    return f"{_format_time(one.start)} {'write' if one.row else 'ping'} to {one.host}: {one.error}"
 
 
 def judge_requests(requests, disturbances):
-    failed = [one for one in requests if one.error and not any(_is_excused(one, d) for d in disturbances)]
-    examples = (
-        f"{_format_time(one.start)} {'write' if one.row else 'ping'} to {one.host}: {one.error}"
-        for one in failed[:5]
-    )
+    failed = [one for one in requests if one.error]
+    excused = {one for disturbance in disturbances for one in _list_excused(failed, disturbance)}
+    failed = [one for one in failed if one not in excused]
+    examples = map(format_request, failed[:5])
     return [f"{len(failed)} of {len(requests)} requests failed: {'; '.join(examples)}"] if failed else []
 
 

@@ -1,31 +1,23 @@
-from unittest import mock
-
 import pytest
 
-from devtools.hosts.shell import Failure
-from tests.operations import on_hosts
-from tests.operations.probes import Process
+from tests.operations.on_hosts import describe_impairment
+from tests.operations.plan import FAULTS
+from tests.operations.verdicts import Disturbance, Request, judge_requests
+
+REQUESTS = {"faulty proxy": ("lab-1", 0), "other proxy": ("lab-2", 0), "write": ("lab-2", 7)}
 
 
-def list_commands_of_unreported_fault(monkeypatch, name):
-    user = mock.MagicMock(option=name)
-    user.probes.list_processes.return_value = [Process(2, 100, "web")]
-    user.choose_host.side_effect = min
-    user.lab.machines.run.return_value = "99"
-    user.lab.hosts.name = "host-{}".format
-    monkeypatch.setattr(on_hosts, "wait_for_notification", mock.Mock(side_effect=Failure("none")))
-    with pytest.raises(Failure):
-        on_hosts.fault(user)
-    return [call.args[0] for call in user.type.call_args_list]
-
-
-@pytest.mark.parametrize("name", ["runc_missing", "runc_hanging", "pids_exhausted"])
-def test_host_whose_fault_shows_only_at_a_start_gets_a_task_until_the_repair(monkeypatch, name):
-    created, removed = list_commands_of_unreported_fault(monkeypatch, name)
-    assert "service create" in created
-    assert "--constraint node.hostname==host-2 " in created
-    assert "service rm" in removed
-
-
-def test_frozen_containerd_must_be_found_without_a_new_task(monkeypatch):
-    assert list_commands_of_unreported_fault(monkeypatch, "containerd_frozen") == []
+@pytest.mark.parametrize(
+    ("name", "has_database", "excused"),
+    [
+        ("runc_missing", True, []),
+        ("engine_frozen", True, []),
+        ("netd_stopped", False, ["write"]),
+        ("host_lost", False, ["faulty proxy"]),
+        ("host_lost", True, ["faulty proxy", "write"]),
+    ],
+)
+def test_detected_fault_excuses_only_requests_that_need_the_impaired_part(name, has_database, excused):
+    fault = Disturbance(0, hosts=("lab-1",), **describe_impairment(FAULTS[name], has_database))
+    failed = {kind: Request(60, 61, *target, "refused") for kind, target in REQUESTS.items()}
+    assert [kind for kind, one in failed.items() if not judge_requests([one], [fault])] == excused

@@ -16,10 +16,30 @@ DOWN = Report(150, "NODE_DOWN", "lab-1 is down: no heartbeat", is_critical=True)
 RESOLVED = DOWN._replace(at=250, is_critical=False, is_resolution=True)
 
 
-def test_error_must_name_a_cause_that_existed():
-    assert verdicts.judge_error("the swarm has\nno leader", ["has no leader"]) == []
-    assert verdicts.judge_error("disk full", ["has no leader"])
-    assert verdicts.judge_error("disk full", [])
+TRACEBACK = "Traceback (most recent call last):"
+
+
+@pytest.mark.parametrize(
+    ("output", "is_true"),
+    [
+        ("swarmctl: notes_db has no task", True),
+        ("notes_web: Error response from daemon: notes_db is in use\n1/3: running", True),
+        ("fatal: [m1]: FAILED! =>\n    msg: notes_db has\n        no task\nPLAY RECAP", True),
+        (f"last log lines:\n    | {TRACEBACK}\n    | no host notes_db\nswarmctl: a task failed", True),
+        ("swarmctl: disk full", False),
+        ("notes_db: unchanged", False),
+        ("notes_db: unchanged\nswarmctl: disk full", False),
+        ("swarmctl: disk full\nnotes_db: unchanged", False),
+        ("warning: notes_db has no task\nswarmctl: disk full", False),
+        ("TASK [Move notes_db]\nfatal: [m1]: FAILED! => disk full", False),
+        (f"notes_db: unchanged\n{TRACEBACK}\nKeyError: 'State'", False),
+        (f"swarmctl: notes_db has no task\n{TRACEBACK}\nKeyError: 'notes_db'", False),
+        (f"fatal: [m1]: FAILED! => module_stderr: {TRACEBACK} KeyError: 'notes_db'", False),
+    ],
+)
+def test_error_must_name_a_cause_that_existed(output, is_true):
+    assert (verdicts.judge_error(output, ["notes_db"]) == []) == is_true
+    assert verdicts.judge_error(output, [])
 
 
 def test_lost_row_is_convicted():
@@ -65,7 +85,16 @@ def test_watch_that_sees_no_database_is_convicted():
         (MOVE, 150, "lab-2", 7, True),
         (MOVE, 150, "lab-2", 0, False),
         (MOVE, 99.5, "lab-2", 7, True),
-        (FAULT, 150, "lab-2", 0, True),
+        (FAULT, 113, "lab-2", 0, True),
+        (FAULT, 114, "lab-2", 0, False),
+        (FAULT, 114, "lab-2", 7, False),
+        (FAULT, 190, "lab-1", 0, True),
+        (FAULT._replace(injected_at=105), 114, "lab-2", 0, True),
+        (FAULT._replace(stops_database=True), 190, "lab-2", 7, True),
+        (FAULT._replace(repaired_at=120), 180, "lab-1", 0, True),
+        (FAULT._replace(repaired_at=120), 181, "lab-1", 0, False),
+        (REBOOT, 101, "lab-2", 0, False),
+        (REBOOT._replace(stops_database=True, repaired_at=120), 181, "lab-2", 7, False),
         (FAULT, 98, "lab-1", 0, False),
         (FAULT, 201, "lab-1", 0, False),
     ],
@@ -74,6 +103,12 @@ def test_failed_request_needs_an_excuse(disturbance, start, host, row, is_excuse
     request = Request(start, start + 1, host, row, "status 503")
     assert verdicts.judge_requests([request._replace(error="")], []) == []
     assert (verdicts.judge_requests([request], [disturbance]) == []) == is_excused
+
+
+@pytest.mark.parametrize(("seconds", "is_excused"), [(30, True), (40, False)])
+def test_planned_outage_is_limited_from_its_first_failure(seconds, is_excused):
+    writes = [Request(at, at + 1, "lab-2", at, "status 502") for at in range(150, 150 + seconds)]
+    assert (verdicts.judge_requests(writes, [MOVE._replace(max_outage_s=30)]) == []) == is_excused
 
 
 def test_message_of_the_product_is_parsed_without_its_consequences():

@@ -10,10 +10,13 @@ here; code under test reaches them through environment (``Disk``, ``Transport``)
 from __future__ import annotations
 
 import asyncio
+import signal
+import threading
 from collections.abc import Callable, Coroutine
 from typing import Any, NoReturn, Self, TypeVar
 
 T = TypeVar("T")
+CLEANUP_S = 10.0  # of real time, after a test's timeout
 
 
 class Deadlock(Exception):
@@ -52,6 +55,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self.unhandled: list[dict[str, Any]] = []
         """What would have been logged and forgotten: exceptions in callbacks, tasks never awaited."""
         self._passes = 0
+        self._timeout: BaseException | None = None
         self.set_exception_handler(lambda _loop, context: self.unhandled.append(context))
 
     def time(self) -> float:
@@ -68,8 +72,36 @@ class VirtualLoop(asyncio.BaseEventLoop):
             # The timer's own time, not a sum: sums of floats drift.
             self._now = max(self._now, self._scheduled[0].when())
 
+    def run_forever(self) -> None:
+        """Run until the loop is stopped or the test times out.
+
+        pytest-timeout raises once, in whatever code is running. This loop never waits, so that is usually
+        a task or a callback, whose exception asyncio only stores.
+        """
+        handler = signal.getsignal(signal.SIGALRM)
+        if not callable(handler) or threading.current_thread() is not threading.main_thread():
+            super().run_forever()
+            return
+
+        def record_timeout(*arguments: Any) -> None:
+            try:
+                handler(*arguments)
+            except BaseException as error:
+                self._timeout = error
+                signal.setitimer(signal.ITIMER_REAL, CLEANUP_S)  # an interrupted task may never end
+                raise
+
+        signal.signal(signal.SIGALRM, record_timeout)
+        try:
+            super().run_forever()
+        finally:
+            self._timeout = None
+            signal.signal(signal.SIGALRM, handler)
+
     def _run_once(self) -> None:
         super()._run_once()  # type: ignore[misc]  # asyncio keeps it to itself
+        if self._timeout is not None:
+            raise self._timeout
         if self.after_step is not None:
             self.after_step()
 

@@ -39,6 +39,8 @@ log = logging.getLogger(__name__)
 
 JOIN_WAIT_S = 20.0
 RETRY_S = 2.0
+DEMOTION_S = 10.0
+CATCH_UP_S = 1.0
 JOIN_TIMEOUT = (
     "Timeout was reached before node joined. The attempt to join the swarm will continue in the background. "
     'Use the "docker info" command to see the current swarm status of your node.'
@@ -185,7 +187,27 @@ class LocalNode:
 
     async def leave(self, *, force: bool) -> None:
         """Leave for good. Once begun, this is completed even if the caller is cancelled."""
+        if not force:
+            await self._wait_for_demotion()
         await self._life.ask(Event.FORCED_LEAVE if force else Event.LEAVE, force)
+
+    async def _wait_for_demotion(self) -> None:
+        """Wait until a manager that has just been demoted has stepped down."""
+        manager = self.member.manager if self.member is not None else None
+        if manager is None or self._life.state is not State.MANAGER:
+            return
+        with contextlib.suppress(SwarmError, TimeoutError):
+            async with slowness.timeout(CATCH_UP_S):
+                await manager.replica.read_barrier()
+        node = manager.store.nodes.get(self.node_id)
+        if node is None or node.spec.role == "manager":
+            return
+        seconds = DEMOTION_S * slowness.get_factor()
+        if not await self._life.until(lambda: self._life.state is not State.MANAGER, seconds):
+            raise Unavailable(
+                f"timed out after {seconds:g} s waiting for this node's demotion: see the leader's log, "
+                "or use --force to leave anyway"
+            )
 
     async def backup(self, key: bytes) -> Iterator[bytes]:
         if self.member is None or self.member.manager is None:

@@ -68,12 +68,27 @@ def test_demote_promote_and_leave(lab: Lab) -> None:
     lab[other].swarm("node", "promote", node_id)
     until(lambda: lab[leader].call_api("GET", "/nodes")[0] == 200, "the promoted node to answer", 30)
     lab[other].swarm("node", "demote", node_id)
-    until(lambda: lab[leader].call_api("GET", "/nodes")[0] == 503, "the demoted node to stop answering", 30)
     lab[leader].swarm("swarm", "leave")
     until(lambda: lab.nodes(other)[node_id]["Status"]["State"] == "down", "the node to be down")
     assert lab[leader].docker("ps", "-aq").split() == []
     lab[other].swarm("node", "rm", node_id)
     assert node_id not in lab.nodes(other)
+
+
+@pytest.mark.part("cluster-faults")
+@pytest.mark.parametrize("state", ["down", "follower", "leader"])
+def test_manager_is_removed_right_after_its_demotion(lab: Lab, state) -> None:
+    join_managers(lab)
+    leader = lab.leader()
+    client, follower = (n for n in (1, 2, 3) if n != leader)
+    node_id = lab.node_id(leader if state == "leader" else follower)
+    if state == "down":
+        lab[follower].kill_agent()
+        until(lambda: lab.nodes(client)[node_id]["Status"]["State"] == "down", "the node to be down", 60)
+    lab[client].swarm("node", "demote", node_id)
+    lab[client].swarm("node", "rm", *(() if state == "down" else ("--force",)), node_id)
+    assert node_id not in lab.nodes(client)
+    lab[client].swarm("node", "update", "--label-add", "quorum=kept", lab.node_id(client))
 
 
 @pytest.mark.usefixtures("web")

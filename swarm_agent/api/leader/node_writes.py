@@ -13,11 +13,13 @@ from swarm_agent.http.server import Response
 from swarm_agent.images import catalog
 from swarm_agent.objects.commands import RemoveNode, UpdateNode
 from swarm_agent.objects.enums import NodeState, TaskState
-from swarm_agent.objects.errors import FailedPrecondition
+from swarm_agent.objects.errors import FailedPrecondition, NotLeading
 from swarm_agent.objects.leases import FENCE_S
 from swarm_agent.objects.spec import validate
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.store import Delete, Put
+
+DEMOTION_S = 10.0
 
 
 async def update(backend: Leader, command: UpdateNode) -> Response:
@@ -53,10 +55,11 @@ def _may_demote(backend: Leader, node: Node) -> None:
 
 async def remove(backend: Leader, command: RemoveNode) -> Response:
     id_ = resolve(backend.store, Node, command.node).id
+    await _wait_for_demotion(backend, id_)
 
     def decide() -> list[Put | Delete]:
         node = resolve(backend.store, Node, id_)
-        _may_remove(node, force=command.force)
+        _may_remove(backend, node, force=command.force)
         _may_be_forgotten(backend, node)
         if not command.force and (owned := managed.list_owned_by(backend.store, [id_])):
             raise FailedPrecondition(
@@ -70,8 +73,34 @@ async def remove(backend: Leader, command: RemoveNode) -> Response:
     return Response()
 
 
-def _may_remove(node: Node, *, force: bool) -> None:
-    if node.role == "manager" or node.spec.role == "manager":
+def _is_leaving_raft(backend: Leader, node: Node | None) -> bool:
+    if node is None or (node.role, node.spec.role) != ("manager", "worker"):
+        return False
+    return any(member.node_id == node.id for member in backend.manager.replica.status.members)
+
+
+async def _wait_for_demotion(backend: Leader, node_id: str) -> None:
+    """Wait until a demoted node is out of Raft, because a voter's links need its record.
+
+    Raises:
+        NotLeading: the next leader has to take the command, as when this manager is the demoted one.
+    """
+
+    def is_pending() -> bool:
+        return _is_leaving_raft(backend, backend.store.nodes.get(node_id))
+
+    if not is_pending():
+        return
+    replica = backend.manager.replica
+    await replica.wait_until(
+        lambda: not (replica.is_leader and is_pending()), DEMOTION_S, f"for the demotion of node {node_id}"
+    )
+    if not replica.is_leader:
+        raise NotLeading
+
+
+def _may_remove(backend: Leader, node: Node, *, force: bool) -> None:
+    if node.spec.role == "manager" or _is_leaving_raft(backend, node):
         raise FailedPrecondition(
             f"node {node.id} is a cluster manager and is a member of the raft cluster. "
             "It must be demoted to worker before removal"

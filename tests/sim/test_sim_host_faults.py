@@ -112,6 +112,20 @@ def test_crashed_task_runs_elsewhere_and_an_update_completes(name):
     run(story)
 
 
+def test_idle_host_reports_a_missing_runtime_and_keeps_its_tasks(monkeypatch):
+    async def story(c):
+        await create_on(c, "w1", "web")
+        engine, before = c["w1"].engine, [task.id for task in c.running("web")]
+        info = engine._info() | {"RuncCommit": {"ID": "N/A"}}
+        monkeypatch.setattr(engine, "_info", lambda: info)
+        FAULTS["runtime-missing"].inject(c["w1"])
+        await wait_for(c, "reported", lambda: list_types(c, "w1") == [conditions.ENGINE_FAILING], 60)
+        await asyncio.sleep(60)
+        assert [task.id for task in c.running("web")] == before
+
+    run(story)
+
+
 def test_exit_is_reported_as_quickly_on_a_loaded_host(monkeypatch):
     monkeypatch.setattr(slowness, "get_load_factor", lambda: 8)
 

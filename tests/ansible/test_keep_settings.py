@@ -104,6 +104,7 @@ def test_every_variable_is_kept_or_needs_no_keeping():
     kept = KEEP_TASK["ansible.builtin.add_host"].keys() - {"name"}
     others = {f"swarm_{name}" for names in NOT_DERIVED.values() for name in names.split()}
     assert kept == load_role_options().keys() - {
+        *("swarm_managers_group", "swarm_workers_group", "swarm_proxies_group"),
         *others,
         *shared_variables.OF_SWARM,
         *shared_variables.OF_NEW_SWARM,

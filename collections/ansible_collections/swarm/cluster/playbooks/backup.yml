@@ -8,7 +8,7 @@
     cluster_checked_playbook: backup
 
 - name: Back up the swarm
-  hosts: managers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
   gather_facts: false
   tasks:
     - name: Find reachable managers

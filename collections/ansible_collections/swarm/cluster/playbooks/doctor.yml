@@ -6,7 +6,7 @@
     cluster_checked_playbook: doctor
 
 - name: Run swarm diagnostics
-  hosts: managers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
   gather_facts: false
   tasks:
     - name: Find reachable managers

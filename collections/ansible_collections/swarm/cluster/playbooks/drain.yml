@@ -6,7 +6,7 @@
     cluster_checked_playbook: drain
 
 - name: Set node availability
-  hosts: managers:workers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
   serial: 1
   vars:

@@ -12,7 +12,7 @@
 
 - name: Migrate from Docker Swarm
   # The first check has no inventory yet: --inventory root@MANAGER,
-  hosts: "{{ 'managers' if groups.managers | default([]) else 'all' }}"
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') if q('swarm.cluster.swarm_hosts', 'managers') else 'all' }}"
   gather_facts: false
   any_errors_fatal: true
   vars:
@@ -56,7 +56,8 @@
         - path: "{{ cluster_inventory | default('hosts.yml') }}"
           content: "{{ cluster_migrated.report.Inventory | default({}) | to_nice_yaml(indent=2) }}"
           replace: false
-          wanted: "{{ cluster_current_step == 'check' and (cluster_inventory is defined or 'managers' not in groups) }}"
+          wanted: >-
+            {{ cluster_current_step == 'check' and (cluster_inventory is defined or not q('swarm.cluster.swarm_hosts', 'managers')) }}
         - path: "{{ cluster_report | default('') }}"
           content: "{{ cluster_migrated.report | default({}) | to_nice_json }}"
           replace: true
@@ -71,7 +72,7 @@
       when: item.wanted
 
 - name: Choose the mode of the hosts
-  hosts: "{{ 'managers:workers' if cluster_step | default('') == 'install' else '!all' }}"
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') if cluster_step | default('') == 'install' else '!all' }}"
   gather_facts: false
   tasks:
     - name: Share the engines with Docker Swarm

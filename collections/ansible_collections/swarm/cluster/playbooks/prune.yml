@@ -6,7 +6,7 @@
     cluster_checked_playbook: prune
 
 - name: Prune containers and images
-  hosts: managers:workers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
   tasks:
     - name: Remove stopped containers and unused images

@@ -8,7 +8,7 @@
     cluster_checked_playbook: readdress
 
 - name: Find changed addresses
-  hosts: managers:workers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
   vars:
     cluster_stated: "{{ swarm_agent_advertise_addr | default('', true) or swarm_advertise_addr | default('', true) }}"
@@ -55,12 +55,12 @@
     - name: Reconnect managers that moved together
       vars:
         cluster_managers: >-
-          {{ groups.managers | map('extract', hostvars) | selectattr('cluster_chosen', 'defined')
+          {{ q('swarm.cluster.swarm_hosts', 'managers') | map('extract', hostvars) | selectattr('cluster_chosen', 'defined')
              | map(attribute='cluster_chosen') }}
         cluster_moved_managers: >-
-          {{ groups.managers | map('extract', hostvars) | map(attribute='cluster_moved', default=false)
+          {{ q('swarm.cluster.swarm_hosts', 'managers') | map('extract', hostvars) | map(attribute='cluster_moved', default=false)
              | select | length }}
-      when: 2 * cluster_moved_managers | int >= groups.managers | length
+      when: 2 * cluster_moved_managers | int >= q('swarm.cluster.swarm_hosts', 'managers') | length
       block:
         - name: List the addresses of the managers
           ansible.builtin.copy:
@@ -102,7 +102,7 @@
             cluster_reconnected: true
 
 - name: Update advertise addresses one host at a time
-  hosts: managers:workers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
   serial: 1
   tasks:

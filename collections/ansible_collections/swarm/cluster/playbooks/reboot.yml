@@ -7,7 +7,7 @@
     cluster_checked_playbook: reboot
 
 - name: Reboot hosts one at a time
-  hosts: workers:managers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'workers', 'managers') }}"
   gather_facts: false
   serial: 1
   vars:

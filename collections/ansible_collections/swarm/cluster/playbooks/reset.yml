@@ -7,7 +7,7 @@
     cluster_checked_playbook: reset
 
 - name: Inspect the hosts
-  hosts: managers:workers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
   tasks:
     - name: Gather facts about the host
@@ -17,12 +17,12 @@
 
     - name: List the remaining managers
       ansible.builtin.set_fact:
-        cluster_remaining: "{{ groups.managers | reject('in', ansible_play_hosts_all) }}"
+        cluster_remaining: "{{ q('swarm.cluster.swarm_hosts', 'managers') | reject('in', ansible_play_hosts_all) }}"
 
     - name: Select a manager
       ansible.builtin.import_tasks: tasks/select_manager.yml
       vars:
-        cluster_candidates: "{{ cluster_remaining or groups.managers | select('in', ansible_play_hosts) }}"
+        cluster_candidates: "{{ cluster_remaining or q('swarm.cluster.swarm_hosts', 'managers') | select('in', ansible_play_hosts) }}"
 
     # A host that lost its state or left by force has no ID, but the swarm still lists it.
     - name: Find the host's nodes
@@ -67,7 +67,7 @@
         - not ansible_check_mode
 
 - name: Prepare the removal
-  hosts: managers:workers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
   any_errors_fatal: true
   tasks:
@@ -145,21 +145,21 @@
       when: cluster_remaining | length > 0
 
 - name: Remove the workers
-  hosts: workers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'workers') }}"
   gather_facts: false
   tasks:
     - name: Leave the swarm and remove the agent
       ansible.builtin.include_tasks: tasks/leave.yml
 
 - name: Remove the managers
-  hosts: managers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
   gather_facts: false
   tasks:
     - name: Leave the swarm and remove the agent
       ansible.builtin.include_tasks: tasks/leave.yml
 
 - name: Resume notifications
-  hosts: managers:workers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
   tasks:
     - name: End the silence of notifications

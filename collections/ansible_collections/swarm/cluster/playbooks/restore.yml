@@ -8,7 +8,7 @@
     cluster_checked_playbook: restore
 
 - name: Check the inventory
-  hosts: managers:workers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
   any_errors_fatal: true
   tasks:
@@ -54,7 +54,7 @@
         quiet: true
       when:
         - cluster_backup_target is defined
-        - inventory_hostname == groups.managers[0]
+        - inventory_hostname == q('swarm.cluster.swarm_hosts', 'managers')[0]
 
     - name: Get the swarm membership
       swarm.cluster.swarm_info:
@@ -67,7 +67,7 @@
           (ansible-playbook reset.yml --limit {{ inventory_hostname }}), which ends all its tasks
       when:
         - cluster_before.state not in ['absent', 'inactive']
-        - hostvars[groups.managers[0]].cluster_before.state | default('inactive') in ['absent', 'inactive']
+        - hostvars[q('swarm.cluster.swarm_hosts', 'managers')[0]].cluster_before.state | default('inactive') in ['absent', 'inactive']
 
     - name: Report that the first manager is already in a swarm
       ansible.builtin.debug:
@@ -75,11 +75,11 @@
           {{ inventory_hostname }} is in a swarm already. If it is the one of the backup, its state stays as it is, and only the other
           hosts join it
       when:
-        - inventory_hostname == groups.managers[0]
+        - inventory_hostname == q('swarm.cluster.swarm_hosts', 'managers')[0]
         - cluster_before.state not in ['absent', 'inactive']
 
 - name: Install the engine and the agent on the first manager
-  hosts: managers[0]
+  hosts: "{{ q('swarm.cluster.swarm_hosts', 'managers') | first | default('!all') }}"
   gather_facts: false
   pre_tasks:
     - name: Run preflight checks
@@ -91,7 +91,7 @@
     - role: swarm.cluster.swarm_agent
 
 - name: Restore the swarm on the first manager
-  hosts: managers[0]
+  hosts: "{{ q('swarm.cluster.swarm_hosts', 'managers') | first | default('!all') }}"
   gather_facts: false
   vars:
     cluster_scratch: /var/lib/swarm-agent/backup
@@ -198,7 +198,7 @@
     cluster_playbook: restore
 
 - name: Remove stale node records
-  hosts: managers[0]
+  hosts: "{{ q('swarm.cluster.swarm_hosts', 'managers') | first | default('!all') }}"
   gather_facts: false
   tasks:
     # A restored manager first gives the former nodes time to report.
@@ -236,7 +236,7 @@
         label: "{{ item.Description.Hostname }}"
 
 - name: Restore volumes and wait for the services
-  hosts: managers[0]
+  hosts: "{{ q('swarm.cluster.swarm_hosts', 'managers') | first | default('!all') }}"
   gather_facts: false
   tasks:
     - name: Renew the silence of notifications

@@ -7,7 +7,7 @@
     cluster_checked_playbook: rotate_ca
 
 - name: Rotate the root CA
-  hosts: managers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
   gather_facts: false
   tasks:
     - name: Find reachable managers

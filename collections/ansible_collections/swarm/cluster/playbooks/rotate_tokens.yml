@@ -6,7 +6,7 @@
     cluster_checked_playbook: rotate_tokens
 
 - name: Rotate the join tokens
-  hosts: managers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
   gather_facts: false
   tasks:
     - name: Find reachable managers

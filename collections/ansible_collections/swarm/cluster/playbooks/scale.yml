@@ -7,7 +7,7 @@
     cluster_playbook: scale
 
 - name: Remove nodes that have left the inventory
-  hosts: managers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
   gather_facts: false
   tasks:
     - name: Skip removal if cluster_remove is empty

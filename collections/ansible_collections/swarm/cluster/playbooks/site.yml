@@ -1,11 +1,13 @@
 ---
 - name: Check the run
+  tags: [always]
   ansible.builtin.import_playbook: internal/check.yml
   vars:
     cluster_checked_playbook: "{{ cluster_playbook | default('site') }}"
 
 - name: Check the inventory
-  hosts: managers:workers
+  tags: [always]
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
   tasks:
     - name: Check groups and variables
@@ -18,22 +20,25 @@
 
 # Each task costs a process for each host, even if it is skipped. So hosts that need no change leave a play early.
 - name: Install the engine and the agent on all hosts
-  hosts: managers:workers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
   vars:
     cluster_installed: "{{ swarm_agent_drift.differences | default(none) == [] }}"
   pre_tasks:
     - name: Run preflight checks
+      tags: [always]
       ansible.builtin.import_role:
         name: swarm.cluster.swarm_agent
         tasks_from: check.yml
 
     - name: Check the ports between the hosts
+      tags: [membership]
       ansible.builtin.import_role:
         name: swarm.cluster.swarm_agent
         tasks_from: ports.yml
 
     - name: Look for an unfinished upgrade
+      tags: [always]
       ansible.builtin.set_fact:
         cluster_unfinished: >-
           {{ ansible_play_hosts | map('extract', hostvars)
@@ -41,38 +46,49 @@
       run_once: true
 
     - name: Migrate an earlier state format
-      ansible.builtin.include_tasks: tasks/check_format.yml
+      tags: [agent]
+      ansible.builtin.include_tasks:
+        file: tasks/check_format.yml
+        apply:
+          tags: [agent]
       when: cluster_unfinished
 
     - name: Get the nodes
+      tags: [always]
       ansible.builtin.import_role:
         name: swarm.cluster.swarm_manager
         tasks_from: nodes.yml
         public: true
 
     - name: Look for drift
+      tags: [always]
       ansible.builtin.import_role:
         name: swarm.cluster.swarm_agent
         tasks_from: drift.yml
 
     - name: Check the optional features of hosts without drift
+      tags: [always]
       ansible.builtin.include_tasks: tasks/extras.yml
       when:
         - cluster_installed
         - swarm_engine_check_repository or swarm_agent_extras.values() is any
 
     - name: Skip the roles on hosts without drift
+      tags: [always]
       ansible.builtin.meta: end_host
       when:
         - cluster_installed
         - not swarm_engine_source.pending | default(false)
   roles:
     - role: swarm.cluster.swarm_engine
+      tags: [engine]
     - role: swarm.cluster.swarm_agent
+      tags: [agent]
 
 # All managers or none, because the role's tasks depend on which host is the first.
 - name: Configure managers
-  hosts: managers
+  tags: [membership]
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
   gather_facts: false
   vars:
     cluster_drifts: "{{ ansible_play_hosts | map('extract', hostvars) | map(attribute='swarm_agent_drift', default={}) }}"
@@ -96,7 +112,8 @@
     - role: swarm.cluster.swarm_manager
 
 - name: Configure workers
-  hosts: workers
+  tags: [membership]
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'workers') }}"
   gather_facts: false
   pre_tasks:
     - name: Skip the role on workers without drift
@@ -111,37 +128,56 @@
 
 # One at a time, so that the first failure ends the run and one subnet is enough.
 - name: Test new and changed hosts
-  hosts: managers:workers
+  tags: [smoke_test]
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
   # Each batch prints the play's name, so there is only one if all hosts have passed.
   serial: >-
     {{ 1 if hostvars is defined
-            and (groups.managers | default([]) + groups.workers | default([])) | map('extract', hostvars)
+            and q('swarm.cluster.swarm_hosts', 'managers', 'workers') | map('extract', hostvars)
             | swarm.cluster.swarm_inspected | map(attribute='ansible_facts.cluster_host.smoke_test.passed') | reject | list
        else 0 }}
+  vars: &membership
+    # False for a new host if the tag membership is not selected.
+    cluster_has_joined: >-
+      {{ ansible_facts.cluster_host.swarm.state not in ['absent', 'inactive']
+         or swarm_manager_joined is defined or swarm_worker_joined is defined }}
   tasks:
     - name: Skip hosts that have passed
       ansible.builtin.meta: end_host
-      when: ansible_facts.cluster_host.smoke_test.passed
+      when: ansible_facts.cluster_host.smoke_test.passed or not cluster_has_joined
+
+    - name: Find a manager if the tag membership is not selected
+      ansible.builtin.include_role:
+        name: swarm.cluster.swarm_manager
+        tasks_from: find.yml
+      when: swarm_manager_seed | default(none) == '' and not ansible_check_mode
 
     - name: Run the smoke test
       ansible.builtin.import_tasks: tasks/smoke_test.yml
 
 - name: Set up proxy hosts, and compare the swarm with the inventory
-  hosts: managers:workers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
+  vars: *membership
   tasks:
     - name: Install or remove the reverse proxy
       ansible.builtin.include_role:
         name: swarm.cluster.swarm_agent
         tasks_from: proxy.yml
+        apply:
+          tags: [proxy]
+      tags: [proxy]
       vars:
         swarm_agent_removes_last_proxy: "{{ cluster_remove_last_proxy | default(false) | bool }}"
-      when: >-
-        'swarm_proxies' in group_names
-        or (ansible_facts.cluster_host.proxy.installed and not swarm_keep_settings | default(false) | bool)
+      when:
+        - cluster_has_joined
+        - >-
+          lookup('swarm.cluster.swarm_group', 'proxies') in group_names
+          or (ansible_facts.cluster_host.proxy.installed and not swarm_keep_settings | default(false) | bool)
 
     - name: Get the nodes from a manager
+      tags: [membership]
       swarm.cluster.swarm_info:
       # This must be a host even if the task is skipped.
       delegate_to: "{{ swarm_manager_seed | default('', true) or inventory_hostname }}"
@@ -150,6 +186,7 @@
       when: swarm_manager_seed | default('') != ''
 
     - name: Warn about nodes missing from the inventory
+      tags: [membership]
       swarm.cluster.swarm_inventory:
         nodes: "{{ cluster_found.nodes | rejectattr('Description.Hostname', 'in', cluster_leaving) }}"
       vars:

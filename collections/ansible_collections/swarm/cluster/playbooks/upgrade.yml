@@ -9,7 +9,7 @@
     cluster_checked_playbook: upgrade
 
 - name: Check the inventory
-  hosts: managers:workers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
   tasks:
     - name: Check groups and variables
@@ -18,7 +18,7 @@
 
 # All at once, because mirrors may be slow, or not answer.
 - name: Check for updates
-  hosts: workers:managers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'workers', 'managers') }}"
   gather_facts: false
   tasks:
     - name: Keep the host's settings
@@ -48,7 +48,7 @@
 
 # All agents come first: a new engine may need the new agent, and a drain uses the new feature level.
 - name: Upgrade agents one at a time
-  hosts: workers:managers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'workers', 'managers') }}"
   gather_facts: false
   serial: 1
   vars: &node_vars
@@ -85,7 +85,7 @@
             swarm_agent_outdated: false
 
 - name: Upgrade engines one at a time
-  hosts: workers:managers
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'workers', 'managers') }}"
   gather_facts: false
   serial: 1
   vars:

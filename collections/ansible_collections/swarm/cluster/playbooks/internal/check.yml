@@ -1,8 +1,11 @@
 ---
 # Ansible exits with 0 if a play matches no host. This one then still runs, on localhost, and fails.
 - name: Check the run
-  # Unlike a list of groups, the expression draws no warning for an inventory without workers.
-  hosts: ~^(managers|workers)$,localhost
+  # The first play cannot read the groups' names from the inventory. Its task connects to no host, but is
+  # reported for the first one, so likely managers come first.
+  hosts: >-
+    {{ q('swarm.cluster.swarm_group', 'managers', errors='ignore') | select('in', groups) | list
+       + groups | select('search', 'managers$') | list + ['all', 'localhost'] }}
   gather_facts: false
   tasks:
     - name: Check the options

@@ -37,9 +37,9 @@
       ansible.builtin.fail:
         msg: >-
           The migration from state format 1 needs all managers of the inventory. Missing from this run:
-          {{ groups.managers | difference(ansible_play_hosts) | join(', ') }}. Nothing was changed
+          {{ q('swarm.cluster.swarm_hosts', 'managers') | difference(ansible_play_hosts) | join(', ') }}. Nothing was changed
       run_once: true
-      when: groups.managers is not ansible.builtin.subset(ansible_play_hosts)
+      when: q('swarm.cluster.swarm_hosts', 'managers') is not ansible.builtin.subset(ansible_play_hosts)
 
     - name: Back up the swarm
       ansible.builtin.include_tasks: "{{ playbook_dir }}/tasks/backup.yml"

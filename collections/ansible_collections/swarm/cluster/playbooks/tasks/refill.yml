@@ -3,7 +3,7 @@
 - name: Select a manager
   ansible.builtin.import_tasks: select_manager.yml
   vars:
-    cluster_candidates: "{{ ([swarm_manager_seed] + groups.managers) | select | unique }}"
+    cluster_candidates: "{{ ([swarm_manager_seed] + q('swarm.cluster.swarm_hosts', 'managers')) | select | unique }}"
 
 - name: Renew the silence of notifications
   ansible.builtin.include_role:

@@ -17,7 +17,7 @@ from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.plugins.action import ActionBase
 from ansible.template import trust_as_template
 from ansible.utils.vars import load_extra_vars
-from ansible_collections.swarm.cluster.plugins.plugin_utils import run_facts, shared_variables
+from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups, own_variables, run_facts, shared_variables
 
 ROLES = Path(__file__).resolve().parents[2] / "roles"
 PLAYBOOKS = ROLES.parent / "meta" / "options.yml"
@@ -68,16 +68,18 @@ def check_variables(templar, hostvars, hosts, labelled=()):
     return problems, warnings + ["%s (on %s)" % (message, ", ".join(where)) for message, where in unquoted.items()]
 
 
-def group_problems(groups, managers, workers, addresses):
+def group_problems(groups, managers, workers, addresses, proxies=inventory_groups.DEFAULTS.proxies):
     found = []
     if not groups.get(managers):
         found.append("the group %s is missing or empty: name at least one host in it" % managers)
     both = sorted(set(groups.get(managers, ())) & set(groups.get(workers, ())))
     if both:
         found.append("%s in both %s and %s: choose one" % (", ".join(both), managers, workers))
-    outside = sorted(set(groups.get("swarm_proxies", ())) - {*groups.get(managers, ()), *groups.get(workers, ())})
+    outside = sorted(set(groups.get(proxies, ())) - {*groups.get(managers, ()), *groups.get(workers, ())})
     if outside:
-        found.append("%s in swarm_proxies must also be in %s or %s" % (", ".join(outside), managers, workers))
+        found.append("%s in %s must also be in %s or %s" % (", ".join(outside), proxies, managers, workers))
+        if managers != inventory_groups.DEFAULTS.managers:
+            found.append("each swarm needs its own swarm_proxies_group")
     seen = {}
     for host in sorted(set(groups.get(managers, ())) | set(groups.get(workers, ()))):
         seen.setdefault(addresses[host], []).append(host)
@@ -130,21 +132,22 @@ def read_variable_names(path):
     return found
 
 
-def option_problems(playbook, given, known):
+def option_problems(playbook, given, known, allowed=()):
     """``given``: the user's extra variables. ``known``: the options of each playbook, by its name. Those of roles are checked elsewhere."""
     own = known[playbook]
-    found = []
+    allowed = {*allowed, *own_variables.CUSTOMARY}
+    found = own_variables.list_reserved_problems(allowed.intersection(given).difference(*known.values()))
     for name in sorted(given):
-        if not name.startswith("cluster_") or name in own:
+        if not name.startswith("cluster_") or name in own or name in allowed:
             continue
         others = [other for other in sorted(known) if name in known[other]]
         near = difflib.get_close_matches(name, sorted(own), 1)
         if others:
             hint = ": that is an option of " + " and ".join("%s.yml" % other for other in others)
         elif near:
-            hint = ": did you mean %s?" % near[0]
+            hint = ": did you mean %s? List variables of your own in %s" % (near[0], ALLOWED)
         else:
-            hint = ": it has %s" % (", ".join(sorted(own)) or "none")
+            hint = ": it has %s. List variables of your own in %s" % (", ".join(sorted(own)) or "none", ALLOWED)
         found.append("%s.yml has no option %s%s" % (playbook, name, hint))
     # What is required may also stand in the inventory, and templates have no value yet.
     specs = {name: {key: value for key, value in spec.items() if key not in ("description", "required")} for name, spec in own.items()}
@@ -153,21 +156,21 @@ def option_problems(playbook, given, known):
     return found + checked.error_messages
 
 
-def find_host_problems(playbook, groups, selected, removes=False, step=""):
+def find_host_problems(playbook, groups, selected, removes=False, step="", names=inventory_groups.DEFAULTS):
     """Why a playbook would skip its work. ``selected``: the hosts of this run. ``removes``, ``step``: its cluster_remove and cluster_step."""
-    managers = list(groups.get("managers", ()))
+    managers = list(groups.get(names.managers, ()))
     if playbook == "migrate" and not managers and step != "install":  # the first check has no groups yet
         managers = list(groups.get("all", ()))
-    needed, what = [*managers, *groups.get("workers", ())], "a manager or worker"
+    needed, what = [*managers, *groups.get(names.workers, ())], "a manager or worker"
     if not needed:
-        return ["the inventory has no host in the groups managers and workers: check --inventory"]
+        return [inventory_groups.describe_missing_managers(names, groups)]
     if playbook == "restore":
         needed, what = managers[:1], "the first manager"
     elif playbook in NEEDS_MANAGER or (playbook == "scale" and removes) or (playbook == "migrate" and step != "install"):
         needed, what = managers, "a manager"
     if set(needed) & set(selected):
         return []
-    advice = "add %s to --limit" % needed[0] if needed else "the group managers is missing or empty"
+    advice = "add %s to --limit" % needed[0] if needed else inventory_groups.describe_missing_managers(names, groups)
     return ["%s.yml needs %s in the run: %s" % (playbook, what, advice)]
 
 
@@ -241,8 +244,8 @@ class ActionModule(ActionBase):
         result = super().run(tmp, task_vars)
         _result, arguments = self.validate_argument_spec(
             {
-                "managers": {"type": "str", "default": "managers"},
-                "workers": {"type": "str", "default": "workers"},
+                "managers": {"type": "str"},
+                "workers": {"type": "str"},
                 "confirm": {"type": "str"},
                 "assume_yes": {"type": "bool", "default": False},
                 "playbook": {"type": "str"},
@@ -256,23 +259,21 @@ class ActionModule(ActionBase):
             if not arguments["assume_yes"] and not self._confirm(arguments["confirm"]):
                 result.update(failed=True, msg="Cancelled. Nothing was removed.")
             return result
-        if arguments["compare_managers"] or arguments["playbook"] in shared_variables.PLAYBOOKS:
-            found = self._compare_managers(task_vars["groups"].get(arguments["managers"], ()), task_vars["hostvars"])
-            if found:
-                result.update(failed=True, problems=found, msg="invalid inventory: " + "; ".join(found))
-            if found or not arguments["playbook"]:
-                return result
         if arguments["playbook"]:
-            known = yaml.safe_load(PLAYBOOKS.read_text())
-            found = option_problems(arguments["playbook"], load_extra_vars(self._loader), known)
-            found += run_facts.list_cache_problems(task_vars)
-            removes, step = (self._templar.template(task_vars.get(name, "")) for name in ("cluster_remove", "cluster_step"))
-            found += find_host_problems(arguments["playbook"], task_vars["groups"], task_vars["ansible_play_hosts_all"], removes, step)
-            result.update(changed=False, problems=found)
+            found, warnings = self._check_run(arguments["playbook"], task_vars)
+            result.update(changed=False, problems=found, warnings=warnings)
             if found:
                 result.update(failed=True, msg="; ".join(found))
             return result
-        managers, workers = arguments["managers"], arguments["workers"]
+        named = inventory_groups.read_names(self._templar, task_vars)
+        managers, workers = arguments["managers"] or named.managers, arguments["workers"] or named.workers
+        if arguments["compare_managers"]:
+            found = [inventory_groups.describe_missing_managers(named, task_vars["groups"])]
+            if task_vars["groups"].get(managers):
+                found = self._compare_managers(task_vars["groups"][managers], task_vars["hostvars"])
+            if found:
+                result.update(failed=True, problems=found, msg="invalid inventory: " + "; ".join(found))
+            return result
         groups, hostvars = task_vars["groups"], task_vars["hostvars"]
         hosts = sorted(set(groups.get(managers, ())) | set(groups.get(workers, ())))
         addresses = {host: self._address(hostvars[host], host) for host in hosts}
@@ -298,7 +299,7 @@ class ActionModule(ActionBase):
                     % (", ".join(unnamed), ",".join(one.partition(" ")[0] for one in unnamed))
                 ]
             return result
-        found = group_problems(groups, managers, workers, addresses)
+        found = group_problems(groups, managers, workers, addresses, named.proxies)
         labelled = task_vars["ansible_play_hosts"] if task_vars.get("cluster_sets_labels") else ()
         problems, warnings = check_variables(self._templar, hostvars, hosts, labelled)
         found += problems
@@ -315,6 +316,44 @@ class ActionModule(ActionBase):
         if found:
             result.update(failed=True, msg="invalid inventory: " + "; ".join(found))
         return result
+
+    def _check_run(self, playbook, task_vars):
+        """Check a playbook's groups, options and hosts. Returns (problems, warnings). The task's own host may be unrelated to the swarm."""
+        groups, hostvars, selected = task_vars["groups"], task_vars["hostvars"], task_vars["ansible_play_hosts_all"]
+        extra = load_extra_vars(self._loader)
+        play = {**self._task.get_play().get_vars(), **extra}
+        by_host = inventory_groups.read_names_by_host(self._templar, hostvars, groups["all"], play)
+        names = inventory_groups.select_names({host: by_host[host] for host in selected if host in by_host}, groups)
+        # A larger playbook may import this one, and be limited to other hosts.
+        elsewhere = "ansible_limit" in task_vars and playbook != "migrate"
+        if elsewhere and not names and inventory_groups.list_swarms(by_host, groups):
+            return [], ["%s.yml does nothing, because --limit has no host of a swarm" % playbook]
+        names = names or inventory_groups.read_names(self._templar, task_vars)
+        members = names.list_members(groups)
+        first = next((host for host in members if host in selected), selected[0])
+        variables = {**hostvars.raw_get(first), **play, "hostvars": hostvars}
+        resolve = self._templar.copy_with_new_env(available_variables=variables).template
+        removes, step = (resolve(variables.get(name, "")) for name in ("cluster_remove", "cluster_step"))
+        found = []
+        if playbook != "migrate" or members or names != inventory_groups.DEFAULTS:  # its first check has no groups yet
+            found = inventory_groups.list_name_problems(names, by_host, groups)
+        if elsewhere and not found and first not in members:
+            return [], ["%s.yml does nothing, because --limit has no host of %s or %s" % (playbook, names.managers, names.workers)]
+        found = found or inventory_groups.list_source_problems(names, groups, variables, play)
+        if not found and playbook in shared_variables.PLAYBOOKS:
+            found = self._compare_managers(groups.get(names.managers, ()), hostvars)
+        if found:
+            found[0] = "invalid inventory: " + found[0]
+        found = found or find_host_problems(playbook, groups, selected, removes, step, names)
+        known = yaml.safe_load(PLAYBOOKS.read_text())
+        allowed = inventory_groups.read_allowed(self._templar, variables)
+        found += option_problems(playbook, extra, known, allowed)
+        ours = {*load_role_options(), *known[playbook]}
+        for own in (variables, *({**hostvars.raw_get(host), **play} for host in members)):
+            found += own_variables.list_case_problems(set(own).difference(inventory_groups.read_allowed(self._templar, own)), ours)
+        found += own_variables.list_misspelt_groups(set(variables).difference(allowed))
+        found += run_facts.list_cache_problems(task_vars)
+        return list(dict.fromkeys(found)), inventory_groups.warn_of_missing_groups(names, groups)
 
     def _compare_managers(self, managers, hostvars):
         def evaluate(host, name):

@@ -8,7 +8,7 @@ from typing import Any
 
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.plugins.action import ActionBase
-from ansible_collections.swarm.cluster.plugins.plugin_utils import port_plan, port_verdict
+from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups, port_plan, port_verdict
 
 Json = dict[str, Any]
 DEFAULTS = {port_plan.PROBE: True, port_plan.OPEN: False, "swarm_agent_volumes": False}
@@ -19,11 +19,11 @@ LIFETIME_S = 300
 LIFETIME_PER_HOST_S = 10
 
 
-def plan(job: Json, variables: Json) -> Json:
+def plan(job: Json, variables: Json, names: inventory_groups.GroupNames) -> Json:
     hostvars, playing = variables["hostvars"], list(variables["ansible_play_hosts"])
     failed = set(variables["ansible_play_hosts_all"]).difference(playing)
     groups = {
-        name: [host for host in variables["groups"].get(name, ()) if host not in failed]
+        name: [host for host in variables["groups"].get(getattr(names, name), ()) if host not in failed]
         for name in ("managers", "workers")
     }
     hosts = {host: hostvars[host] for host in groups["managers"] + groups["workers"]}
@@ -65,7 +65,7 @@ class ActionModule(ActionBase):
         if step not in ("plan", "assign", "judge"):
             return {**result, **self._execute_module(task_vars=task_vars)}
         if step == "plan":
-            return {**result, **plan(job, variables)}
+            return {**result, **plan(job, variables, inventory_groups.read_names(self._templar, variables))}
         planned = job["plan"]
         results = {name: gather(planned, variables, register) for name, register in job["registers"].items()}
         if step == "assign":

@@ -32,6 +32,21 @@ options:
     type: list
     elements: str
     required: true
+  managers_group:
+    description: The group of the managers. Hosts get any other name than the default as C(swarm_managers_group).
+    type: str
+    default: managers
+    version_added: 0.9.0
+  workers_group:
+    description: The group of the workers. Hosts get any other name than the default as C(swarm_workers_group).
+    type: str
+    default: workers
+    version_added: 0.9.0
+  proxies_group:
+    description: The group of the proxy hosts. Hosts get any other name than the default as C(swarm_proxies_group).
+    type: str
+    default: swarm_proxies
+    version_added: 0.9.0
   use_ssh_client:
     description:
       - Connect with the C(ssh) program instead of Paramiko. It reads all of your SSH configuration.
@@ -79,6 +94,7 @@ from ansible.errors import AnsibleParserError
 from ansible.module_utils.basic import missing_required_lib
 from ansible.module_utils.common.text.converters import to_native
 from ansible.plugins.inventory import BaseInventoryPlugin, Cacheable, Constructable
+from ansible_collections.swarm.cluster.plugins.plugin_utils.inventory_groups import DEFAULTS, VARIABLES, GroupNames
 
 try:
     import docker
@@ -117,8 +133,11 @@ class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
                 self.inventory.set_variable("all", "cluster_inventory_cached", True)
             if has_cache:
                 self._cache[key] = nodes
-        for group in ("managers", "workers"):
+        names = GroupNames(*(self._sanitize_group_name(self.get_option(kind + "_group")) for kind in GroupNames._fields))
+        for group in (names.managers, names.workers):
             self.inventory.add_group(group)
+            for variable, name in zip(VARIABLES, names) if names != DEFAULTS else ():
+                self.inventory.set_variable(group, variable, name)
             self.inventory.set_variable(group, "swarm_keep_settings", True)
         for node in current(nodes):
             self.add(node)
@@ -163,10 +182,10 @@ class InventoryModule(BaseInventoryPlugin, Constructable, Cacheable):
         self.inventory.add_host(name)
         self.inventory.set_variable(name, "ansible_host", node["Status"]["Addr"])
         self.inventory.set_variable(name, "cluster_node", about)
-        groups = [spec["Role"] + "s"] + ["%s_%s" % (key, about[key]) for key in ("state", "availability", "engine")]
+        groups = [self.get_option(spec["Role"] + "s_group")] + ["%s_%s" % (key, about[key]) for key in ("state", "availability", "engine")]
         groups += ["label_%s_%s" % pair if pair[1] else "label_" + pair[0] for pair in about["labels"].items()]
         if about["labels"].get("swarm-agent.proxy") == "true":
-            groups.append("swarm_proxies")
+            groups.append(self.get_option("proxies_group"))
         for group in groups:
             self.inventory.add_host(name, self.inventory.add_group(self._sanitize_group_name(group)))
         strict = self.get_option("strict")

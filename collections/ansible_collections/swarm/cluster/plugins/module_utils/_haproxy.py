@@ -68,5 +68,5 @@ def list_problems(proxy: dict[str, Any]) -> list[str]:
             if user["own"]
             else f"process {user['pid']} ({user['command'][:60]}) uses it: stop that process"
         )
-        problems.append(f"the group swarm_proxies needs port {port}/tcp, but {cause}, or choose other hosts")
+        problems.append(f"a proxy host needs port {port}/tcp, but {cause}, or choose other hosts")
     return problems

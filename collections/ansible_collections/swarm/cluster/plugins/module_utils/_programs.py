@@ -39,7 +39,7 @@ REQUIREMENTS = {
     "haproxy": ProgramRequirement(
         "HAProxy",
         "2.6",
-        "the group swarm_proxies",
+        "a proxy host",
         option="",
         advice="install a newer package, or choose other hosts",
     ),

@@ -22,14 +22,12 @@ attributes:
 options:
   managers:
     description:
-      - Name of the group of managers.
+      - Name of the group of managers. Defaults to C(swarm_managers_group), or else V(managers).
     type: str
-    default: managers
   workers:
     description:
-      - Name of the group of workers.
+      - Name of the group of workers. Defaults to C(swarm_workers_group), or else V(workers).
     type: str
-    default: workers
   nodes:
     description:
       - Nodes of the swarm, as M(swarm.cluster.swarm_info) returns them. The module then only warns of those that are not in the

@@ -21,7 +21,7 @@
     own_files: "{{ swarm_agent_own_files }}"
     node:
       record: "{{ (swarm_manager_nodes | from_json)[ansible_facts.cluster_host.swarm.node_id] | default({}) }}"
-      role: "{{ 'manager' if 'managers' in group_names else 'worker' }}"
+      role: "{{ 'manager' if lookup('swarm.cluster.swarm_group', 'managers') in group_names else 'worker' }}"
       availability: "{{ swarm_node_availability | default(omit) }}"
       labels: "{{ swarm_node_labels | default(omit) }}"
       keep_labels: "{{ swarm_manager_kept_labels }}"

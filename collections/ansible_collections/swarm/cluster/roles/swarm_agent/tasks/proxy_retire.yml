@@ -13,7 +13,7 @@
              | map(attribute='ansible_facts.cluster_host.swarm.node_id') }}
       when:
         - not swarm_agent_removes_last_proxy | default(false)
-        - groups.swarm_proxies | default([]) | intersect(ansible_play_hosts) | length == 0
+        - q('swarm.cluster.swarm_hosts', 'proxies') | intersect(ansible_play_hosts) | length == 0
 
     - name: Label the node as no proxy host
       swarm.cluster.swarm_node:

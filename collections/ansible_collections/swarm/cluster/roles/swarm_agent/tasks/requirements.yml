@@ -33,7 +33,8 @@
     commands: >-
       {{ ['wireguard-go'] + (['sshd'] if swarm_agent_ssh_account else [])
          + (['unshare'] if swarm_agent_volumes | bool
-                           or (swarm_keep_images | default(false) | bool and 'managers' in group_names) else []) }}
+                           or (swarm_keep_images | default(false) | bool
+                               and lookup('swarm.cluster.swarm_group', 'managers') in group_names) else []) }}
     agent_python: "{{ swarm_agent_python }}"
     engine_socket: "{{ swarm_engine_socket | default('', true) or omit }}"
     tcp_ports: >-

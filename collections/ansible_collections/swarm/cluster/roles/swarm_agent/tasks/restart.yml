@@ -10,7 +10,7 @@
   swarm.cluster.swarm_migration:
     step: hold
   delegate_to: "{{ item }}"
-  loop: "{{ groups.managers | default([]) }}"
+  loop: "{{ q('swarm.cluster.swarm_hosts', 'managers') }}"
   loop_control:
     break_when: swarm_agent_hold.unlock_key is defined
   register: swarm_agent_hold
@@ -37,7 +37,7 @@
       swarm.cluster.swarm_migration:
         step: release
       delegate_to: "{{ item }}"
-      loop: "{{ groups.managers | default([]) }}"
+      loop: "{{ q('swarm.cluster.swarm_hosts', 'managers') }}"
       loop_control:
         break_when: swarm_agent_release.msg is not defined
       register: swarm_agent_release

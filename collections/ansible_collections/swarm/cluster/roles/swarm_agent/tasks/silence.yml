@@ -15,7 +15,7 @@
   delegate_to: "{{ item }}"
   loop: >-
     {{ swarm_agent_silence_managers
-       | default(([swarm_manager_seed | default('')] + groups.managers | default([])) | select | unique) }}
+       | default(([swarm_manager_seed | default('')] + q('swarm.cluster.swarm_hosts', 'managers')) | select | unique) }}
   loop_control:
     break_when: swarm_agent_silenced.silences is defined
   register: swarm_agent_silenced

@@ -4,7 +4,7 @@
 
 - name: List the managers in this run
   ansible.builtin.set_fact:
-    swarm_manager_outside: "{{ groups.managers | reject('in', swarm_manager_seen) }}"
+    swarm_manager_outside: "{{ q('swarm.cluster.swarm_hosts', 'managers') | reject('in', swarm_manager_seen) }}"
     # A swarm that the managers' own play found or created takes precedence over facts that were gathered earlier.
     swarm_manager_candidates: >-
       {{ (swarm_manager_known
@@ -14,10 +14,10 @@
     swarm_manager_swarm: {}
   vars:
     swarm_manager_known: >-
-      {{ groups.managers | map('extract', hostvars) | selectattr('swarm_manager_seed', 'defined')
+      {{ q('swarm.cluster.swarm_hosts', 'managers') | map('extract', hostvars) | selectattr('swarm_manager_seed', 'defined')
          | map(attribute='swarm_manager_seed') | select | list }}
     swarm_manager_seen: >-
-      {{ groups.managers | map('extract', hostvars) | swarm.cluster.swarm_inspected
+      {{ q('swarm.cluster.swarm_hosts', 'managers') | map('extract', hostvars) | swarm.cluster.swarm_inspected
          | map(attribute='inventory_hostname') }}
 
 # With --limit, or when some managers are down, the others have to be asked.
@@ -44,7 +44,7 @@
     swarm_manager_results: "{{ swarm_manager_asked.results | default([]) | rejectattr('skipped', 'defined') }}"
     # Hosts that are still managers, but are to be workers. They are the only ones if the whole group was replaced.
     swarm_manager_demoted: >-
-      {{ groups.workers | default([]) | map('extract', hostvars) | swarm.cluster.swarm_inspected
+      {{ q('swarm.cluster.swarm_hosts', 'workers') | map('extract', hostvars) | swarm.cluster.swarm_inspected
          | selectattr('ansible_facts.cluster_host.swarm.manager') | map(attribute='inventory_hostname') | list }}
 
 # If one of them has stopped since it was seen, ask the next.

@@ -15,12 +15,13 @@
     swarm_manager_members: "{{ (swarm_manager_active + swarm_manager_failed + swarm_manager_stopped) | unique }}"
     # Managers whose agent is stopped or locked, and that have failed in this run or are outside it.
     swarm_manager_failed: >-
-      {{ groups.managers | reject('in', ansible_play_hosts) | map('extract', hostvars) | swarm.cluster.swarm_inspected
+      {{ q('swarm.cluster.swarm_hosts', 'managers') | reject('in', ansible_play_hosts)
+         | map('extract', hostvars) | swarm.cluster.swarm_inspected
          | selectattr('ansible_facts.cluster_host.stored.node_id') | map(attribute='inventory_hostname') }}
     swarm_manager_stopped: >-
       {{ swarm_manager_asked.results | default([]) | selectattr('member', 'defined') | selectattr('member') | map(attribute='item') }}
     swarm_manager_active: >-
-      {{ (groups.managers + groups.workers | default([])) | map('extract', hostvars) | swarm.cluster.swarm_inspected
+      {{ q('swarm.cluster.swarm_hosts', 'managers', 'workers') | map('extract', hostvars) | swarm.cluster.swarm_inspected
          | selectattr('ansible_facts.cluster_host.swarm.state', 'equalto', 'active') | map(attribute='inventory_hostname') }}
   when:
     - swarm_manager_seed == ''

@@ -8,7 +8,7 @@ swarm_manager_kept_labels:
   - swarm-agent.proxy  # follows the group swarm_proxies
 # The managers of this play whose agent reports no error.
 swarm_manager_working: >-
-  {{ groups.managers | select('in', ansible_play_hosts) | map('extract', hostvars)
+  {{ q('swarm.cluster.swarm_hosts', 'managers') | select('in', ansible_play_hosts) | map('extract', hostvars)
      | selectattr('ansible_facts.cluster_host.swarm.manager') | rejectattr('ansible_facts.cluster_host.swarm.reason')
      | map(attribute='inventory_hostname') }}
 # Whether settings.yml has anything to declare.

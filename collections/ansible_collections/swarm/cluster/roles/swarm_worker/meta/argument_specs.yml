@@ -12,8 +12,20 @@ argument_specs:
           Address advertised to other nodes. Defaults to the address of the default route. A worker follows
           changes of its address unless this is an IP address.
         type: str
+      swarm_managers_group:
+        description: The inventory group of the swarm's managers. If unset, C(managers).
+        type: str
+        version_added: 0.9.0
+      swarm_workers_group:
+        description: The inventory group of the swarm's workers. If unset, C(workers).
+        type: str
+        version_added: 0.9.0
+      swarm_proxies_group:
+        description: The inventory group of the swarm's proxy hosts. If unset, C(swarm_proxies).
+        type: str
+        version_added: 0.9.0
       swarm_allowed_variables:
-        description: Your own variables that begin with C(swarm_). The inventory check rejects other unknown names.
+        description: Your own variables that begin with C(swarm_) or C(cluster_). The inventory check rejects other unknown names.
         type: list
         elements: str
       swarm_data_path_addr:

@@ -10,7 +10,8 @@
 - name: Check that there is a swarm to join
   ansible.builtin.fail:
     msg: >-
-      {{ inventory_hostname }} has no swarm to join: none of the managers responds ({{ groups.managers | join(', ') }});
+      {{ inventory_hostname }} has no swarm to join: none of the managers responds
+      ({{ q('swarm.cluster.swarm_hosts', 'managers') | join(', ') }});
       start them, or run the playbook for them first
   when:
     - swarm_manager_seed == ''

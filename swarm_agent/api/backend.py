@@ -7,7 +7,7 @@ commands take a ``Leader``, and only handlers for admins take the whole ``Backen
 from __future__ import annotations
 
 import socket
-from collections.abc import AsyncGenerator, AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
@@ -85,6 +85,13 @@ class HostMembership(Protocol):
 
 
 class ReplicaInfo(Protocol):
+    @property
+    def is_leader(self) -> bool: ...
+    def has_member(self, node_id: str) -> bool: ...
+
+    async def wait_until(self, condition: Callable[[], bool], seconds: float, what: str) -> None:
+        """Wait for a condition about Raft's members or leader. Raises Unavailable after ``seconds``."""
+
     def may_lose(self, node_id: str) -> bool:
         """Whether Raft keeps its quorum without this manager."""
 

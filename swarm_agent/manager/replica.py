@@ -249,6 +249,9 @@ class Replica:
             for m in status.members
         }
 
+    def has_member(self, node_id: str) -> bool:
+        return any(member.node_id == node_id for member in self.status.members)
+
     def may_lose(self, node_id: str) -> bool:
         """Whether a majority of the voters remains reachable without this manager."""
         status = self.status

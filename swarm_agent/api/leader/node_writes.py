@@ -76,7 +76,7 @@ async def remove(backend: Leader, command: RemoveNode) -> Response:
 def _is_leaving_raft(backend: Leader, node: Node | None) -> bool:
     if node is None or (node.role, node.spec.role) != ("manager", "worker"):
         return False
-    return any(member.node_id == node.id for member in backend.manager.replica.status.members)
+    return backend.manager.replica.has_member(node.id)
 
 
 async def _wait_for_demotion(backend: Leader, node_id: str) -> None:

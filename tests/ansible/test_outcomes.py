@@ -108,6 +108,21 @@ def test_superseded_deployment_names_its_successor_after_a_resume(swarm):
     assert (result["reason"], "was superseded by deployment 2" in result["msg"]) == ("superseded", True)
 
 
+@pytest.mark.parametrize("module", ["stack", "service"])
+def test_run_that_does_not_wait_returns_what_a_later_run_waits_for(swarm, module):
+    def release(image, **options):
+        if module == "stack":
+            return swarm.deploy({"web": image}, detach="resume" not in options, **options)
+        return swarm.declare(image, wait="resume" in options, **options)
+
+    for image, changed in (("web:1", True), ("web:1", False), ("crashes:1", True), ("crashes:1", False)):
+        started = release(image)
+        assert (started.get("failed"), started["changed"]) == (None, changed)
+        result = release(image, resume=started["resume"])
+        assert ("non-zero exit (3)" in result.get("msg", "")) == (image == "crashes:1"), result
+        assert result.get("failed", False) == (image == "crashes:1")
+
+
 def test_removal_supersedes_a_deployment(swarm):
     swarm.meanwhile = lambda: swarm.cluster.api("DELETE", "/swarm-agent/stacks/shop")
     assert "superseded by the removal of the stack" in swarm.deploy({"web": "web:1"})["msg"]

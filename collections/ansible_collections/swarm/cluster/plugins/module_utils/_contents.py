@@ -11,6 +11,8 @@ from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
+MUTUALLY_EXCLUSIVE = [("data", "data_src")]
+
 
 class ContentModule:
     """Applies a module's options to one secret or config; ``kind`` is ``secret`` or ``config``."""
@@ -123,9 +125,8 @@ def digest(data):
     return "sha256:" + hashlib.sha256(data).hexdigest()
 
 
-def main(kind):
-    """The module ``swarm_secret`` or ``swarm_config``."""
-    spec = dict(
+def build_argument_spec(kind):
+    return dict(
         _client.ARGUMENTS,
         name={"type": "str", "required": True},
         state={"type": "str", "choices": ["present", "absent"], "default": "present"},
@@ -135,7 +136,11 @@ def main(kind):
         labels={"type": "dict"},
         template_driver={"type": "str", "choices": ["golang"]},
     )
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True, mutually_exclusive=[("data", "data_src")])
+
+
+def main(kind):
+    """The module ``swarm_secret`` or ``swarm_config``."""
+    module = AnsibleModule(argument_spec=build_argument_spec(kind), supports_check_mode=True, mutually_exclusive=MUTUALLY_EXCLUSIVE)
     _outcome.finish(module, "swarm_%s %s" % (kind, module.params["name"]), ContentModule(module, kind).run)
 
 

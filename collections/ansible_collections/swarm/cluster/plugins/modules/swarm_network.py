@@ -257,8 +257,8 @@ class NetworkModule:
         return result
 
 
-def main():
-    spec = dict(
+def build_argument_spec():
+    return dict(
         _client.ARGUMENTS,
         name={"type": "str", "required": True},
         state={"type": "str", "choices": ["present", "absent"], "default": "present"},
@@ -282,7 +282,10 @@ def main():
         labels={"type": "dict"},
         force={"type": "bool", "default": False},
     )
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+
+
+def main():
+    module = AnsibleModule(argument_spec=build_argument_spec(), supports_check_mode=True)
     _outcome.finish(module, "swarm_network " + module.params["name"], NetworkModule(module).run, assignments)
 
 

@@ -88,7 +88,7 @@ options:
     default: 300
   resume:
     description:
-      - The RV(resume) value of a run that timed out, with the same other options. The module then only waits and changes nothing.
+      - The RV(resume) value of a run that timed out or did not wait, with the same other options. The module then only waits and changes nothing.
     type: dict
   constraints:
     description: Deprecated. Use O(placement.constraints).
@@ -154,8 +154,8 @@ awaited:
   type: str
   sample: "service web has converged: 2 of 3 tasks run"
 resume:
-  description: Pass this as O(resume) to continue waiting.
-  returned: on timeout
+  description: Pass this as O(resume) to wait for this change later.
+  returned: on timeout, and with O(wait=false) outside check mode
   type: dict
   sample: {"id": "k55byvyv9qp3vxxh3m1tlyhdz", "stale": {}}
 state_text:
@@ -343,12 +343,13 @@ class ServiceModule:
         """Wait if requested. ``stale``: the update status from before the change, None if nothing was changed."""
         if self.module.check_mode:
             return result
-        if not self.params["wait"]:
-            result["service"] = self.client.get("/services/" + service_id)
-            return result
         resume = {"id": service_id, "stale": stale, "changes": result["changes"]}
         revision = _change.find_revision(self.client, service_id)
-        return self.wait(dict(resume, revision=revision) if revision else resume, result)
+        if revision:
+            resume["revision"] = revision
+        if not self.params["wait"]:
+            return dict(result, service=self.client.get("/services/" + service_id), resume=resume)
+        return self.wait(resume, result)
 
     def wait(self, resume, result):
         """Wait for the change that ``resume`` describes, and fail unless it succeeds."""
@@ -481,7 +482,7 @@ def assignments_of(mode):
     return lambda given: _service.assignments(dict(given, mode=mode), _ANY_IDS)
 
 
-def main():
+def build_argument_spec():
     spec = dict(_service_options.SPEC, **_deprecated.SERVICE_SPEC)
     spec.update(_client.ARGUMENTS)
     spec.update(
@@ -502,7 +503,11 @@ def main():
         wait_timeout={"type": "int", "default": 300},
         resume={"type": "dict"},
     )
-    module = PrivateOptionsModule(PRIVATE_OPTIONS, argument_spec=spec, supports_check_mode=True)
+    return spec
+
+
+def main():
+    module = PrivateOptionsModule(PRIVATE_OPTIONS, argument_spec=build_argument_spec(), supports_check_mode=True)
     _outcome.finish(module, "swarm_service " + module.params["name"], ServiceModule(module).run, assignments_of(module.params["mode"]))
 
 

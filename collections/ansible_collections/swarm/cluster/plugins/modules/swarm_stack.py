@@ -150,7 +150,7 @@ options:
     default: 600
   resume:
     description:
-      - The RV(resume) value of a run that timed out. The module then only waits and changes nothing.
+      - The RV(resume) value of a run that timed out or was detached. The module then only waits and changes nothing.
     type: dict
 seealso:
   - module: swarm.cluster.swarm_stack_info
@@ -229,8 +229,8 @@ awaited:
   type: str
   sample: "stack shop has converged: shop_web is updating, 1 of 2 tasks run"
 resume:
-  description: Pass this as O(resume) to continue waiting.
-  returned: on timeout
+  description: Pass this as O(resume) to wait for this change later.
+  returned: on timeout, and with O(detach=true) outside check mode
   type: dict
   sample: {"changed": ["shop_web"]}
 services:
@@ -254,6 +254,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._private_options imp
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
 ROLLBACK_LEVEL = 8
+REQUIRED_IF = [("state", "present", ("compose",)), ("state", "rolled_back", ("deployment",))]
 
 
 class StackModule:
@@ -320,8 +321,9 @@ class StackModule:
         change = next(iter(self.params["resume"].get("change") or ()), "")
         return dict(result, services=self.settle(changed, result, self.params["resume"].get("deployment", 0), change))
 
-    def present(self):
-        project = self.read_prepared() or _stack.read(
+    def read_project(self):
+        """The stack's specs, with the warnings about them and the files that they come from."""
+        return self.read_prepared() or _stack.read(
             self.client,
             self.params["compose"],
             {**os.environ, **text_map(self.params["secret_variables"] or {}, "secret_variables")},
@@ -331,6 +333,9 @@ class StackModule:
             env_files=self.params["env_files"],
             with_logins=self.params["with_registry_auth"],
         )
+
+    def present(self):
+        project = self.read_project()
         if self.params["strict"] and project["Warnings"]:
             raise Invalid("compose", "; ".join(project["Warnings"]))
         self.warn(project.get("Notes", []) + project["Warnings"])
@@ -358,7 +363,10 @@ class StackModule:
         }
         if not self.module.check_mode:
             changed = {change["Name"] for change in answer["Changes"] if change["Kind"] == "service"}
-            result["services"] = self.services() if self.params["detach"] else self.settle(changed, result, deployment, answer.get("Change", ""))
+            change = answer.get("Change", "")
+            if self.params["detach"]:
+                return dict(result, services=self.services(), resume=build_resume(changed, deployment, change))
+            result["services"] = self.settle(changed, result, deployment, change)
         return result
 
     def read_prepared(self):
@@ -398,18 +406,16 @@ class StackModule:
 
     def settle(self, changed, result, deployment, change):
         """Wait for the outcome, and return the services. ``change``: what identifies it; "" with an older agent."""
-        resume = dict({"deployment": deployment} if deployment else {}, changed=sorted(changed))
         stack, log = None, (self.params["resume"] or {}).get("log", "")
         if change:
             stack, log = _change.wait(lambda query: self.fetch(dict(query, change=change)), self.params["wait_timeout"], log)
         if not stack:
-            return self.settle_without_outcome(changed, result, deployment, resume)
+            return self.settle_without_outcome(changed, result, deployment, build_resume(changed, deployment))
         outcome = stack["Outcome"]
         if outcome["State"] == "pending":
             own = [service for service in stack["Services"] if service["Name"] in outcome["Services"]]
             progress = _stack.format_progress([service for service in own if service["State"] != "converged"])
-            # The change is a key, because Ansible masks the parts of values that equal a secret.
-            resume.update(change={change: ""}, log=log)
+            resume = dict(build_resume(changed, deployment, change), log=log)
             self.time_out(result, progress or "its new tasks are being monitored", resume, log)
         self.warn([text for s in stack["Services"] if s["Name"] in outcome["Services"] for text in s.get("Warnings", ())])
         if outcome["State"] != "succeeded":
@@ -444,6 +450,16 @@ class StackModule:
             time.sleep(0.5)
 
 
+def build_resume(changed, deployment, change=""):
+    """The value with which a later run waits for this change."""
+    resume = {"changed": sorted(changed)}
+    if deployment:
+        resume["deployment"] = deployment
+    if change:  # as a key, because Ansible masks the parts of values that equal a secret
+        resume["change"] = {change: ""}
+    return resume
+
+
 def build_argument_spec():
     return dict(
         _client.ARGUMENTS,
@@ -472,8 +488,7 @@ def build_argument_spec():
 
 
 def main():
-    required = [("state", "present", ("compose",)), ("state", "rolled_back", ("deployment",))]
-    module = PrivateOptionsModule(["compose", "request"], argument_spec=build_argument_spec(), supports_check_mode=True, required_if=required)
+    module = PrivateOptionsModule(["compose", "request"], argument_spec=build_argument_spec(), supports_check_mode=True, required_if=REQUIRED_IF)
     _outcome.finish(module, "swarm_stack " + module.params["name"], StackModule(module).run)
 
 

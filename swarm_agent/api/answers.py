@@ -157,7 +157,10 @@ class LoginView(ApiAnswer, frozen=True, kw_only=True):
 
 
 class LoggedInView(ApiAnswer, frozen=True, kw_only=True):
+    """Changed is false if the swarm already had this user name and password or token."""
+
     server: str
+    changed: bool
     warnings: Maybe[list[str]] = UNSET
 
 

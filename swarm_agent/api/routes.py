@@ -290,7 +290,7 @@ ROUTES = add_dry_runs(
     route(MANAGER, ADMIN, "GET /swarm-agent/logins", logins.list_,
           "List registry logins", [answers.LoginView]),
     route(LEADER, ADMIN, "POST /swarm-agent/logins", logins.parse_set,
-          "Store registry credentials", answers.LoggedInView, takes=logins.LoginRequest),
+          "Store registry credentials", answers.LoggedInView, takes=logins.LoginRequest, dry_run=True),
     route(LEADER, ADMIN, "DELETE /swarm-agent/logins/{id}", logins.parse_remove,
           "Remove registry credentials", status=204),
     route(MANAGER, VIEWER, "GET /swarm-agent/volumes", volumes.list_,

@@ -47,8 +47,12 @@ async def set_(backend: Leader, command: SetLogin) -> Response:
         stored = backend.store.logins.get(login.id)
         return [Put(login, stored.version if stored is not None else 0)]
 
+    previous = backend.store.logins.get(login.id)
+    changed = previous is None or auth_config(previous) != auth_config(login)
     await write_until(backend, f"login/{login.id}", decide)
-    return json_response({"Server": login.id, **({"Warnings": warnings} if warnings else {})})
+    return json_response(
+        {"Server": login.id, "Changed": changed, **({"Warnings": warnings} if warnings else {})}
+    )
 
 
 async def _ask(backend: Leader, login: Login) -> Any:

@@ -119,7 +119,6 @@ def test_every_change_has_one() -> None:
         "/swarm-agent/stacks/x/deploy",
         "/swarm-agent/identities/x/revoke",
         "/swarm-agent/stacks/x/rollback",
-        "/swarm-agent/logins",
         "/swarm-agent/logins/x",
         "/swarm-agent/images/x",
         "/swarm-agent/volumes/x/use",

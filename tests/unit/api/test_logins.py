@@ -35,7 +35,7 @@ def test_a_login_is_kept_for_all_and_replaced(tmp_path: Path) -> None:
         for user in ("ann", "bob"):
             assert await home.ask("POST", "/swarm-agent/logins", {**ANN, "Username": user}) == (
                 200,
-                {"Server": "reg.example:5000"},
+                {"Server": "reg.example:5000", "Changed": True},
             )
         (shown,) = await home.get("/swarm-agent/logins")
         assert (shown["Server"], shown["Username"]) == ("reg.example:5000", "bob")

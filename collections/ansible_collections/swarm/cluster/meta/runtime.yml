@@ -20,6 +20,7 @@ action_groups:
     - swarm_port_probe
     - swarm_prune
     - swarm_recover
+    - swarm_registry_login
     - swarm_secret
     - swarm_secret_info
     - swarm_service

@@ -8,7 +8,7 @@ import yaml
 from ansible_collections.swarm.cluster.plugins.action.swarm_inventory import option_problems
 
 from devtools.hosts.swarm import play
-from tests.ansible.test_playbooks import COLLECTION, FILES
+from tests.ansible.test_playbooks import COLLECTION, FILES, ROOT
 
 HOSTS = """
 [managers]
@@ -27,6 +27,7 @@ mx
 [all:vars]
 ansible_ssh_executable=/bin/false
 """
+NO_SSH = "[all:vars]\nansible_ssh_executable=/bin/false\n"
 MANAGERS = {"swarm_managers_group": "s_managers"}
 STAGING = {**MANAGERS, "swarm_workers_group": "s_workers"}
 PROBE = f"""
@@ -80,7 +81,6 @@ def test_each_import_has_its_own_swarm(tmp_path):
         ({"staging": MANAGERS}, ["-l", "staging"], "other group names apply to pw"),
         ({}, ["-e", json.dumps(MANAGERS)], "the group workers may not belong to the swarm of s_managers"),
         ({}, ["-e", "swarm_manager_group=s_managers"], "write swarm_managers_group"),
-        ({"workers": {"Swarm_Node_Labels": {}}}, [], "write swarm_node_labels"),
         ({}, ["-l", "mail"], "reset.yml does nothing"),
     ],
 )
@@ -89,9 +89,25 @@ def test_doubtful_run_contacts_no_host(tmp_path, group_vars, words, cause):
     assert (contacted, cause in output) == (set(), True), output
 
 
-def test_similar_group_is_suggested(tmp_path):
-    _, output = run(tmp_path, {}, hosts="[swarm_managers]\nm ansible_ssh_executable=/bin/false\n")
+@pytest.mark.parametrize("unrelated", ["", "[workers]\nw\n"])
+def test_similar_group_is_suggested(tmp_path, unrelated):
+    contacted, output = run(tmp_path, {}, hosts=f"[swarm_managers]\nm\n{unrelated}{NO_SSH}")
     assert "set swarm_managers_group and swarm_workers_group (the inventory has swarm_managers)" in output
+    assert not contacted
+
+
+def test_workers_can_be_reset_without_managers_and_other_letter_case_only_warns(tmp_path):
+    hosts = f"[managers]\n[workers]\nw\n{NO_SSH}"
+    contacted, output = run(tmp_path, {"workers": {"SWARM_AGENT_SOCKET": "/run/x"}}, hosts=hosts)
+    assert (contacted, "write swarm_agent_socket" in output) == ({"w"}, True), output
+
+
+def test_example_of_the_manual_selects_one_environment(tmp_path):
+    text = (ROOT / "docs/install.md").read_text().partition("### Staging and production")[2]
+    hosts, variables = re.findall(r"(?s)```(?:ini|yaml)\n(.*?)```", text)[:2]
+    group_vars = {"all": yaml.safe_load(variables)}
+    _, output = run(tmp_path, group_vars, "--limit=staging", playbook="site.yml", hosts=hosts + NO_SSH)
+    assert set(re.findall(r"fatal: \[([\w-]+)\]", output)) == {"stage-1", "stage-2"}, output
 
 
 def test_own_extra_variable_is_allowed_unless_the_playbooks_use_it():

@@ -337,6 +337,7 @@ class ActionModule(ActionBase):
         found = []
         if playbook != "migrate" or members or names != inventory_groups.DEFAULTS:  # its first check has no groups yet
             found = inventory_groups.list_name_problems(names, by_host, groups)
+            found += inventory_groups.list_manager_problems(playbook, names, groups)
         if elsewhere and not found and first not in members:
             return [], ["%s.yml does nothing, because --limit has no host of %s or %s" % (playbook, names.managers, names.workers)]
         found = found or inventory_groups.list_source_problems(names, groups, variables, play)
@@ -349,11 +350,12 @@ class ActionModule(ActionBase):
         allowed = inventory_groups.read_allowed(self._templar, variables)
         found += option_problems(playbook, extra, known, allowed)
         ours = {*load_role_options(), *known[playbook]}
+        warnings = inventory_groups.warn_of_missing_groups(names, groups)
         for own in (variables, *({**hostvars.raw_get(host), **play} for host in members)):
-            found += own_variables.list_case_problems(set(own).difference(inventory_groups.read_allowed(self._templar, own)), ours)
+            warnings += own_variables.list_case_problems(set(own).difference(inventory_groups.read_allowed(self._templar, own)), ours)
         found += own_variables.list_misspelt_groups(set(variables).difference(allowed))
         found += run_facts.list_cache_problems(task_vars)
-        return list(dict.fromkeys(found)), inventory_groups.warn_of_missing_groups(names, groups)
+        return list(dict.fromkeys(found)), list(dict.fromkeys(warnings))
 
     def _compare_managers(self, managers, hostvars):
         def evaluate(host, name):

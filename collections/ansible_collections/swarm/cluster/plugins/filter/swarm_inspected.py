@@ -21,7 +21,7 @@ author:
 """
 
 EXAMPLES = r"""
-inspected: "{{ groups.managers | map('extract', hostvars) | swarm.cluster.swarm_inspected }}"
+inspected: "{{ ansible_play_hosts_all | map('extract', hostvars) | swarm.cluster.swarm_inspected }}"
 """
 
 RETURN = r"""

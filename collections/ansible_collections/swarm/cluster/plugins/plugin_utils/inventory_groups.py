@@ -4,6 +4,7 @@
 1. A task uses the names in its host's variables.
 2. A play's ``hosts`` has no host, so it uses the names of the hosts within ``--limit``. They must name
    one swarm. A host with the default names counts only if it is in their groups and they have a manager.
+   An inventory without any swarm has the default names.
 3. All hosts of the swarm, also outside ``--limit``, must have the same names, so rules 1 and 2 agree.
 4. If the managers' group is renamed, a workers' group with hosts must be named in the same place.
    Otherwise it may belong to another swarm.
@@ -89,8 +90,12 @@ def resolve_names(templar: Templar, variables: Variables) -> GroupNames | None:
     # Ansible provides hostvars only after the first play, and never for --list-hosts.
     if "inventory_hostname" in variables or "hostvars" not in variables:
         return read_names(templar, variables)
-    by_host = read_names_by_host(templar, variables["hostvars"], variables["ansible_play_batch"], variables)
-    return select_names(by_host, variables["groups"])
+    hostvars, groups = variables["hostvars"], variables["groups"]
+    selected = read_names_by_host(templar, hostvars, variables["ansible_play_batch"], variables)
+    if names := select_names(selected, groups):
+        return names
+    everyone = read_names_by_host(templar, hostvars, groups["all"], variables)
+    return None if list_swarms(everyone, groups) else DEFAULTS
 
 
 def list_name_problems(names: GroupNames, by_host: Mapping[str, GroupNames], groups: Groups) -> list[str]:
@@ -105,9 +110,15 @@ def list_name_problems(names: GroupNames, by_host: Mapping[str, GroupNames], gro
             f"the groups {names.managers} and {names.workers} would mix two swarms, because other group "
             f"names apply to {', '.join(others)}: give all hosts of a swarm the same {', '.join(VARIABLES)}"
         )
-    if not groups.get(names.managers):
-        found.append(describe_missing_managers(names, groups))
     return found
+
+
+def list_manager_problems(playbook: str, names: GroupNames, groups: Groups) -> list[str]:
+    """Refuse an inventory without managers, unless the playbook can work on its workers alone."""
+    is_optional = playbook == "prune" or (playbook == "reset" and names.managers in groups)
+    if groups.get(names.managers) or (is_optional and groups.get(names.workers)):
+        return []
+    return [describe_missing_managers(names, groups)]
 
 
 def list_source_problems(

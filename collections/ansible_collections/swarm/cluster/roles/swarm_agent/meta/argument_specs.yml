@@ -86,7 +86,7 @@ argument_specs:
       swarm_agent_open_ports:
         description: >-
           Whether site.yml opens the swarm's ports to its members in ufw or firewalld, if that is active, and
-          ports 80 and 443 to everyone on hosts of the group C(swarm_proxies). It never enables a firewall. reset.yml removes the rules.
+          ports 80 and 443 to everyone on proxy hosts. It never enables a firewall. reset.yml removes the rules.
         type: bool
         default: false
       swarm_agent_image_cleanup_threshold:

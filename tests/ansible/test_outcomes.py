@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 from ansible_collections.swarm.cluster.plugins.module_utils import _change, _converge
 from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
-from ansible_collections.swarm.cluster.plugins.modules import swarm_stack
+from ansible_collections.swarm.cluster.plugins.modules import swarm_service, swarm_stack
 
 from tests.lib.ansible_modules import run_module
 from tests.lib.fake_engine import Program
@@ -74,6 +74,7 @@ def swarm(monkeypatch, capsys, tmp_path):
         clock = SimpleNamespace(monotonic=sim.loop.time, sleep=found.sleep)
         monkeypatch.setattr(Client, "exchange", lambda _client, *request: found.exchange(*request))
         monkeypatch.setattr(_change, "time", clock)
+        monkeypatch.setattr(swarm_service, "time", clock)
         monkeypatch.setattr(swarm_stack, "time", clock)
         wait = functools.partial(_converge.wait, clock=sim.loop.time, sleep=found.sleep)
         monkeypatch.setattr(_converge, "wait", wait)

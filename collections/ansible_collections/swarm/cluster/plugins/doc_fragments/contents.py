@@ -20,7 +20,7 @@ options:
     type: str
   data_is_b64:
     description:
-      - Whether O(data) is encoded in base64, as binary data has to be.
+      - Whether O(data) is encoded in base64, as binary data has to be. Line breaks are ignored.
     type: bool
     default: false
   data_src:

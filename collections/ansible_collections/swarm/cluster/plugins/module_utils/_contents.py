@@ -8,7 +8,7 @@ import binascii
 import hashlib
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _content_versions, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
 MUTUALLY_EXCLUSIVE = [("data", "data_src")]
@@ -44,7 +44,7 @@ class ContentModule:
         if not self.params["data_is_b64"]:
             return self.params["data"].encode()
         try:
-            return base64.b64decode(self.params["data"], validate=True)
+            return base64.b64decode("".join(self.params["data"].split()), validate=True)
         except (binascii.Error, ValueError) as error:
             raise Invalid("data", "is not valid base64: %s" % error) from error
 
@@ -60,6 +60,7 @@ class ContentModule:
             self.kind + "_id": id_,
             self.kind + "_name": self.params["name"],
             "version": number,
+            "outdated_services": [],
             "diff": {"before": before or {}, "after": after or {}},
         }
 
@@ -80,7 +81,9 @@ class ContentModule:
                 "template_driver",
                 "cannot be changed: %s %s has %s. Remove it first (state: absent)" % (self.kind, self.params["name"], driver or "none"),
             )
-        number, changes, before, after = self.content(row, data)
+        path = "/swarm-agent/%ss/%s/versions" % (self.kind, row["ID"])
+        versions = self.client.get(path)
+        number, changes, before, after = self.content(row, data, path, versions)
         old = row["Spec"].get("Labels") or {}
         if labels is not None and labels != old:
             changes.append("Labels")
@@ -90,12 +93,14 @@ class ContentModule:
             self.client.change(
                 "POST", "/%ss/%s/update" % (self.kind, row["ID"]), {"version": now["Version"]["Index"]}, dict(now["Spec"], Labels=labels)
             )
-        return self.result(changes, row, number, before, after)
+        outdated, warnings = _content_versions.find_outdated_services(self.client, (self.kind, self.params["name"]), versions, number)
+        for warning in warnings:
+            self.module.warn(warning)
+        return dict(self.result(changes, row, number, before, after), outdated_services=outdated)
 
-    def content(self, row, data):
+    def content(self, row, data, path, versions):
         """Add a version if the content differs. Returns the current version's number, changes, before and after."""
-        path = "/swarm-agent/%ss/%s/versions" % (self.kind, row["ID"])
-        current = next(version for version in self.client.get(path) if version["Current"])
+        current = next(version for version in versions if version["Current"])
         if data is None or current["Digest"] == digest(data):
             return current["Number"], [], {}, {}
         answer = self.client.change("POST", path, body={"Data": base64.b64encode(data).decode()})

@@ -266,7 +266,7 @@ def _resources(params, put):
 
 # -- restarts, updates, health
 
-_DEFAULT_POLICY = {
+DEFAULT_POLICY = {
     "Parallelism": 1,
     "Delay": 0,
     "FailureAction": "pause",
@@ -303,14 +303,14 @@ def _policies(params, put):
             if wanted.get(name) is not None:
                 values[field] = wanted[name]
         for field, value in values.items():
-            put((key, field), value, _or(_DEFAULT_POLICY[field]))
+            put((key, field), value, _or(DEFAULT_POLICY[field]))
 
 
 def complete(before, after):
     """Fill in the defaults for a new policy that has only some of the keys, because the API reads a missing number as zero."""
     for key in ("UpdateConfig", "RollbackConfig"):
         if not before.get(key) and after.get(key):
-            after[key] = dict(_DEFAULT_POLICY, **after[key])
+            after[key] = dict(DEFAULT_POLICY, **after[key])
     return after
 
 

@@ -12,6 +12,8 @@ description:
   - Creates, updates or removes a secret.
   - Changed content is stored as a new version. Services with the label C(swarm-agent.secrets=track) are updated with it at once. Others keep the
     version that they have, also when they are updated, unless the label C(swarm-agent.secret.NAME) selects another version.
+  - The module warns about those services. They get the current version from M(swarm.cluster.swarm_service) with C(exclusive), and from
+    M(swarm.cluster.swarm_stack) with C(follow_external).
   - Must run on a manager.
 extends_documentation_fragment:
   - swarm.cluster.connection
@@ -63,6 +65,13 @@ version:
   description: Number of the current version of its content; 0 if it is absent.
   returned: success
   type: int
+outdated_services:
+  description: The services that use an older version, and that the swarm does not update by itself.
+  returned: success
+  type: list
+  elements: str
+  sample: ["web"]
+  version_added: 0.9.0
 changes:
   description: The changes, or the predicted changes in check mode.
   returned: success

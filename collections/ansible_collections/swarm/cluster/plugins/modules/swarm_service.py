@@ -11,6 +11,7 @@ version_added: 0.1.0
 description:
   - Creates, updates or removes a service, and waits until it has converged.
   - Options that are omitted are left unchanged, so that a service scaled by hand or by other tools keeps its size.
+    With O(exclusive=true), they are reset.
   - A list or mapping replaces the existing one; an empty one clears it. The options under O(placement), O(limits), O(reservations),
     O(restart_config), O(update_config), O(rollback_config) and O(healthcheck) are set individually.
   - Must run on a manager. Use C(delegate_to) if the play is for other hosts.
@@ -39,6 +40,15 @@ options:
     type: str
     choices: [present, absent]
     default: present
+  exclusive:
+    description:
+      - Treat the task as the whole specification, so that omitted options return to the defaults of a new service. O(image) is required.
+      - The service also gets the current version of each secret and config, unless one of its O(labels) selects a version.
+      - It keeps the digest of an unchanged image, assigned ports, stored registry credentials, the count of an autoscaled service or with
+        O(replicas=-1), and the labels and constraints of a stack, a maintenance or a migration.
+    type: bool
+    default: false
+    version_added: 0.9.0
   recreate:
     description:
       - Remove the service and create it again if its mode differs from O(mode), which cannot be changed otherwise.
@@ -141,6 +151,13 @@ changes:
   type: list
   elements: str
   sample: ["TaskTemplate.ContainerSpec.Image", "Mode.Replicated.Replicas"]
+reset:
+  description: The paths that changed, or would change, only because the task omits them. They include single entries of lists and mappings.
+  returned: success, when O(state=present)
+  type: list
+  elements: str
+  sample: ["EndpointSpec.Ports", "TaskTemplate.ContainerSpec.Env.DEBUG"]
+  version_added: 0.9.0
 changed_variables:
   description: The names of the environment variables that were added, changed or removed, or would be.
   returned: success, when O(state=present)
@@ -173,7 +190,7 @@ import time
 from urllib.parse import quote
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _converge, _deprecated, _hidden_values, _outcome
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _port_addresses, _service, _service_options
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _content_versions, _exclusive, _port_addresses, _service, _service_options
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
@@ -193,6 +210,11 @@ class ServiceModule:
         resolve = str(self.params["resolve_image"]).lower()
         self.params["resolve_image"] = {"true": "always", "false": "never"}.get(resolve, resolve)
         self.missing = []  # what an earlier task may have created, had this not been check mode
+        self.renewed = set()  # in check mode: the kind and name of each secret and config that would have a new version by now
+
+    @functools.cached_property
+    def versions(self):
+        return _content_versions.CurrentVersions(self.client, self.renewed)
 
     def run(self):
         for warning in _deprecated.migrate_service_options(self.params):
@@ -200,6 +222,10 @@ class ServiceModule:
         _service.check_name(self.name)
         if self.params["resolve_image"] not in ("always", "changed", "never"):
             raise Invalid("resolve_image", "must be always, changed or never")
+        if self.params["exclusive"] and self.params["state"] == "present":
+            if self.params["image"] is None:
+                raise Invalid("image", "is required with exclusive, because the task is the whole specification")
+            self.params.update(mode=self.params["mode"] or "replicated", labels=self.params["labels"] or {}, publish=self.params["publish"] or [])
         _service.assignments(self.params, _ANY_IDS)  # refuse invalid values before calling the API
         _client.require_manager(self.client)
         result = _client.undisturbed(self.absent if self.params["state"] == "absent" else self.present)
@@ -253,7 +279,7 @@ class ServiceModule:
         if self.params["resume"]:  # an earlier run has changed it, and this one goes on waiting
             if set(self.params["resume"]) - {"changes", "revision", "log"} != {"id", "stale"}:
                 raise Invalid("resume", "is not what an earlier run has returned")
-            return self.wait(self.params["resume"], {"changed": False, "changes": [], "changed_variables": []})
+            return self.wait(self.params["resume"], {"changed": False, "changes": [], "changed_variables": [], "reset": []})
         service = self.find()
         if service is None:
             return self.create()
@@ -268,8 +294,10 @@ class ServiceModule:
                 )
             return self.create(replaces=before)
         self.params["mode"] = mode  # which tells what replicas means
-        wanted = self.wanted(before)
+        wanted, reset = self.add_omitted(self.wanted(before), before)
         changed = _service.without_live_count(before, _compare.difference(before, wanted))
+        if self.params["exclusive"] and not changed:
+            changed = [_compare.Assignment(("Labels", label), before["Labels"][label]) for label in self.versions.list_outdated(before)]
         after = _service.complete(before, _compare.apply(before, changed))
         if self.params["force_update"]:
             template = after.setdefault("TaskTemplate", {})
@@ -281,9 +309,13 @@ class ServiceModule:
             stale = service.get("UpdateStatus") or {}
             query = {"version": service["Version"]["Index"], "registryAuthFrom": "spec"}
             self.send("/services/%s/update" % service["ID"], query, after)
+        if predicted := self.versions.predict_labels(after):  # the swarm would refuse versions that do not exist yet
+            after = dict(after, Labels=dict(after["Labels"], **predicted))
+            changed = [one for one in changed if one.path[0] != "Labels"] + [_compare.Assignment(("Labels",), after["Labels"])]
         result = {
             "changed": bool(changed),
             "changes": [".".join(a.path) for a in changed],
+            "reset": reset,
             **self.describe_change(**_compare.diff(before, after, changed)),
             "service": dict(service, Spec=after),
         }
@@ -306,11 +338,12 @@ class ServiceModule:
         if self.params["image"] is None:
             raise Invalid("image", "service %s does not exist yet, and creating it needs an image" % self.name)
         base = _service.new_spec(self.name, self.params)
-        wanted = self.wanted(base)
+        wanted = self.add_omitted(self.wanted(base), base)[0]
         spec = _service.complete(base, _compare.apply(base, wanted))
         result = {
             "changed": True,
             "changes": sorted({".".join(a.path) for a in wanted}),
+            "reset": self.add_omitted(wanted, replaces)[1] if replaces else [],
             **self.describe_change(_compare.readable("", replaces or {}), _compare.readable("", spec)),
             "service": {"Spec": spec},
         }
@@ -401,6 +434,7 @@ class ServiceModule:
         if not previous or not resume.get("changes"):
             return ""
         wanted = _service.assignments(dict(self.params, mode=_service.mode_of(previous)), self.ids())
+        wanted = self.add_omitted(_port_addresses.assign_label(wanted, self.params["publish"], service["Spec"]), service["Spec"])[0]
         differing = _service.without_live_count(service["Spec"], _compare.difference(service["Spec"], wanted))
         # The previous spec shows that a value was applied, but stays as it is if a service is scaled during an update.
         lost = sorted({".".join(a.path) for a in differing if a.holds(previous) or a.path[0] == "Mode"}.intersection(resume["changes"]))
@@ -429,6 +463,13 @@ class ServiceModule:
             return found
         path = ("TaskTemplate", "ContainerSpec", "Image")
         return [_compare.Assignment(path, resolved, None) if a.path == path else a for a in found]
+
+    def add_omitted(self, wanted, before):
+        """With exclusive, the assignments for the whole specification, and the paths that they reset."""
+        if not self.params["exclusive"]:
+            return wanted, []
+        labels = self.versions.build_labels(_compare.apply({}, wanted))
+        return _exclusive.complete(wanted, before, labels, keeps_count=self.params["replicas"] == -1)
 
     def resolve(self, image):
         """The image with the digest from its registry; None, with a warning, if the registry does not provide it."""
@@ -488,6 +529,7 @@ def build_argument_spec():
     spec.update(
         name={"type": "str", "required": True},
         state={"type": "str", "choices": ["present", "absent"], "default": "present"},
+        exclusive={"type": "bool", "default": False},
         recreate={"type": "bool", "default": False},
         resolve_image={"type": "raw", "default": "changed"},
         registry_auth={

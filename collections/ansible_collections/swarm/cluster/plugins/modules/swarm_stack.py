@@ -122,6 +122,14 @@ options:
       - Remove services that are no longer in O(compose).
     type: bool
     default: false
+  follow_external:
+    description:
+      - Give the services the current version of each external secret and config, unless one of their labels selects a version.
+        The stack's own secrets and configs always reach its services.
+      - The versions are recorded in labels, so changing this option runs the jobs again that use such a secret or config.
+    type: bool
+    default: false
+    version_added: 0.9.0
   resolve_image:
     description:
       - Whether to resolve image tags to digests, so that all nodes run the same image.
@@ -248,7 +256,7 @@ import time
 from urllib.parse import quote
 
 from ansible.module_utils.common.parameters import remove_values
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _outcome, _stack
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _content_versions, _outcome, _stack
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
@@ -265,6 +273,7 @@ class StackModule:
         self.params = module.params
         self.client = _client.Client.of(module)
         self.path = "/swarm-agent/stacks/" + quote(module.params["name"], safe="")
+        self.renewed = set()  # in check mode: the kind and name of each secret and config that would have a new version by now
 
     def run(self):
         if self.params["request"]:
@@ -339,7 +348,9 @@ class StackModule:
         if self.params["strict"] and project["Warnings"]:
             raise Invalid("compose", "; ".join(project["Warnings"]))
         self.warn(project.get("Notes", []) + project["Warnings"])
-        body = {"Spec": project["Spec"], "RegistryAuth": project["RegistryAuth"], "Prune": self.params["prune"]}
+        versions = _content_versions.CurrentVersions(self.client, self.renewed)
+        spec = _content_versions.label_stack(project["Spec"], versions) if self.params["follow_external"] else project["Spec"]
+        body = {"Spec": spec, "RegistryAuth": project["RegistryAuth"], "Prune": self.params["prune"]}
         body["RollbackOnFailure"] = self.params["rollback_on_failure"]
         try:
             answer = self.client.call("POST", self.path + ("/plan" if self.module.check_mode else "/deploy"), body=body)
@@ -348,6 +359,8 @@ class StackModule:
                 raise
             self.module.warn("the stack can only be deployed if an earlier task creates what is missing: %s" % error)
             return {"changed": True, "changes": [], "services": [], "files": project["Files"]}
+        if self.renewed:
+            answer["Changes"] = _content_versions.predict_changes(answer["Changes"], spec, versions)
         return self.report(answer, answer["Deployment"] if self.params["rollback_on_failure"] else 0, files=project["Files"])
 
     def report(self, answer, deployment=0, **more):
@@ -478,6 +491,7 @@ def build_argument_spec():
         request={"type": "dict"},
         profiles={"type": "list", "elements": "str", "default": []},
         prune={"type": "bool", "default": False},
+        follow_external={"type": "bool", "default": False},
         resolve_image={"type": "str", "choices": ["always", "never"], "default": "always"},
         with_registry_auth={"type": "bool", "default": False},
         strict={"type": "bool", "default": False},

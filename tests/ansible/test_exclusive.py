@@ -1,0 +1,272 @@
+"""A declared service equals its task, and gets the current secrets and configs, in a simulated swarm."""
+
+import copy
+
+import pytest
+from ansible_collections.swarm.cluster.plugins.module_utils import (
+    _compare,
+    _exclusive,
+    _maintenance,
+    _service,
+)
+from ansible_collections.swarm.cluster.plugins.modules import swarm_service, swarm_stack
+
+from swarm_agent.control.revisions import canonical
+from swarm_agent.objects.labels import handover
+from swarm_agent.takeover import specs
+from tests.ansible import test_outcomes
+
+swarm = test_outcomes.swarm
+
+SECOND = 10**9
+KEY = [{"secret_name": "key"}]
+EVERYTHING = {
+    "command": "/server -v",
+    "args": ["a"],
+    "env": {"DEBUG": "1"},
+    "labels": {"team": "a"},
+    "container_labels": {"tier": ""},
+    "replicas": 2,
+    "publish": [{"published_port": 8080, "target_port": 80}],
+    "networks": ["back"],
+    "secrets": KEY,
+    "mounts": [{"type": "tmpfs", "target": "/tmp"}],
+    "placement": {"constraints": ["node.role==manager"], "replicas_max_per_node": 5},
+    "limits": {"memory": "64M"},
+    "reservations": {"memory": "8M"},
+    "restart_config": {"delay": "0s"},
+    "update_config": {"parallelism": 0},
+    "rollback_config": {"order": "start-first"},
+    "healthcheck": {"test": ["NONE"]},
+    "logging": {"driver": "json-file"},
+    "stop_grace_period": "0s",
+    "user": "7",
+    "hosts": {"db": "192.0.2.1"},
+    "dns_search": ["example.org"],
+    "init": True,
+    "cap_add": ["NET_ADMIN"],
+    "sysctls": {"net.core.somaxconn": "9"},
+    "ulimits": ["nofile:9:9"],
+}
+
+
+def call(swarm, method, path, body=None, query=""):
+    return swarm.sim.run(swarm.cluster.api(method, path, body, query))
+
+
+def read_spec(swarm, name="web"):
+    return call(swarm, "GET", f"/services/{name}")["Spec"]
+
+
+def update(swarm, change):
+    service = call(swarm, "GET", "/services/web")
+    spec = change(copy.deepcopy(service["Spec"]))
+    call(swarm, "POST", "/services/web/update", spec, f"version={service['Version']['Index']}")
+    swarm.sleep(20)
+
+
+def list_tasks(swarm):
+    return sorted(task.id for task in swarm.cluster.store.tasks.all())
+
+
+def declare(swarm, image="web:1", **options):
+    result = swarm.declare(image, exclusive=True, **options)
+    assert not result.get("failed"), result["msg"]
+    return result
+
+
+def store_key(swarm, data, **options):
+    return swarm.run("swarm_secret", name="key", data=data, **options)
+
+
+def list_users(swarm):
+    versions = call(swarm, "GET", "/swarm-agent/secrets/key/versions")
+    return {name: one["Number"] for one in versions for name in one["Services"]}
+
+
+def deploy(swarm, image="web:1", deploy=None, **options):
+    web = {"image": image, "secrets": ["key"], "deploy": deploy or {}}
+    project = {"services": {"web": web, "api": {"image": "web:1"}}, "secrets": {"key": {"external": True}}}
+    return swarm.deploy({}, compose=[project], **options)
+
+
+def test_omitted_options_return_to_the_defaults_of_a_new_service(swarm):
+    store_key(swarm, "first")
+    swarm.run("swarm_network", name="back")
+    declare(swarm, **EVERYTHING)
+    assert not declare(swarm, **EVERYTHING)["changed"]
+    assert not swarm.declare("web:1")["changed"]
+    predicted, result = declare(swarm, check=True), declare(swarm)
+    assert (predicted["changes"], predicted["reset"]) == (result["changes"], result["reset"])
+    assert {"Labels.team", "Mode.Replicated.Replicas", "EndpointSpec.Ports.80/tcp"} < set(result["reset"])
+    declare(swarm, name="new")
+    assert canonical(read_spec(swarm)) == canonical({**read_spec(swarm, "new"), "Name": "web"})
+    assert not call(swarm, "GET", "/services/web")["Endpoint"].get("Ports")
+    tasks = list_tasks(swarm)
+    assert (declare(swarm)["changed"], list_tasks(swarm)) == (False, tasks)
+
+
+def test_reset_names_only_what_is_omitted(swarm):
+    swarm.declare("web:1", env={"A": "1", "B": "2"}, update_config={"parallelism": 3, "delay": "1s"})
+    result = declare(swarm, "web:2", env={"A": "3"}, user="7", update_config={"delay": "2s"})
+    assert result["reset"] == ["TaskTemplate.ContainerSpec.Env.B", "UpdateConfig.Parallelism"]
+    assert read_spec(swarm)["UpdateConfig"]["Parallelism"] == 1
+
+
+def test_defaults_that_the_docker_command_states_are_no_change(swarm):
+    policy = {"Parallelism": 1, "FailureAction": "pause", "Monitor": 5 * SECOND, "Order": "stop-first"}
+    container = {"Image": "web:1@sha256:" + "a" * 64, "Init": False, "StopGracePeriod": 10 * SECOND}
+    template = {
+        "ContainerSpec": {**container, "DNSConfig": {}, "Isolation": "default"},
+        "Resources": {"Limits": {}, "Reservations": {}},
+        "RestartPolicy": {"Condition": "any", "Delay": 5 * SECOND, "MaxAttempts": 0},
+        "Placement": {"Platforms": [{"Architecture": "amd64", "OS": "linux"}]},
+        "ForceUpdate": 2,
+        "Runtime": "container",
+    }
+    spec = {"Name": "web", "TaskTemplate": template, "UpdateConfig": policy, "RollbackConfig": policy}
+    endpoint = {"Mode": "vip", "Ports": [{"TargetPort": 80}]}
+    call(swarm, "POST", "/services/create", {**spec, "EndpointSpec": endpoint})
+    options = {"publish": [{"target_port": 80}], "wait": False}
+    assert declare(swarm, **options)["changes"] == []
+    assert declare(swarm, "web:2", **options)["reset"] == []
+    template = read_spec(swarm)["TaskTemplate"]
+    assert (template["ForceUpdate"], (template.get("Placement") or {}).get("Platforms")) == (2, None)
+
+
+def test_mount_setting_without_an_option_is_reset(swarm):
+    mounts = [{"source": "data", "target": "/data"}]
+    declare(swarm, mounts=mounts)
+
+    def add_subpath(spec):
+        spec["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["VolumeOptions"] = {"Subpath": "a"}
+        return spec
+
+    update(swarm, add_subpath)
+    assert declare(swarm, mounts=mounts)["reset"] == ["TaskTemplate.ContainerSpec.Mounts./data.Subpath"]
+    assert not declare(swarm, mounts=mounts)["changed"]
+
+
+def test_pin_of_a_maintenance_is_kept(swarm):
+    declare(swarm)
+    (node,) = swarm.cluster.store.nodes.all()
+    update(swarm, lambda spec: _maintenance.set_pin(spec, node.id, pinned=True))
+    assert not declare(swarm)["changed"]
+    assert declare(swarm, labels={"a": "b"}, placement={"constraints": ["node.role==manager"]})["reset"] == []
+    spec = read_spec(swarm)
+    assert spec["Labels"] == {"a": "b", _maintenance.PIN_LABEL: node.id}
+    assert spec["TaskTemplate"]["Placement"]["Constraints"] == ["node.role==manager", f"node.id=={node.id}"]
+
+
+@pytest.mark.parametrize("restrict", [lambda s: specs.park(s, "1"), lambda s: specs.pin(s, "ab", "abc", 2)])
+def test_restrictions_of_a_migration_are_kept(restrict):
+    params = {"image": "web:1", "labels": {}}
+    stated = _service.assignments(params, dict.fromkeys(("networks", "secrets", "configs")))
+    spec = restrict(_compare.apply(_service.new_spec("web", params), stated))
+    spec["Labels"][handover.LABEL] = "all"
+    wanted, reset = _exclusive.complete(stated, spec, {}, keeps_count=False)
+    assert (_compare.difference(spec, wanted), reset) == ([], [])
+
+
+def test_count_is_kept_only_on_request_or_while_autoscaled(swarm):
+    declare(swarm, replicas=3)
+    assert not declare(swarm, replicas=-1)["changed"]
+    labels = {f"swarm-agent.autoscale.{key}": value for key, value in (("max", "4"), ("cpu", "70%"))}
+    options = {"labels": labels, "reservations": {"cpus": 0.01}, "wait": False}
+    swarm.sim.run(
+        swarm.cluster.until("level", lambda: "" if swarm.cluster.store.feature_level >= 10 else "low")
+    )
+    declare(swarm, replicas=3, **options)
+    result = declare(swarm, **options)
+    assert (result["changed"], result["reset"]) == (False, [])
+
+
+def test_omitted_image_or_mode_is_rejected(swarm):
+    swarm.declare("web:1", mode="global")
+    assert swarm.declare(None, exclusive=True)["path"] == "image"
+    assert swarm.declare("web:1", exclusive=True)["path"] == "mode"
+    assert declare(swarm, recreate=True)["changed"]
+
+
+def test_adoption_replaces_no_task(swarm):
+    store_key(swarm, "first")
+    swarm.declare("web:1", secrets=KEY, labels={"a": "b"})
+    tasks = list_tasks(swarm)
+    result = declare(swarm, secrets=KEY, labels={"a": "b"})
+    assert (result["changes"], result["reset"], list_tasks(swarm)) == (["Labels"], [], tasks)
+
+
+def test_new_secret_and_image_arrive_in_one_update(swarm):
+    store_key(swarm, "first")
+    declare(swarm, secrets=KEY)
+    declare(swarm, name="pinned", secrets=KEY, labels={"swarm-agent.secrets": "pin"})
+    stored = store_key(swarm, "second")
+    assert stored["outdated_services"] == ["pinned", "web"]
+    assert ["service pinned " in text for text in stored["warnings"]] == [True]
+    declare(swarm, "web:2", secrets=KEY)
+    assert not declare(swarm, name="pinned", secrets=KEY, labels={"swarm-agent.secrets": "pin"})["changed"]
+    assert list_users(swarm) == {"web": 2, "pinned": 1}
+    assert len(call(swarm, "GET", "/swarm-agent/services/web/revisions")) == 2
+    assert not declare(swarm, "web:2", secrets=KEY)["changed"]
+    assert declare(swarm, "web:2")["reset"] == ["TaskTemplate.ContainerSpec.Secrets"]
+
+
+def test_version_returns_after_a_rollback_to_a_revision(swarm):
+    for data in ("first", "second"):
+        store_key(swarm, data)
+        declare(swarm, secrets=KEY)
+    call(swarm, "POST", "/swarm-agent/services/web/rollback", query="to=1")
+    swarm.sleep(20)
+    assert "when its own task runs" in store_key(swarm, "second")["warnings"][0]
+    assert (declare(swarm, secrets=KEY)["changed"], list_users(swarm)) == (True, {"web": 2})
+
+
+def test_stack_follows_external_secrets_on_request(swarm):
+    store_key(swarm, "first")
+    deploy(swarm)
+    assert "follow_external: true" in store_key(swarm, "second")["warnings"][0]
+    assert not deploy(swarm)["changed"]
+    assert deploy(swarm, follow_external=True)["changes"] == ["update service shop_web"]
+    assert (list_users(swarm), deploy(swarm, follow_external=True)["changed"]) == ({"shop_web": 2}, False)
+
+
+@pytest.mark.parametrize("module", [swarm_service.ServiceModule, swarm_stack.StackModule])
+def test_check_mode_predicts_a_renewed_version(swarm, monkeypatch, module):
+    def apply(**options):
+        if module is swarm_stack.StackModule:
+            return deploy(swarm, follow_external=True, **options)
+        return declare(swarm, secrets=KEY, **options)
+
+    store_key(swarm, "first")
+    apply()
+    with monkeypatch.context() as patch:
+        run = module.run
+        patch.setattr(module, "run", lambda self: self.renewed.add(("secret", "key")) or run(self))
+        predicted = apply(check=True)
+    store_key(swarm, "second")
+    result = apply()
+    assert result["changed"]
+    assert [predicted[key] for key in ("changes", "diff")] == [result[key] for key in ("changes", "diff")]
+
+
+@pytest.mark.parametrize("kind", ["secret", "config"])
+def test_services_that_stay_behind_are_named_in_every_run(swarm, kind):
+    def store(data, **options):
+        return swarm.run(f"swarm_{kind}", name="key", data=data, **options)
+
+    store("first")
+    mounted = {f"{kind}s": [{f"{kind}_name": "key"}]}
+    swarm.declare("web:1", **mounted)
+    swarm.declare("web:1", name="tracks", labels={f"swarm-agent.{kind}s": "track"}, **mounted)
+    assert store("first")["warnings"] == []
+    for result in (store("second", check=True), store("second"), swarm.sleep(1) or store("second")):
+        (warning,) = result["warnings"]
+        assert result["outdated_services"] == ["web"]
+        assert f"service web stays on version 1 of {kind} key" in warning
+        assert "exclusive: true" in warning
+
+
+def test_base64_may_have_line_breaks(swarm):
+    store_key(swarm, "first!")
+    assert not store_key(swarm, "Zmly\nc3Qh\n", data_is_b64=True)["changed"]
+    assert store_key(swarm, "Zmly*", data_is_b64=True)["path"] == "data"

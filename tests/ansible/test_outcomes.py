@@ -6,7 +6,7 @@ import json
 from types import SimpleNamespace
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _converge
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _converge, _recovery
 from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
 from ansible_collections.swarm.cluster.plugins.modules import swarm_service, swarm_stack
 
@@ -74,6 +74,7 @@ def swarm(monkeypatch, capsys, tmp_path):
         clock = SimpleNamespace(monotonic=sim.loop.time, sleep=found.sleep)
         monkeypatch.setattr(Client, "exchange", lambda _client, *request: found.exchange(*request))
         monkeypatch.setattr(_change, "time", clock)
+        monkeypatch.setattr(_recovery, "time", clock)
         monkeypatch.setattr(swarm_service, "time", clock)
         monkeypatch.setattr(swarm_stack, "time", clock)
         wait = functools.partial(_converge.wait, clock=sim.loop.time, sleep=found.sleep)
@@ -93,7 +94,7 @@ def test_dead_release_fails_with_its_cause_also_at_the_second_try(swarm, module,
         )
 
     assert not release("late:1").get("failed")
-    for changed in (True, False):
+    for changed in (True, image == "crashes:1"):  # only a task that has ended is retried
         result = release(image)
         assert (result["failed"], result["changed"], "awaited" in result) == (True, changed, False), result
         assert cause in result["msg"]
@@ -118,7 +119,7 @@ def test_run_that_does_not_wait_returns_what_a_later_run_waits_for(swarm, module
 
     for image, changed in (("web:1", True), ("web:1", False), ("crashes:1", True), ("crashes:1", False)):
         started = release(image)
-        assert (started.get("failed"), started["changed"]) == (None, changed)
+        assert (started.get("failed"), started["changed"]) == (None, changed or image == "crashes:1")
         result = release(image, resume=started["resume"])
         assert ("non-zero exit (3)" in result.get("msg", "")) == (image == "crashes:1"), result
         assert result.get("failed", False) == (image == "crashes:1")

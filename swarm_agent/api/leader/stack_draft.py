@@ -24,6 +24,7 @@ from swarm_agent.control.deployments import (
 )
 from swarm_agent.control.deployments.restoration import RestoredService, StackRestoration
 from swarm_agent.control.diagnostics import labels, volumes
+from swarm_agent.control.diagnostics.service_state import has_rolled_itself_back
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.orchestrator import dependencies, update_volumes
 from swarm_agent.control.orchestrator.dependencies import is_paused_at_gate
@@ -322,7 +323,8 @@ class StackDraft:
             retries = after_rollback or (there.spec.name or "").lower() in awaited
             once = restoration.runs_once(there.spec, awaited)
             rerun = retries and once and dependencies.has_failed_for_good(self.view, there)
-        if there is not None and after_rollback:  # it has set newer versions of contents aside
+        # A rollback has set newer versions of contents aside.
+        if there is not None and (after_rollback or has_rolled_itself_back(there)):
             versions = dict(self._list_declared_versions(with_ids(self.view, given), command.spec))
         self._service(given, command.registry_auth.get(given.name or "", ""), versions, rerun=rerun)
         return given

@@ -57,14 +57,19 @@ def fetch_progress(client: Client, service_id: str, **query: object) -> Json:
     return found
 
 
-def find_revision(client: Client, service_id: str) -> int | None:
-    """Return the number of a service's revision; None if the agent is too old to judge one."""
+def find_progress(client: Client, service_id: str) -> Json:
+    """Return {} if the agent is too old to report it."""
     try:
-        return fetch_progress(client, service_id).get("Revision")
+        return fetch_progress(client, service_id)
     except ApiError as error:
         if error.status not in (404, 501):
             raise
-        return None
+        return {}
+
+
+def find_revision(client: Client, service_id: str) -> int | None:
+    """Return the number of a service's revision; None if the agent is too old to judge one."""
+    return find_progress(client, service_id).get("Revision")
 
 
 def to_verdict_state(progress: Json) -> str:

@@ -14,6 +14,8 @@ description:
     With O(exclusive=true), they are reset.
   - A list or mapping replaces the existing one; an empty one clears it. The options under O(placement), O(limits), O(reservations),
     O(restart_config), O(update_config), O(rollback_config) and O(healthcheck) are set individually.
+  - If an unchanged service has failed, its failed tasks are retried, or its job runs again. An update that failures have paused is resumed
+    once these tasks run.
   - Must run on a manager. Use C(delegate_to) if the play is for other hosts.
 extends_documentation_fragment:
   - swarm.cluster.connection
@@ -146,7 +148,7 @@ service:
   type: dict
   sample: {"ID": "k55byvyv9qp3vxxh3m1tlyhdz", "Spec": {"Name": "web"}}
 changes:
-  description: The paths in the specification that changed, or would change.
+  description: The paths in the specification that changed, or would change. V(Retry) stands for another attempt of a failed service.
   returned: success
   type: list
   elements: str
@@ -190,7 +192,7 @@ import time
 from urllib.parse import quote
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _converge, _deprecated, _hidden_values, _outcome
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _content_versions, _exclusive, _port_addresses, _service, _service_options
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _content_versions, _exclusive, _port_addresses, _recovery, _service, _service_options
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
@@ -210,6 +212,7 @@ class ServiceModule:
         resolve = str(self.params["resolve_image"]).lower()
         self.params["resolve_image"] = {"true": "always", "false": "never"}.get(resolve, resolve)
         self.missing = []  # what an earlier task may have created, had this not been check mode
+        self.recovery = _recovery.Recovery(self.client, self.params["resume"])
         self.renewed = set()  # in check mode: the kind and name of each secret and config that would have a new version by now
 
     @functools.cached_property
@@ -277,7 +280,7 @@ class ServiceModule:
 
     def present(self):
         if self.params["resume"]:  # an earlier run has changed it, and this one goes on waiting
-            if set(self.params["resume"]) - {"changes", "revision", "log"} != {"id", "stale"}:
+            if set(self.params["resume"]) - {"changes", "revision", "log", "retry"} != {"id", "stale"}:
                 raise Invalid("resume", "is not what an earlier run has returned")
             return self.wait(self.params["resume"], {"changed": False, "changes": [], "changed_variables": [], "reset": []})
         service = self.find()
@@ -321,6 +324,8 @@ class ServiceModule:
         }
         if not changed and self.params["registry_auth"] and self.replace_credentials(service["ID"]):
             result.update(changed=True, changes=["RegistryAuth"])
+        if not changed and self.recovery.start([_change.find_progress(self.client, service["ID"])]):
+            result.update(changed=True, changes=[*result["changes"], "Retry"])
         return self.settle(service["ID"], result, stale)
 
     def replace_credentials(self, service_id):
@@ -376,7 +381,7 @@ class ServiceModule:
         """Wait if requested. ``stale``: the update status from before the change, None if nothing was changed."""
         if self.module.check_mode:
             return result
-        resume = {"id": service_id, "stale": stale, "changes": result["changes"]}
+        resume = {"id": service_id, "stale": stale, "changes": result["changes"], **self.recovery.save()}
         revision = _change.find_revision(self.client, service_id)
         if revision:
             resume["revision"] = revision
@@ -404,7 +409,7 @@ class ServiceModule:
         if verdict.state == "waiting":
             result["awaited"] = "service %s has converged: %s" % (self.name, verdict.text)
             result["msg"] = "timed out (wait_timeout) waiting until " + result["awaited"] + log
-            result["resume"] = dict(resume, log=log)
+            result["resume"] = dict(resume, log=log, **self.recovery.save())
         self.module.fail_json(**result)
         raise AssertionError("fail_json does not return")
 
@@ -412,8 +417,11 @@ class ServiceModule:
         """The manager's verdict, or None with an older agent, and the log of the cause."""
         if "revision" not in resume:
             return None, ""
+        deadline = time.monotonic() + self.params["wait_timeout"]
+        if pending := self.recovery.wait(self.params["wait_timeout"]):
+            return _converge.Verdict("waiting", pending), ""
         fetch = functools.partial(_change.fetch_progress, self.client, resume["id"], revision=resume["revision"])
-        progress, log = _change.wait(lambda query: fetch(**query), self.params["wait_timeout"], resume.get("log", ""))
+        progress, log = _change.wait(lambda query: fetch(**query), deadline - time.monotonic(), resume.get("log", ""))
         if progress is None:
             return None, ""
         for warning in progress.get("Warnings", ()) if progress["Outcome"]["State"] != "pending" else ():

@@ -12,6 +12,8 @@ description:
   - Deploys or removes a stack, atomically, and waits until the services that it has changed have converged.
   - Fails if one of them fails, with the cause and the task's last log lines, or if another change supersedes the deployment.
     A run that changes nothing reports on the latest deployment.
+  - If an unchanged service has failed, its failed tasks are retried, or its job runs again. An update that failures have paused is resumed
+    once these tasks run.
   - What it deploys is the same as with C(docker stack deploy) and C(swarmctl stack deploy), so all three can be used on one stack.
   - Variables in the files come from O(secret_variables), the task's C(environment) and O(env_files), in this order of precedence.
   - With O(project_dir), services with C(build:) are built on the controller, and their images are uploaded to the managers.
@@ -256,7 +258,7 @@ import time
 from urllib.parse import quote
 
 from ansible.module_utils.common.parameters import remove_values
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _content_versions, _outcome, _stack
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _content_versions, _outcome, _recovery, _stack
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
@@ -273,6 +275,7 @@ class StackModule:
         self.params = module.params
         self.client = _client.Client.of(module)
         self.path = "/swarm-agent/stacks/" + quote(module.params["name"], safe="")
+        self.recovery = _recovery.Recovery(self.client, self.params["resume"])
         self.renewed = set()  # in check mode: the kind and name of each secret and config that would have a new version by now
 
     def run(self):
@@ -321,7 +324,7 @@ class StackModule:
 
     def resumed(self):
         """An earlier run has made the change, and this one goes on waiting."""
-        if set(self.params["resume"]) - {"deployment", "change", "log"} != {"changed"}:
+        if set(self.params["resume"]) - {"deployment", "change", "log", "retry"} != {"changed"}:
             raise Invalid("resume", "is not what an earlier run has returned")
         result = {"changed": False, "changes": []}
         # Ansible has masked the parts of these names that equal a secret.
@@ -361,14 +364,17 @@ class StackModule:
             return {"changed": True, "changes": [], "services": [], "files": project["Files"]}
         if self.renewed:
             answer["Changes"] = _content_versions.predict_changes(answer["Changes"], spec, versions)
+        unchanged = {one["Name"] for one in spec.get("Services") or ()} - {one["Name"] for one in answer["Changes"] if one["Kind"] == "service"}
+        if unchanged:
+            self.recovery.start(one for one in self.services() if one["Name"] in unchanged)
         return self.report(answer, answer["Deployment"] if self.params["rollback_on_failure"] else 0, files=project["Files"])
 
     def report(self, answer, deployment=0, **more):
         """``deployment``: the number of one that the swarm judges by itself."""
         self.warn(answer["Warnings"])
         result = {
-            "changed": bool(answer["Changes"]),
-            "changes": ["%s %s %s" % (c["Action"], c["Kind"], c["Name"]) for c in answer["Changes"]],
+            "changed": bool(answer["Changes"] or self.recovery.names),
+            "changes": ["%s %s %s" % (c["Action"], c["Kind"], c["Name"]) for c in answer["Changes"]] + ["retry service " + name for name in self.recovery.names],
             "services": [],
             "diff": _stack.halves(answer["Changes"], self.params["show_values"], has_secrets=bool(self.params["secret_variables"])),
             "changed_variables": _stack.list_variables(answer["Changes"]),
@@ -378,7 +384,7 @@ class StackModule:
             changed = {change["Name"] for change in answer["Changes"] if change["Kind"] == "service"}
             change = answer.get("Change", "")
             if self.params["detach"]:
-                return dict(result, services=self.services(), resume=build_resume(changed, deployment, change))
+                return dict(result, services=self.services(), resume=dict(build_resume(changed, deployment, change), **self.recovery.save()))
             result["services"] = self.settle(changed, result, deployment, change)
         return result
 
@@ -415,13 +421,17 @@ class StackModule:
 
     def time_out(self, result, progress, resume, log=""):
         awaited = "stack %s has converged: %s" % (self.params["name"], progress)
-        self.fail(dict(result, awaited=awaited, resume=resume), "timed out (wait_timeout) waiting until " + awaited + log)
+        self.fail(dict(result, awaited=awaited, resume=dict(resume, **self.recovery.save())), "timed out (wait_timeout) waiting until " + awaited + log)
 
     def settle(self, changed, result, deployment, change):
         """Wait for the outcome, and return the services. ``change``: what identifies it; "" with an older agent."""
         stack, log = None, (self.params["resume"] or {}).get("log", "")
+        deadline = time.monotonic() + self.params["wait_timeout"]
+        pending, failures = self.recovery.wait_for_outcomes(self.params["wait_timeout"])
+        if pending:
+            self.time_out(result, pending, build_resume(changed, deployment, change))
         if change:
-            stack, log = _change.wait(lambda query: self.fetch(dict(query, change=change)), self.params["wait_timeout"], log)
+            stack, log = _change.wait(lambda query: self.fetch(dict(query, change=change)), deadline - time.monotonic(), log)
         if not stack:
             return self.settle_without_outcome(changed, result, deployment, build_resume(changed, deployment))
         outcome = stack["Outcome"]
@@ -433,6 +443,8 @@ class StackModule:
         self.warn([text for s in stack["Services"] if s["Name"] in outcome["Services"] for text in s.get("Warnings", ())])
         if outcome["State"] != "succeeded":
             self.fail(dict(result, reason=outcome["Reason"]), outcome["Message"] + log)
+        for name in sorted(failures.keys() & set(outcome["Services"])):  # the outcome does not cover a later run of a job
+            self.fail(dict(result, reason=failures[name]["Reason"]), failures[name]["Message"])
         others = [s for s in stack["Services"] if s["Name"] not in outcome["Services"] and s["State"] not in ("converged", "rolled back")]
         if others:
             self.module.warn("not part of this change: " + _stack.format_progress(others))

@@ -154,7 +154,9 @@ class Daemon:
     async def stop_tasks(self) -> None:
         """Stop this host's tasks, because it shuts down."""
         state_dir, write = Path(self.config.state_dir), self._environment.write_state
-        await shutdown.HostShutdown(self.member, self.engine, state_dir, write).run()
+        member = self.member
+        containers = member.workload.containers if member else self._environment.containers(self.engine)
+        await shutdown.HostShutdown(member, containers, state_dir, write).run()
 
     async def stop(self, *, pausing: bool = False) -> None:
         """``pausing``: the process is expected to start again within seconds."""

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from swarm_agent.agent.checks.disk_usage import DiskSurvey, SurveyDisks
 from swarm_agent.agent.checks.path_check import InspectPath, inspect_path
 from swarm_agent.agent.checks.port_report import Connect, connect
+from swarm_agent.agent.containers.host_containers import HostContainers
 from swarm_agent.agent.disk_room import Room
 from swarm_agent.agent.engine.engine_client import Engine
 from swarm_agent.agent.engine.engine_disks import EngineDiskReader
@@ -21,7 +22,6 @@ from swarm_agent.agent.engine.engine_health import ReadDisks
 from swarm_agent.agent.foreign_data.host_files import HostFolders, LocalFolders
 from swarm_agent.agent.tasks.draining import LookAt, connections_of
 from swarm_agent.agent.tasks.host_ports import IsFree, nobody_listens
-from swarm_agent.agent.tasks.host_processes import ContainerProcesses, KernelProcesses
 from swarm_agent.agent.tasks.lease import LeaseFolder, LeaseGuard
 from swarm_agent.agent.tasks.tmpfs_files import Files, TmpfsFiles
 from swarm_agent.agent.usage.usage_sampler import KernelUsageReader, UsageReader
@@ -113,8 +113,8 @@ class Environment:
     folders: HostFolders = field(default_factory=LocalFolders)
     """Inspects data folders, and finds those of Compose projects."""
 
-    processes: ContainerProcesses = field(default_factory=KernelProcesses)
-    """Watches and signals containers without the engine."""
+    containers: Callable[[Engine], HostContainers] = HostContainers
+    """Decides whether a container runs, from the engine's report and the kernel."""
 
     usage: Callable[[Engine], UsageReader] = KernelUsageReader
     """Reads the resource usage of this host and its containers."""

@@ -51,8 +51,7 @@ class Leftovers:
         _, cluster_id, node_id = path.name.split(".", 2)
         # By node id too: the host may join the same swarm again meanwhile.
         strays = Strays(
-            self._engine,
-            self._environment.processes,
+            self._environment.containers(self._engine),
             cluster_id,
             node_id,
             lambda _, task: self._environment.files.wipe(task),

@@ -7,18 +7,19 @@ timeout. The leader is asked first, because only it can take tasks out of the ot
 from __future__ import annotations
 
 import asyncio
-import json
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from pathlib import Path
 
-from swarm_agent.agent.engine.engine_client import Engine, EngineError
+from swarm_agent.agent.containers.adapter import ContainerAdapter
+from swarm_agent.agent.containers.host_containers import HostContainers
 from swarm_agent.agent.tasks.container import LABEL_CLUSTER, LABEL_TASK
 from swarm_agent.agent.tasks.runner import Runner
 from swarm_agent.node.member import LocalMember
 from swarm_agent.node.state import STOPPED_TASKS
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import SwarmError
+from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.stored.conditions import SHUTTING_DOWN
 from swarm_agent.system.durable_files import write_atomically
 from swarm_agent.system.state_writer import StateWriter
@@ -38,13 +39,18 @@ class HostShutdown:
     """``member`` is None if it has not started, for example on a locked manager."""
 
     def __init__(
-        self, member: LocalMember | None, engine: Engine, state_dir: Path, write_state: StateWriter
+        self,
+        member: LocalMember | None,
+        containers: HostContainers,
+        state_dir: Path,
+        write_state: StateWriter,
     ) -> None:
         self._member = member
-        self._engine = engine
+        self._containers = containers
         self._state_dir = state_dir
         self._write_state = write_state
         self._stopped: set[str] = set()
+        self._adapters: dict[str, ContainerAdapter] = {}  # by container id
         self._stops: dict[str, asyncio.Task[None]] = {}  # by container id
 
     async def run(self) -> None:
@@ -56,8 +62,8 @@ class HostShutdown:
                 await self._stop_all()
         except TimeoutError:
             log.error("killing the tasks that have not stopped within %g minutes", LIMIT_S / 60)
-            containers = await self._list_running() or {}
-            await asyncio.gather(*(self._signal(id_, "kill", ENGINE_S) for id_ in containers))
+            left = [self._get_adapter(one) for one in await self._list_unconfirmed() or ()]
+            await asyncio.gather(*(one.kill(ENGINE_S) for one in left), return_exceptions=True)
         finally:
             await cancel_tasks(self._stops.values())
         if self._member is not None and self._member.in_session():
@@ -99,29 +105,35 @@ class HostShutdown:
         now = asyncio.get_running_loop().time
         responded_at = now()
         while True:
-            running = await self._list_running()
-            # An agent that has had no session since it started has no runners.
-            unowned = {
-                id_: task_id
-                for id_, task_id in (running or {}).items()
-                if self._member is None or not self._member.workload.worker.owns(task_id)
-            }
-            for id_ in unowned:
-                if id_ not in self._stops or self._stops[id_].done():
-                    self._stops[id_] = asyncio.create_task(self._signal(id_, "stop", LIMIT_S))
-            runners = self._member.workload.worker.runners if self._member is not None else {}
-            await self._record({*unowned.values(), *(id_ for id_, r in runners.items() if r.halted)})
-            if running is not None:
+            listed = await self._list_unconfirmed()
+            is_any_alive = await self._stop_unowned(listed or [])
+            if listed is not None:
                 responded_at = now()
-                exited = {id_ for id_, runner in runners.items() if runner.controller.exited_at is not None}
-                left = [id_ for id_, task_id in running.items() if task_id not in exited]
-                if not self._list_active() and not await self._is_any_running(left):
+                if not (is_any_alive or self._list_active() or await self._is_any_owned_alive(listed)):
                     log.info("all tasks have stopped")
                     return
             elif now() - responded_at >= ENGINE_S and not self._has_processes():
                 log.warning("the Docker Engine is unavailable: systemd will end any other containers")
                 return
             await asyncio.sleep(POLL_S)
+
+    async def _stop_unowned(self, listed: list[Json]) -> bool:
+        """Start to stop the containers without a runner, and return whether any of them may run.
+
+        An agent that has had no session since it started has no runners.
+        """
+        unowned = [one for one in listed if not self._is_owned(one)]
+        results = await asyncio.gather(*map(self._may_be_alive, unowned))
+        alive = [one for one, is_alive in zip(unowned, results, strict=True) if is_alive]
+        for one in alive:
+            if not self._is_stopping(one):
+                self._stops[one["Id"]] = asyncio.create_task(self._stop(self._get_adapter(one)))
+        runners = self._member.workload.worker.runners if self._member is not None else {}
+        await self._record({*map(_get_task_id, alive), *(id_ for id_, r in runners.items() if r.halted)})
+        return bool(alive)
+
+    async def _is_any_owned_alive(self, listed: list[Json]) -> bool:
+        return any(await asyncio.gather(*(self._may_be_alive(one) for one in listed if self._is_owned(one))))
 
     async def _record(self, task_ids: set[str]) -> None:
         if task_ids <= self._stopped:
@@ -133,33 +145,41 @@ class HostShutdown:
         except OSError as err:
             log.warning("cannot record the stopped tasks, which may count as complete: %s", err)
 
-    async def _list_running(self) -> dict[str, str] | None:
-        """Return the task ids by container id, or None if the engine does not respond."""
-        query = {"filters": json.dumps({"label": [LABEL_CLUSTER]})}
+    async def _list_unconfirmed(self) -> list[Json] | None:
+        """Return the containers that are not known to have ended, or None if the engine does not respond."""
         try:
-            found = await self._engine.call("GET", "/containers/json", query=query, timeout_s=ENGINE_S)
+            listed = await self._containers.list_all([LABEL_CLUSTER], ENGINE_S)
         except SwarmError as err:
             log.info("cannot list the running tasks: %s", err)
             return None
-        return {container["Id"]: container["Labels"].get(LABEL_TASK, "") for container in found or ()}
+        return [
+            one for one in listed if one.get("State") != "exited" or not self._get_adapter(one).state.is_over
+        ]
 
-    async def _is_any_running(self, container_ids: Iterable[str]) -> bool:
-        """Inspect the containers, because the engine's list misses an exit that it could not save."""
-        for id_ in container_ids:
-            try:
-                found = await self._engine.call("GET", f"/containers/{id_}/json", timeout_s=ENGINE_S)
-            except SwarmError as err:
-                if isinstance(err, EngineError) and err.status == 404:
-                    continue
-                log.info("cannot inspect container %s: %s", id_[:12], err)
-                return True
-            if found["State"]["Running"]:
-                return True
-        return False
+    def _get_adapter(self, listed: Json) -> ContainerAdapter:
+        if listed["Id"] not in self._adapters:
+            self._adapters[listed["Id"]] = ContainerAdapter.from_id(self._containers, listed["Id"])
+        return self._adapters[listed["Id"]]
 
-    async def _signal(self, container_id: str, verb: str, timeout_s: float) -> None:
-        """Stop or kill a container. The engine knows its stop signal and grace period."""
+    def _is_owned(self, listed: Json) -> bool:
+        return self._member is not None and self._member.workload.worker.owns(_get_task_id(listed))
+
+    def _is_stopping(self, listed: Json) -> bool:
+        return listed["Id"] in self._stops and not self._stops[listed["Id"]].done()
+
+    async def _may_be_alive(self, listed: Json) -> bool:
         try:
-            await self._engine.call("POST", f"/containers/{container_id}/{verb}", timeout_s=timeout_s)
+            return self._is_stopping(listed) or (await self._get_adapter(listed).inspect(ENGINE_S)).is_alive
         except SwarmError as err:
-            log.warning("cannot %s container %s: %s", verb, container_id[:12], err)
+            log.info("cannot inspect container %.12s: %s", listed["Id"], err)
+            return True
+
+    async def _stop(self, container: ContainerAdapter) -> None:
+        try:
+            await container.stop()
+        except SwarmError as err:
+            log.warning("cannot stop container %.12s: %s", container.name, err)
+
+
+def _get_task_id(listed: Json) -> str:
+    return str(listed["Labels"].get(LABEL_TASK, ""))

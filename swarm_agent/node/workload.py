@@ -40,6 +40,7 @@ class Workload:
     ) -> None:
         config, environment = context.config, context.environment
         engine, network = context.engine, context.network
+        self.containers = environment.containers(engine)
         self.proxy = ReverseProxy(environment.proxy_directory, views.ready, describer.conditions.set)
         client = AttachmentClient(node_files.membership.node_id, leader.attach, lambda: views.done)
         self.attachments = create_watcher(
@@ -53,7 +54,9 @@ class Workload:
         def create_executor() -> StepExecutor:
             from swarm_agent.volumes.executor import VolumeExecutor  # noqa: PLC0415 - rarely needed
 
-            return VolumeExecutor(engine, config, lambda: node_files.identity, describer.due.set, images)
+            return VolumeExecutor(
+                engine, config, lambda: node_files.identity, describer.due.set, images, self.containers
+            )
 
         thaw_abandoned(config.state_dir)
         self.volume_steps = StepRunner(
@@ -70,9 +73,9 @@ class Workload:
             session.report,
             environment.files,
             environment.now,
-            Lease(engine, environment.guard(config.engine_socket), environment.boottime),
+            Lease(self.containers, environment.guard(config.engine_socket), environment.boottime),
             describer.health,
-            environment.processes,
+            self.containers,
             environment.port_is_free,
             environment.connections,
             handle_write_error,

@@ -8,14 +8,16 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from swarm_agent.agent.engine.engine_client import Engine, EngineError
+from swarm_agent.agent.containers.host_containers import HostContainers
+from swarm_agent.agent.containers.state import ContainerPhase, ContainerState
+from swarm_agent.agent.engine.engine_client import Engine, EngineError, missing_is_fine
 from swarm_agent.agent.engine.inherited_labels import has_inherited_labels
-from swarm_agent.agent.tasks.container_controller import missing_is_fine
 from swarm_agent.agent.volume_support import POOL_LABEL, is_in_pool
 from swarm_agent.volumes.processes import VolumeError
 
 REMOVAL_ATTEMPTS = 150
 REMOVAL_POLL_S = 0.2
+_SURVIVING = " (its process still runs, although the engine reports it as ended)"
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]*")
 
 
@@ -35,6 +37,7 @@ class MountingContainer(NamedTuple):
     running: bool
     writable: bool
     started_at: str = ""
+    is_surviving: bool = False  # it runs, although the engine reports its end
 
 
 def check_name(name: str) -> str:
@@ -56,8 +59,9 @@ def _parse(found: Mapping[str, Any]) -> EngineVolume:
 
 
 class EngineVolumes:
-    def __init__(self, engine: Engine) -> None:
+    def __init__(self, engine: Engine, containers: HostContainers | None = None) -> None:
         self._engine = engine
+        self._containers = containers or HostContainers(engine)
 
     async def find(self, name: str) -> EngineVolume | None:
         found = None
@@ -115,22 +119,23 @@ class EngineVolumes:
     async def list_users(self, volume: EngineVolume) -> list[MountingContainer]:
         """The containers that mount the volume, by name or by its path."""
         users = []
-        for listed in await self._engine.call("GET", "/containers/json", query={"all": "1"}):
+        for listed in await self._containers.list_all():
             mounts = [mount for mount in listed.get("Mounts") or () if _is_mount_of(volume, mount)]
             if not mounts:
                 continue
-            with missing_is_fine():
-                # Unlike the list, this waits for a start that is in progress.
-                found = await self._engine.call("GET", f"/containers/{listed['Id']}/json")
+            # Unlike the list, this waits for a start that is in progress.
+            state = await self._containers.read(listed["Id"], ContainerState(id=listed["Id"]))
+            if state.phase is not ContainerPhase.MISSING:
                 users.append(
                     MountingContainer(
-                        id=found["Id"],
-                        name=found["Name"].lstrip("/"),
+                        id=state.id,
+                        name=(state.inspection.get("Name") or listed["Names"][0]).lstrip("/"),
                         is_task="com.docker.swarm.task.id" in (listed.get("Labels") or {})
                         and not await has_inherited_labels(self._engine, listed),
-                        running=found["State"]["Running"],
+                        running=state.is_alive,
                         writable=any(mount["RW"] for mount in mounts),
-                        started_at=found["State"].get("StartedAt", ""),
+                        started_at=state.started_at,
+                        is_surviving=state.phase is ContainerPhase.SURVIVING,
                     )
                 )
         return users
@@ -144,5 +149,5 @@ def _is_mount_of(volume: EngineVolume, mount: Mapping[str, Any]) -> bool:
 
 def reject_users(volume: EngineVolume, users: list[MountingContainer], remedy: str) -> None:
     if users:
-        names = ", ".join(sorted(user.name for user in users))
+        names = ", ".join(sorted(user.name + _SURVIVING * user.is_surviving for user in users))
         raise VolumeError(f"volume {volume.name} is in use by container {names}: {remedy} it first")

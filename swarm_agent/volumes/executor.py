@@ -8,6 +8,7 @@ import logging
 from collections.abc import Callable
 from pathlib import Path
 
+from swarm_agent.agent.containers.host_containers import HostContainers
 from swarm_agent.agent.engine.engine_client import Engine
 from swarm_agent.agent.engine.images import Images
 from swarm_agent.agent.volume_support import FOLDER
@@ -36,8 +37,11 @@ class VolumeExecutor:
         identity: Identity,
         changed: Callable[[], None],
         images: Images | None = None,
+        containers: HostContainers | None = None,
     ) -> None:
-        self._storage = VolumeStorage(engine, Path(config.state_dir, FOLDER), config.volume_pool, images)
+        self._storage = VolumeStorage(
+            engine, Path(config.state_dir, FOLDER), config.volume_pool, images, containers
+        )
         self._server = TransferServer(self._storage, identity, config.volume_port)
         self._socket_path = config.socket
         self._enabled = bool(config.volume_port)

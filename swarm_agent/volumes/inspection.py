@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from swarm_agent.agent.tasks.container_controller import missing_is_fine
+from swarm_agent.agent.engine.engine_client import missing_is_fine
 from swarm_agent.objects.stored.volume_records import OutsideData
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.volumes.storage import VolumeStorage

@@ -10,7 +10,7 @@ from swarm_agent.agent.volume_support import FROZEN_FOLDER
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.volumes import btrfs, files, freezer
 from swarm_agent.volumes.btrfs import PoolVolume
-from swarm_agent.volumes.engine_volumes import MountingContainer
+from swarm_agent.volumes.engine_volumes import MountingContainer, reject_users
 from swarm_agent.volumes.processes import VolumeError, lock
 from swarm_agent.volumes.storage import VolumeStorage
 
@@ -40,6 +40,8 @@ async def take(step: VolumeStep, storage: VolumeStorage) -> None:
 async def _take_unverified(step: VolumeStep, storage: VolumeStorage, pools: Sequence[PoolVolume]) -> None:
     await files.sync(pools[0].folder)  # the snapshots then have little to flush during the freeze
     writers = await _list_writers(storage, step.names)
+    if surviving := [writer for writer in writers if writer.is_surviving]:  # the freezer needs the engine
+        reject_users(await storage.get(step.names[0]), surviving, "stop")
     running = sorted(writer.id for writer in writers if writer.running)
     async with freezer.freeze(storage.engine, running, storage.folder / FROZEN_FOLDER / step.id):
         clones = (btrfs.clone(pool.live, pool.snapshots / UNVERIFIED, read_only=True) for pool in pools)

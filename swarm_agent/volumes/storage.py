@@ -14,6 +14,7 @@ from pathlib import Path
 
 import msgspec
 
+from swarm_agent.agent.containers.host_containers import HostContainers
 from swarm_agent.agent.engine.engine_client import Engine
 from swarm_agent.agent.engine.images import Images
 from swarm_agent.agent.volume_support import STAGING_PREFIX, is_pool_mounted, locate_journal
@@ -50,11 +51,18 @@ def _parse_journal(data: bytes) -> _Journal:
 class VolumeStorage:
     """Callers hold ``lock`` for the methods that change a volume."""
 
-    def __init__(self, engine: Engine, folder: Path, pool: str, images: Images | None = None) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        folder: Path,
+        pool: str,
+        images: Images | None = None,
+        containers: HostContainers | None = None,
+    ) -> None:
         self.engine = engine
         self.images = images or Images(engine)
         self.folder = folder
-        self.volumes = EngineVolumes(engine)
+        self.volumes = EngineVolumes(engine, containers)
         self._pool = pool
         self._write = StateWriter()
 

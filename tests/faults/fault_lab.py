@@ -254,8 +254,9 @@ class FaultLab:
 
         return wait_until(check, f"{count} running tasks of {service}")
 
-    def create(self, service, constraints=(), volume_affinity="prefer"):
+    def create(self, service, constraints=(), volume_affinity="prefer", **container):
         spec = _build_spec(service, volume_affinity)
+        spec["TaskTemplate"]["ContainerSpec"] |= container
         spec["TaskTemplate"]["Placement"] = {"Constraints": constraints}
         wait_until(lambda: self.call("POST", "/services/create", spec), f"the creation of {service}")
 

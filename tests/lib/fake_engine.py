@@ -22,6 +22,7 @@ from urllib.parse import parse_qsl
 import msgspec
 
 from swarm_agent.agent.conditions import LocalConditions
+from swarm_agent.agent.containers.host_containers import HostContainers
 from swarm_agent.agent.engine.engine_client import (
     Answer,
     ApiVersions,
@@ -121,6 +122,10 @@ class Container:
         return self.status == "running"
 
     @property
+    def reported_status(self) -> str:
+        return "running" if self.is_exit_lost else "exited" if self.is_abandoned else self.status
+
+    @property
     def pid(self) -> int:
         """Of its program, another one after each start; 0 while it does not run."""
         return self.run * 1000 + 1 + zlib.crc32(self.id.encode()) % 999 if self.running else 0
@@ -149,6 +154,7 @@ class FakeEngine:
         self.loopback = SimLoopback()
         self.abandoned: list[Container] = []  # removed, while their process ran
         self.containers: dict[str, Container] = {}  # by name
+        self.records = FakeRecords()  # the agent's, which last until the host reboots
         self.volumes: dict[str, dict[str, Any]] = {}  # by name, as the engine lists them
         self.api = ApiVersions(newest=(1, 48), oldest=(1, 44))
         self.plugins: list[dict[str, Any]] = []  # managed ones, as the engine lists them
@@ -179,7 +185,8 @@ class FakeEngine:
     def power_cut(self) -> None:
         """The machine reboots: every process is gone."""
         self.boots += 1
-        for container in self.containers.values():
+        self.records.clear()
+        for container in (*self.containers.values(), *self.abandoned):
             if container.running:
                 self._end(container, 255)
             container.is_exit_lost = False
@@ -190,7 +197,8 @@ class FakeEngine:
             self._end(container, exit_code)
 
     def running(self) -> list[Container]:
-        return [c for c in self.containers.values() if c.running]
+        """The containers that have a process, whatever the engine reports."""
+        return [c for c in (*self.containers.values(), *self.abandoned) if c.running]
 
     async def meddle(self, container: Container) -> None:
         """Somebody at the host starts it, or starts it again, as ``docker start`` and ``docker restart`` do."""
@@ -387,7 +395,7 @@ class FakeEngine:
                 "Id": c.id,
                 "Names": [f"/{c.name}"],
                 "Labels": c.labels,
-                "State": "running" if c.is_exit_lost else c.status,
+                "State": c.reported_status,
                 "Created": c.created,
                 "Command": " ".join([*(c.body.get("Entrypoint") or ()), *(c.body.get("Cmd") or ())]),
                 "Image": c.body["Image"],
@@ -395,7 +403,7 @@ class FakeEngine:
                 "ImageID": _tagged(c.body["Image"]),
             }
             for c in self.containers.values()
-            if (c.running or c.is_exit_lost or query.get("all") in ("1", "true"))
+            if (c.reported_status == "running" or query.get("all") in ("1", "true"))
             and all(_has(c.labels, w) for w in wanted)
         ]
         return _json(200, found)
@@ -447,7 +455,7 @@ class FakeEngine:
         if error := self.faults.start_error or program.start_error.format(*container.body.get("Cmd") or ()):
             container.exit_code, container.error = 127, error
             return _message(400, error)
-        container.ended, container.unnoticed_pid = asyncio.Event(), 0
+        container.ended, container.unnoticed_pid, container.is_abandoned = asyncio.Event(), 0, False
         container.status, container.exit_code, container.error = "running", 0, ""
         container.listens_at = asyncio.get_running_loop().time() + program.listens_after_s
         container.run += 1
@@ -487,15 +495,19 @@ class FakeEngine:
         return Answer(204, (), b"")
 
     def _kill(self, container: Container) -> Answer:
-        if not container.running:
+        if not container.running or container.is_abandoned:
             return _message(409, f"cannot kill container: {container.id}: container is not running")
-        self._end(container, 137)
+        if self.faults.runtime_missing:
+            container.is_abandoned = True
+            self._emit(container, "die")
+        else:
+            self._end(container, 137)
         return Answer(204, (), b"")
 
     def _delete(self, container: Container, *, force: bool, too: bool) -> Answer:
-        if container.running and not force:
+        if container.running and not container.is_abandoned and not force:
             return _message(409, f"You cannot remove a running container {container.id}.")
-        if container.running and self.faults.runtime_missing:
+        if container.running and (self.faults.runtime_missing or container.is_abandoned):
             self.abandoned.append(container)
         elif container.running:
             self._end(container, 137)
@@ -521,6 +533,8 @@ class FakeEngine:
         container.status, container.exit_code = "exited", exit_code
         container.health = ""
         container.ended.set()
+        if container.is_abandoned or container in self.abandoned:
+            return  # the engine has reported its end before
         if self.faults.containerd_stopped:
             container.is_exit_lost = True
         elif not (self.faults.frozen or self.faults.misses_exits):
@@ -602,6 +616,20 @@ class FakeEngine:
         yield msgspec.json.encode({"status": "Pull complete"}) + b"\n"
 
 
+class FakeRecords(dict[str, Any]):
+    def list_names(self) -> dict[str, str]:
+        return {id_: record["Names"][0].lstrip("/") for id_, record in self.items()}
+
+    def read(self, container_id: str) -> Any:
+        return self.get(container_id)
+
+    def write(self, record: Any) -> None:
+        self[record["Id"]] = record
+
+    def remove(self, container_id: str) -> None:
+        self.pop(container_id, None)
+
+
 class FakeProcesses:
     """The kernel's view of an engine's containers. ``client``: that of the daemon, which may be frozen or dead."""
 
@@ -609,19 +637,23 @@ class FakeProcesses:
         self._engine = engine
         self._client = client
 
-    def _find(self, status: Any) -> Container | None:
+    def _find(self, container_id: str) -> Container | None:
         known = (*self._engine.containers.values(), *self._engine.abandoned)
-        return next((c for c in known if c.id == status.container_id), None)
+        return next((c for c in known if c.id == container_id), None)
+
+    async def find(self, container_id: str) -> list[int]:
+        container = self._find(container_id)
+        return [container.pid] if container is not None and container.running else []
 
     async def wait(self, status: Any) -> bool:
-        container = self._find(status)
+        container = self._find(status.container_id)
         if container is None or container.pid != status.pid:
             return False
         await container.ended.wait()
         return True
 
     def send_signal(self, status: Any, number: int) -> None:
-        container, engine = self._find(status), self._engine
+        container, engine = self._find(status.container_id), self._engine
         frozen = self._client is not None and (self._client.gone or not self._client.moves.is_set())
         if container is None or container.pid != status.pid or frozen:
             return
@@ -633,14 +665,21 @@ class FakeProcesses:
             engine._later(stop_s, container, lambda: engine.fail(container, 0))
 
     async def read_exit_code(self, status: Any) -> int | None:
-        container = self._find(status)
+        container = self._find(status.container_id)
         return None if container is None or self._engine.faults.shims_lost else container.exit_code
 
 
-def watch_engine(engine: Any, fake: FakeEngine | None = None) -> tuple[EngineHealth, FakeProcesses]:
-    """The health and processes that a controller needs, for tests that run no health checks."""
+def open_containers(engine: Any, fake: FakeEngine | None = None) -> HostContainers:
+    """``engine``: a client of ``fake``. Without ``fake``, the kernel has no process of any container."""
     fake = fake or FakeEngine("other", random.Random(0))
-    return EngineHealth(engine, LocalConditions(), fake.read_disks), FakeProcesses(fake)
+    client = engine if isinstance(engine, FakeEngineClient) else None
+    return HostContainers(engine, FakeProcesses(fake, client), fake.records)
+
+
+def watch_engine(engine: Any, fake: FakeEngine | None = None) -> tuple[EngineHealth, HostContainers]:
+    """The health and containers that a controller needs, for tests that run no health checks."""
+    fake = fake or FakeEngine("other", random.Random(0))
+    return EngineHealth(engine, LocalConditions(), fake.read_disks), open_containers(engine, fake)
 
 
 class FakeEngineClient(EngineClient):
@@ -690,12 +729,15 @@ def _inspect(container: Container) -> dict[str, Any]:
         "Pid": container.pid,
         "ExitCode": container.exit_code,
         "Error": container.error,
+        "StartedAt": f"2026-01-01T00:00:00.{container.run:09d}Z",
     }
     if container.health:
         state["Health"] = {"Status": container.health}
     config = {"Image": container.body["Image"], "Labels": container.labels}
     config["User"] = container.body.get("User", "")
-    config |= {key: container.body.get(key) for key in ("Entrypoint", "Cmd", "Env")}
+    config |= {
+        key: container.body.get(key) for key in ("Entrypoint", "Cmd", "Env", "StopSignal", "StopTimeout")
+    }
     mounts = (container.body.get("HostConfig") or {}).get("Mounts") or ()
     host = {"RestartPolicy": (container.body.get("HostConfig") or {}).get("RestartPolicy") or {"Name": "no"}}
     return {

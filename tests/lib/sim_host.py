@@ -34,7 +34,7 @@ from swarm_agent.objects.stored.path_records import PathState
 from swarm_agent.raft import Disk, SameLoop
 from tests.lib.fake_addresses import FakeAddresses
 from tests.lib.fake_disk import FakeDisk
-from tests.lib.fake_engine import FakeEngine, FakeProcesses
+from tests.lib.fake_engine import FakeEngine, open_containers
 from tests.lib.fake_files import FakeFiles
 from tests.lib.fake_folders import FakeFolders
 from tests.lib.fake_guard import FakeGuard
@@ -403,7 +403,7 @@ class Process:
             volume_tools=lambda *_: host.volumes.tools if host.volumes else (),
             volume_executor=lambda: host.volumes,
             engine_disks=lambda: host.engine.read_disks,
-            processes=FakeProcesses(host.engine, self.engine),
+            containers=lambda engine: open_containers(engine, host.engine),
             usage=lambda _: SimUsage(host),
             disk_survey=lambda _: lambda: asyncio.sleep(0, ()),
             room=lambda folder: SimRoom(host, folder),

@@ -258,7 +258,7 @@ async def its_engine_does_not_answer(c: SimCluster) -> None:
     old.engine.go_down()
     c.isolate(old.name)
     await c.until("it moved", lambda: moved(c, old), FENCE_S + 5)
-    assert old.guard.kills == 1
+    assert old.guard.kills == 0, "the agent needs no engine to kill it"
     old.engine.come_up()
     c.heal()
 

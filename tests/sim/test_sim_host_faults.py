@@ -198,6 +198,60 @@ def test_process_is_stopped_although_the_engine_reports_its_end(how, stop_s, sig
     run(story)
 
 
+def list_writers(c):
+    writers = list_containers(c, "db")
+    assert len(writers) <= 1, "two writers"
+    return [one for _, one in writers]
+
+
+async def end_falsely_while_the_agent_is_down(c, how, *, is_recovering=False):
+    """The leader knows no pid of a database that is recovering, because its task is still starting."""
+    c["w1"].engine.registry["db:1"] = Program(stop_s=5, healthy_after_s=900 if is_recovering else 1)
+    pinned = {"Placement": {"Constraints": ["node.hostname==w1"]}}
+    await c.create(
+        "db", 1, "db:1", Container=VOLUME | {"Healthcheck": {"Test": ["CMD", "x"]}}, TaskTemplate=pinned
+    )
+    await asyncio.sleep(10)
+    assert bool(c.tasks("db")[0].status.container.pid) != is_recovering
+    engine, (container,) = c["w1"].engine, list_writers(c)
+    engine.images["db:1"] = engine.registry["db:1"] = Program(stop_s=5)
+    await c["w1"].kill()
+    engine.faults.runtime_missing = True
+    if how == "docker stop":
+        await engine.answer("POST", f"/containers/{container.name}/stop", {}, None)
+    else:
+        await engine.answer("DELETE", f"/containers/{container.name}", {"force": "1"}, None)
+    engine.faults.runtime_missing = False
+    return container
+
+
+@pytest.mark.parametrize("how", ["docker stop", "docker rm -f"])
+@pytest.mark.parametrize("down_s", [0, 60, pytest.param(600, marks=scripted)])
+@pytest.mark.parametrize("is_recovering", [False, True])
+def test_process_that_survives_while_the_agent_is_down_gets_no_second_writer(how, down_s, is_recovering):
+    async def story(c):
+        container = await end_falsely_while_the_agent_is_down(c, how, is_recovering=is_recovering)
+        await asyncio.sleep(down_s)
+        c["w1"].start()
+        await wait_for(c, "replaced", lambda: list_writers(c) not in ([], [container]), 60)
+        assert container.signals == [signal.SIGTERM]
+        assert TaskState.COMPLETE not in [task.status.state for task in c.tasks("db")]
+
+    run(story)
+
+
+@pytest.mark.parametrize("how", ["docker stop", "docker rm -f"])
+def test_surviving_process_of_a_removed_service_is_stopped(how):
+    async def story(c):
+        container = await end_falsely_while_the_agent_is_down(c, how, is_recovering=True)
+        await c.remove("db")
+        await asyncio.sleep(60)
+        c["w1"].start()
+        await wait_for(c, "it has ended", lambda: not container.running and not c["w1"].engine.records, 30)
+
+    run(story)
+
+
 def is_updated(c):
     status = c.service("web").update_status
     assert status is None or status.state in ("updating", "completed"), status

@@ -242,6 +242,30 @@ def test_exit_that_the_engine_has_missed_does_not_delay_the_shutdown(repaired):
     play(scenario, managers=1, workers=1)
 
 
+@pytest.mark.parametrize("how", ["shutdown", "docker stop", "docker rm -f"])
+def test_process_that_survives_its_container_is_stopped_without_a_runner(how):
+    async def scenario(cluster):
+        await create(cluster, "db", on="w1", stop_s=40)
+        host = cluster["w1"]
+        (container,) = host.engine.running()
+        cluster.isolate("w1")
+        await host.stop()
+        host.engine.faults.runtime_missing = True
+        if how == "docker stop":
+            await host.engine.answer("POST", f"/containers/{container.id}/stop", {}, None)
+        elif how == "docker rm -f":
+            await host.engine.answer("DELETE", f"/containers/{container.id}", {"force": "1"}, None)
+        host.start()
+        await asyncio.sleep(1)
+        codes, _ = await power_off(host)
+        assert codes == [0]  # a power cut would make it 255
+        host.engine.faults.runtime_missing = False
+        cluster.heal()
+        host.start()
+
+    play(scenario, managers=1, workers=1)
+
+
 def test_shutdown_ends_when_the_engine_has_killed_a_task_without_containerd():
     async def scenario(cluster):
         await create(cluster, "db", on="w1")

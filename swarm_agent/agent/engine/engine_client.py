@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 from urllib.parse import urlencode
 
@@ -36,6 +36,16 @@ class EngineError(SwarmError):
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
         self.status = self.http_status = status
+
+
+@contextlib.contextmanager
+def missing_is_fine() -> Iterator[None]:
+    """Ignore the engine's error that an object does not exist, or is in the desired state already."""
+    try:
+        yield
+    except EngineError as err:
+        if err.status not in (404, 304):
+            raise
 
 
 class ApiVersions(NamedTuple):

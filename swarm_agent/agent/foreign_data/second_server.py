@@ -7,10 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import signal
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
-from swarm_agent.agent.tasks.host_processes import ContainerProcesses
 from swarm_agent.agent.tasks.runner import Runner
 from swarm_agent.objects.data_surveys import OtherWriter
 from swarm_agent.objects.enums import TaskState
@@ -32,10 +30,9 @@ class SecondServerGuard:
         self,
         find: FindEndangered | None,
         runners: Mapping[str, Runner],
-        processes: ContainerProcesses,
         now: Callable[[], int],
     ) -> None:
-        self._find, self._runners, self._processes, self._now = find, runners, processes, now
+        self._find, self._runners, self._now = find, runners, now
         self.checks: set[asyncio.Task[None]] = set()
 
     def handle_event(self, event: Json) -> None:
@@ -67,7 +64,7 @@ class SecondServerGuard:
         for task, writer in found:
             runner = self._runners.get(task.id)
             if runner is not None and runner.controller.container.pid:
-                self._processes.send_signal(runner.controller.container, signal.SIGKILL)
+                runner.controller.kill()
                 runner.kill_reason = (
                     f"the task was killed to protect its data, because container {writer.container} "
                     f"outside the swarm is a second PostgreSQL server on {writer.source}"

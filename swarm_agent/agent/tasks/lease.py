@@ -16,7 +16,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Protocol
 
-from swarm_agent.agent.engine.engine_client import Engine, EngineError
+from swarm_agent.agent.containers.adapter import ContainerAdapter
+from swarm_agent.agent.containers.host_containers import HostContainers
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.netd import lease_watchdog as guarding
 from swarm_agent.objects.errors import Unavailable
@@ -107,8 +108,8 @@ class LeaseFolder:
 class Lease:
     """The lease of this node. Containers are identified by their engine's ids."""
 
-    def __init__(self, engine: Engine, guard: LeaseGuard, now: Callable[[], float]) -> None:
-        self._engine = engine
+    def __init__(self, containers: HostContainers, guard: LeaseGuard, now: Callable[[], float]) -> None:
+        self._containers = containers
         self._guard = guard
         self._now = now
         self._number = 0
@@ -233,11 +234,7 @@ class Lease:
     async def _kill(self, container: str) -> None:
         """Kill the container. Repeated until it is known to have ended, because its start may still have been in progress."""
         try:
-            await self._engine.call("POST", f"/containers/{container}/kill", timeout_s=KILL_S)
-        except EngineError as err:
-            if err.status == 404:
+            if await ContainerAdapter.from_id(self._containers, container).kill(KILL_S):
                 self.ended(container)
-            elif err.status != 409:
-                log.warning("cannot kill container %s, trying again: %s", container[:12], err)
         except EngineUnreachable as err:
             log.warning("cannot kill container %s, trying again: %s", container[:12], err)

@@ -8,13 +8,14 @@ its log for as long as the task.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
 from typing import Any
 
-from swarm_agent.agent.engine.engine_client import Engine, EngineError
+from swarm_agent.agent.containers.adapter import ContainerAdapter
+from swarm_agent.agent.containers.host_containers import HostContainers
+from swarm_agent.agent.containers.state import ContainerPhase, ContainerState
+from swarm_agent.agent.engine.engine_client import EngineError, missing_is_fine
 from swarm_agent.agent.tasks.container import container_name
-from swarm_agent.agent.tasks.host_processes import ContainerProcesses
-from swarm_agent.agent.tasks.survivors import SurvivorCheck
+from swarm_agent.agent.tasks.container_setup import ContainerSetup
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.labels.options import PreStart
@@ -26,11 +27,6 @@ LOG_LINES = 3
 LOG_CHARACTERS = 300
 
 Body = dict[str, Any]
-Make = Callable[[str, Callable[[Body], Body]], Awaitable[None]]
-"""Create a container with this name on the task's networks. The function changes the body of the task's own create call."""
-
-Start = Callable[[str, str], Awaitable[None]]
-"""Start a container: its name and its id."""
 
 
 class StepFailed(SwarmError):
@@ -44,16 +40,12 @@ class StepFailed(SwarmError):
 class PreStartStep:
     """Every operation can be repeated and cancelled. ``news`` is set when one of the task's containers has changed."""
 
-    def __init__(
-        self, engine: Engine, processes: ContainerProcesses, task: Task, step: PreStart, news: asyncio.Event
-    ) -> None:
-        self._engine = engine
-        self._survivor = SurvivorCheck(processes)
+    def __init__(self, containers: HostContainers, task: Task, step: PreStart, news: asyncio.Event) -> None:
+        self._engine = containers.engine
         self._step = step
         self._news = news
         self.name = container_name(task) + SUFFIX
-        self.container_id = ""  # of the container, as last seen
-        self.inspected: Body = {}
+        self.container = ContainerAdapter(containers, self.name)
         self.image = step.image  # "": that of the task
         self.local_image = ""  # the name or id that stands for it on this node
 
@@ -61,14 +53,14 @@ class PreStartStep:
     def _path(self) -> str:
         return f"/containers/{self.name}"
 
-    async def run(self, make: Make, start: Start) -> None:
+    async def run(self, setup: ContainerSetup) -> None:
         """Run the step and return when it has exited with 0.
 
         Raises:
             StepFailed: it failed, could not be started, or took too long. The time limit starts again after a restart of the daemon.
         """
         try:
-            await self._begin(make, start)
+            await self._begin(setup)
         except EngineError as err:  # the engine refuses to create or to start it
             raise StepFailed(str(err)) from err
         seconds = self._step.timeout / 1e9
@@ -76,31 +68,32 @@ class PreStartStep:
             async with asyncio.timeout(seconds):
                 state = await self._its_end()
         except TimeoutError as err:
-            await self.stop(0)
+            await self.container.stop(0)
             raise StepFailed(f"not done within {seconds:g} s{await self._last_words()}") from err
-        code, trouble = state.get("ExitCode", 0), state.get("Error") or ""
+        code, trouble = state.exit_code, state.error
         if code or trouble:
             text = f"non-zero exit ({code})" + (f": {trouble}" if trouble else await self._last_words())
             raise StepFailed(text, code)
 
-    async def _begin(self, make: Make, start: Start) -> None:
-        found = await self._inspect()
-        if found is not None and _never_ran(found["State"]):
-            found = await self._discard()  # it is unknown whether it was already connected to its networks
-        if found is None:
-            await make(self.name, self._shape)
-            found = await self._inspect()
-        if found is not None and _never_ran(found["State"]):
-            await start(self.name, found["Id"])
+    async def _begin(self, setup: ContainerSetup) -> None:
+        state = await self.container.inspect()
+        if _never_ran(state):
+            state = await self._discard()  # it is unknown whether it was already connected to its networks
+        if state.phase is ContainerPhase.MISSING and not state.has_survived:
+            await setup.create(self.container, self._shape)
+            state = await self.container.inspect()
+        if _never_ran(state):
+            await setup.start(self.container)
 
-    async def _its_end(self) -> Body:
+    async def _its_end(self) -> ContainerState:
         while True:
             self._news.clear()
-            found = await self._inspect()
-            if found is None:
+            state = await self.container.inspect()
+            if state.phase is ContainerPhase.SURVIVING:
+                state = await self.container.stop(0)
+            if state.phase is ContainerPhase.MISSING:
                 raise StepFailed(f"container {self.name} was removed from the engine")
-            if not found["State"].get("Running"):
-                state: Body = found["State"]
+            if not state.is_alive:
                 return state
             await self._news.wait()
 
@@ -116,44 +109,16 @@ class PreStartStep:
         shaped["Image"] = self.local_image or self.image or body["Image"]
         return shaped
 
-    async def stop(self, grace_s: int) -> None:
-        """Stop the container within ``grace_s`` seconds. Does nothing if there is none."""
-        await self._survivor.learn_pid(self._inspect)
-        await _none_is_fine(
-            self._engine.call("POST", f"{self._path}/stop", query={"t": str(grace_s)}, timeout_s=grace_s + 60)
-        )
-        if self._survivor.has_process:
-            await self._inspect()
-
-    async def remove(self) -> None:
-        """Kill and remove the container. Does nothing if there is none."""
-        await _none_is_fine(
-            self._engine.call("DELETE", self._path, query={"v": "1", "force": "1"}, timeout_s=120)
-        )
-
-    async def _discard(self) -> Body | None:
-        """Remove a container that never ran; returns it if it still exists. An earlier attempt may have started it in the meantime, and the
+    async def _discard(self) -> ContainerState:
+        """Remove a container that never ran, and return its state. An earlier attempt may have started it in the meantime, and the
         engine then refuses to remove it."""
         try:
-            await _none_is_fine(self._engine.call("DELETE", self._path, query={"v": "1"}, timeout_s=120))
+            with missing_is_fine():
+                await self._engine.call("DELETE", self._path, query={"v": "1"}, timeout_s=120)
         except EngineError as err:
             if err.status != 409:
                 raise
-        return await self._inspect()
-
-    async def _inspect(self) -> Body | None:
-        try:
-            found: Body = await self._engine.call("GET", f"{self._path}/json")
-        except EngineError as err:
-            if err.status == 404:
-                await self._survivor.verify(None)
-                return None
-            raise EngineUnreachable(
-                f"the engine cannot report the state of the pre-start step: {err}"
-            ) from err
-        await self._survivor.verify(found)
-        self.container_id, self.inspected = found["Id"], found
-        return found
+        return await self.container.inspect()
 
     async def _last_words(self) -> str:
         """The last lines of the log, for an error message; "" if the log cannot be read."""
@@ -180,14 +145,6 @@ def text(raw: bytes) -> str:
     return out.decode(errors="replace")
 
 
-def _never_ran(state: Body) -> bool:
+def _never_ran(state: ContainerState) -> bool:
     """Whether the container was never started. After a failed start its status is "created" too, but with an exit code or an error."""
-    return state.get("Status") == "created" and not state.get("ExitCode") and not state.get("Error")
-
-
-async def _none_is_fine(call: Awaitable[Any]) -> None:
-    try:
-        await call
-    except EngineError as err:
-        if err.status not in (404, 304):
-            raise
+    return state.phase is ContainerPhase.CREATED and not state.exit_code and not state.error

@@ -173,7 +173,7 @@ class Runner:
                 try:
                     if await self._stop_what_nobody_started():
                         return
-                    if not await self.controller.clear_missed_exit():
+                    if not await self.controller.reconcile():
                         again = RETRY_S
                 except (SwarmError, OSError) as err:
                     log.info(

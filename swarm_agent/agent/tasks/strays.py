@@ -8,16 +8,14 @@ Labels that a container has only inherited from its image do not count.
 
 from __future__ import annotations
 
-import json
 import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from swarm_agent.agent.engine.engine_client import Engine, EngineError
+from swarm_agent.agent.containers.adapter import ContainerAdapter
+from swarm_agent.agent.containers.host_containers import HostContainers
 from swarm_agent.agent.engine.inherited_labels import has_inherited_labels
 from swarm_agent.agent.tasks.container import LABEL_CLUSTER, LABEL_NODE, LABEL_TASK
-from swarm_agent.agent.tasks.host_processes import ContainerProcesses
-from swarm_agent.agent.tasks.survivors import SurvivorCheck
 from swarm_agent.objects.errors import SwarmError
 
 log = logging.getLogger(__name__)
@@ -51,35 +49,32 @@ class Strays:
 
     def __init__(
         self,
-        engine: Engine,
-        processes: ContainerProcesses,
+        containers: HostContainers,
         cluster_id: str,
         node_id: str,
         gone: Callable[[str, str], Awaitable[None]],
         *,
         own_only: bool = False,
     ) -> None:
-        self._engine = engine
-        self._processes = processes
+        self._containers = containers
         of_node = [f"{LABEL_NODE}={node_id}"] if own_only else []
-        self._filters = json.dumps({"label": [f"{LABEL_CLUSTER}={cluster_id}", *of_node]})
+        self._filters = [f"{LABEL_CLUSTER}={cluster_id}", *of_node]
         # State format 1 had no cluster label. None: no container of that release is left.
-        self._legacy_filters: str | None = json.dumps({"label": [f"{LABEL_NODE}={node_id}"]})
+        self._legacy_filters: list[str] | None = [f"{LABEL_NODE}={node_id}"]
         self._gone = gone
-
-    async def _list(self, filters: str) -> list[dict[str, Any]]:
-        return (
-            await self._engine.call("GET", "/containers/json", query={"all": "1", "filters": filters}) or []
-        )
 
     async def look(self) -> list[LabelledContainer]:
         """All containers with the cluster's label. Raises the errors of the engine client."""
         legacy = []
         if self._legacy_filters is not None:
-            legacy = [c for c in await self._list(self._legacy_filters) if LABEL_CLUSTER not in c["Labels"]]
+            legacy = [
+                c
+                for c in await self._containers.list_all(self._legacy_filters)
+                if LABEL_CLUSTER not in c["Labels"]
+            ]
             if not legacy:
                 self._legacy_filters = None
-        listed = legacy + await self._list(self._filters)
+        listed = legacy + await self._containers.list_all(self._filters)
         return [
             LabelledContainer(
                 c["Id"],
@@ -89,23 +84,8 @@ class Strays:
                 c.get("Created", 0),
             )
             for c in listed
-            if not await has_inherited_labels(self._engine, c)
+            if not await has_inherited_labels(self._containers.engine, c)
         ]
-
-    async def _delete(self, container: LabelledContainer) -> None:
-        path, survivor = f"/containers/{container.id}", SurvivorCheck(self._processes)
-
-        async def inspect() -> None:
-            await survivor.verify(await self._engine.call("GET", f"{path}/json"))
-
-        if container.running:
-            await survivor.learn_pid(inspect)
-        try:
-            await self._engine.call("DELETE", path, query={"force": "1", "v": "1"})
-        except SwarmError:  # a removal that fails may have cleared the pid, too
-            await survivor.verify(None)
-            raise
-        await survivor.verify(None)
 
     async def remove(self, container: LabelledContainer) -> bool:
         """Kill and remove a container and its anonymous volumes; returns False if that failed."""
@@ -116,11 +96,7 @@ class Strays:
             extra={"task": container.task_id},
         )
         try:
-            await self._delete(container)
-        except EngineError as err:
-            if err.status not in (404, 304):
-                log.warning("cannot remove container %s: %s", container.id[:12], err)
-                return False
+            await ContainerAdapter.from_id(self._containers, container.id).remove()
         except (SwarmError, OSError) as err:
             log.warning("cannot remove container %s: %s", container.id[:12], err)
             return False

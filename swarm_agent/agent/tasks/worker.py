@@ -8,6 +8,7 @@ import itertools
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 
+from swarm_agent.agent.containers.host_containers import HostContainers
 from swarm_agent.agent.engine.engine_client import Engine
 from swarm_agent.agent.engine.engine_events import container_events, network_events
 from swarm_agent.agent.engine.engine_health import EngineHealth
@@ -15,15 +16,11 @@ from swarm_agent.agent.engine.images import Images
 from swarm_agent.agent.foreign_data.second_server import FindEndangered, SecondServerGuard
 from swarm_agent.agent.session.assigned import Assigned
 from swarm_agent.agent.tasks import container_check
-from swarm_agent.agent.tasks.container_controller import (
-    MAX_PARALLEL,
-    ContainerController,
-    Shared,
-)
+from swarm_agent.agent.tasks.container_controller import ContainerController
+from swarm_agent.agent.tasks.container_setup import MAX_PARALLEL, Shared
 from swarm_agent.agent.tasks.content_store import CheckPaths, ContentStore
 from swarm_agent.agent.tasks.draining import LookAt, connections_of
 from swarm_agent.agent.tasks.host_ports import HostPorts, IsFree, nobody_listens
-from swarm_agent.agent.tasks.host_processes import ContainerProcesses
 from swarm_agent.agent.tasks.lease import Lease
 from swarm_agent.agent.tasks.route_port import PortAccess
 from swarm_agent.agent.tasks.runner import RETRY_S, CannotWrite, Report, Runner
@@ -64,7 +61,7 @@ class Worker:
         now: Callable[[], int],
         lease: Lease,
         health: EngineHealth,
-        processes: ContainerProcesses,
+        containers: HostContainers,
         port_is_free: IsFree = nobody_listens,
         connections: LookAt = connections_of,
         cannot_write: CannotWrite = lambda err: False,  # noqa: ARG005
@@ -98,7 +95,7 @@ class Worker:
             lease,
             HostPorts(port_is_free),
             health,
-            processes,
+            containers,
             cluster_id,
             connections,
             task_socket or TaskSocket(),
@@ -109,11 +106,11 @@ class Worker:
         self.health = health
         self.must_halt: Callable[[str], bool] = lambda _task_id: False  # see ``node.shutdown``
         self.runners: dict[str, Runner] = {}
-        self._guard = SecondServerGuard(find_endangered, self.runners, processes, now)
+        self._guard = SecondServerGuard(find_endangered, self.runners, now)
         self._closing: dict[str, asyncio.Task[None]] = {}
         self._ending: dict[str, Runner] = {}  # those of them
         self._again: dict[str, Assigned] = {}  # assigned again while their old container is being removed
-        self._strays = Strays(engine, processes, cluster_id, node_id, self._stray_gone)
+        self._strays = Strays(containers, cluster_id, node_id, self._stray_gone)
         self._look = asyncio.Event()  # there may be strays
         self._told = False  # a full assignment has arrived
         self._repairs = Repairs()  # what other programs did to containers

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from swarm_agent.agent.tasks import shim_client
-from swarm_agent.agent.tasks.host_processes import KernelProcesses, parse_signal
+from swarm_agent.agent.containers import host_processes, shim_client
+from swarm_agent.agent.containers.host_processes import KernelProcesses, parse_signal
 from swarm_agent.objects.stored.records import ContainerStatus
 
 UNIMPLEMENTED = b"\x0a\x02\x08\x0c"
@@ -45,6 +45,52 @@ def test_only_a_process_in_the_containers_cgroup_is_signalled_and_awaited():
     with subprocess.Popen(["sleep", "60"]) as process:
         asyncio.run(main(process.pid))
     assert process.returncode == -signal.SIGUSR1
+
+
+ID = "ab" * 32
+
+
+def add_process(proc, pid, cgroup, *, state="S", threads=1, started=100):
+    (proc / str(pid)).mkdir()
+    (proc / f"{pid}/cgroup").write_text(f"{cgroup}\n")
+    (proc / f"{pid}/stat").write_text(f"{pid} (a) b) {state} {'0 ' * 16}{threads} 0 {started} 0\n")
+
+
+@pytest.mark.parametrize(
+    "cgroup",
+    [
+        f"0::/system.slice/docker-{ID}.scope",
+        f"0::/docker/{ID}",
+        f"0::/my.slice/my-db.slice/docker-{ID}.scope/init.scope",
+        f"0::/../../custom/parent/{ID}",
+        f"5:memory:/docker/{ID}\n4:cpu,cpuacct:/docker/{ID}\n0::/system.slice/containerd.service",
+        f"5:memory:/docker/{'cd' * 32}/docker/{ID}",
+    ],
+)
+def test_processes_are_found_in_any_layout_of_cgroups(tmp_path, cgroup):
+    add_process(tmp_path, 7, cgroup)
+    add_process(tmp_path, 8, cgroup.replace(ID, "ef" * 32))
+    (tmp_path / "9").mkdir()  # it ends during the scan
+    assert asyncio.run(KernelProcesses(str(tmp_path)).find(ID)) == [7]
+
+
+def test_oldest_process_comes_first_and_a_zombie_counts_only_with_threads(tmp_path):
+    add_process(tmp_path, 7, f"0::/docker/{ID}", started=1000)
+    add_process(tmp_path, 8, f"0::/docker/{ID}", state="Z")
+    add_process(tmp_path, 9, f"0::/docker/{ID}", state="Z", threads=2, started=900)
+    assert asyncio.run(KernelProcesses(str(tmp_path)).find(ID)) == [9, 7]
+
+
+def test_concurrent_searches_share_a_scan_that_began_after_them(tmp_path, monkeypatch):
+    scans = []
+    monkeypatch.setattr(host_processes, "_scan_cgroups", lambda _: scans.append(1) or {})
+
+    async def main():
+        processes = KernelProcesses(str(tmp_path))
+        await asyncio.gather(*(processes.find(ID) for _ in range(50)))
+
+    asyncio.run(main())
+    assert len(scans) == 2
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ from swarm_agent.agent.tasks.container import LABEL_CLUSTER, LABEL_TASK
 from swarm_agent.agent.tasks.strays import Strays
 from swarm_agent.volumes.engine_volumes import EngineVolumes
 from swarm_agent.volumes.processes import VolumeError
+from tests.lib.fake_engine import open_containers
 from tests.lib.virtual_loop import run
 from tests.unit.volumes.test_engine_volumes import VOLUME
 
@@ -30,10 +31,10 @@ class Engine:
 
 
 def test_container_of_a_committed_task_is_no_stray():
-    found = run(Strays(Engine(), None, "swarm", "node", None).look())
+    found = run(Strays(open_containers(Engine()), "swarm", "node", None).look())
     assert [container.id for container in found] == ["db.1.t2", "renamed"]
 
 
 def test_container_of_a_committed_task_protects_its_volume():
     with pytest.raises(VolumeError, match="in use by container rescue:"):
-        run(EngineVolumes(Engine()).release(VOLUME))
+        run(EngineVolumes(Engine(), open_containers(Engine())).release(VOLUME))

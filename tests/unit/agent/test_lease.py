@@ -14,7 +14,7 @@ from swarm_agent.agent.tasks.lease import Lease, LeaseFolder, LeaseGuard
 from swarm_agent.netd import lease_watchdog as guarding
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.leases import LEASE_S, START_S
-from tests.lib.fake_engine import FakeEngine, FakeEngineClient, Program
+from tests.lib.fake_engine import FakeEngine, FakeEngineClient, Program, open_containers
 from tests.lib.fake_guard import FakeGuard
 from tests.lib.virtual_loop import run
 
@@ -34,8 +34,9 @@ class World:
         self.engine = FakeEngine("host", random.Random(1))
         self.engine.images["web:1"] = Program()
         self.client: FakeEngineClient = self.engine.client()
+        self.containers = open_containers(self.client, self.engine)
         self.guard: LeaseGuard = FakeGuard(self.engine, self.clock)
-        self.lease = Lease(self.client, self.guard, self.clock)
+        self.lease = Lease(self.containers, self.guard, self.clock)
         self.id = ""
 
     async def start(self) -> None:
@@ -153,12 +154,12 @@ def test_a_new_daemon_goes_on_with_the_lease_of_the_last() -> None:
         w.lease.confirmed(w.lease.beat())
         w.lease.cover(w.id)
         w.clock.now += 4
-        again = Lease(w.client, w.guard, w.clock)
+        again = Lease(w.containers, w.guard, w.clock)
         assert again.left() == LEASE_S - 4
         again.runs(w.id)
         assert again.in_use
         w.clock.now += LEASE_S
-        late = Lease(w.client, w.guard, w.clock)
+        late = Lease(w.containers, w.guard, w.clock)
         assert late.ended(w.id), "it is known why this one ended"
 
     play(story)

@@ -11,7 +11,8 @@ import pytest
 from swarm_agent.agent.engine.engine_client import Engine
 from swarm_agent.agent.engine.engine_events import container_events
 from swarm_agent.agent.engine.images import Images
-from swarm_agent.agent.tasks.container_controller import ContainerController, Shared
+from swarm_agent.agent.tasks.container_controller import ContainerController
+from swarm_agent.agent.tasks.container_setup import Shared
 from swarm_agent.agent.tasks.content_store import ContentStore
 from swarm_agent.agent.tasks.host_ports import HostPorts
 from swarm_agent.agent.tasks.lease import Lease
@@ -21,7 +22,7 @@ from swarm_agent.objects.enums import TaskState as S
 from swarm_agent.objects.labels.options import PreStart
 from swarm_agent.objects.spec.specs import ContainerSpec, Healthcheck, Mount, TaskTemplate
 from swarm_agent.objects.stored.records import Generic, Revision, Task, TaskStatus
-from tests.lib.fake_engine import FakeEngine, Program, watch_engine
+from tests.lib.fake_engine import FakeEngine, Program, open_containers, watch_engine
 from tests.lib.fake_files import FakeFiles
 from tests.lib.fake_guard import FakeGuard
 from tests.lib.fake_network import FakeNodeNetwork
@@ -33,7 +34,9 @@ MAIN, STEP = "web.1.t", "web.1.t.pre-start"
 
 def no_lease(engine: Engine) -> Lease:
     """For tasks that need none."""
-    return Lease(engine, FakeGuard(FakeEngine("other", random.Random(1)), lambda: 0.0), lambda: 0.0)
+    return Lease(
+        open_containers(engine), FakeGuard(FakeEngine("other", random.Random(1)), lambda: 0.0), lambda: 0.0
+    )
 
 
 class World:

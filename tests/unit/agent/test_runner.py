@@ -13,7 +13,8 @@ import pytest
 
 from swarm_agent.agent.engine.engine_client import EngineError
 from swarm_agent.agent.engine.images import Images
-from swarm_agent.agent.tasks.container_controller import ContainerController, Shared, TaskFailed
+from swarm_agent.agent.tasks.container_controller import ContainerController, TaskFailed
+from swarm_agent.agent.tasks.container_setup import Shared
 from swarm_agent.agent.tasks.content_store import ContentStore
 from swarm_agent.agent.tasks.host_ports import HostPorts
 from swarm_agent.agent.tasks.lease import Lease
@@ -31,7 +32,7 @@ from swarm_agent.objects.stored.records import (
     Task,
     TaskStatus,
 )
-from tests.lib.fake_engine import FakeEngine, watch_engine
+from tests.lib.fake_engine import FakeEngine, open_containers, watch_engine
 from tests.lib.fake_files import FakeFiles
 from tests.lib.fake_guard import FakeGuard
 from tests.lib.fake_network import FakeNodeNetwork
@@ -110,7 +111,7 @@ class Script:
             raise EngineUnreachable("the engine is away")
         return self.running
 
-    async def clear_missed_exit(self) -> bool:
+    async def reconcile(self) -> bool:
         return True
 
     def let_go(self) -> None:
@@ -377,7 +378,7 @@ def controller(
 ) -> tuple[ContainerController, ScriptedEngine]:
     engine = ScriptedEngine(*states)
     guard = FakeGuard(FakeEngine("other", random.Random(1)), lambda: 0.0)
-    lease = Lease(engine, guard, lambda: 0.0)  # for tasks that need none
+    lease = Lease(open_containers(engine), guard, lambda: 0.0)  # for tasks that need none
     contents = ContentStore("n", FakeFiles())
     ports = HostPorts(lambda protocol, port: True)
     net = network or FakeNodeNetwork()

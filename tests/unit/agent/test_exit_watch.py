@@ -5,8 +5,9 @@ import errno
 import os
 
 from swarm_agent.agent.conditions import LocalConditions
+from swarm_agent.agent.containers.exit_watch import ExitWatch
+from swarm_agent.agent.containers.host_containers import HostContainers
 from swarm_agent.agent.engine.engine_health import EngineHealth
-from swarm_agent.agent.tasks.process_watch import ProcessWatch
 from swarm_agent.objects.stored.records import ContainerStatus
 from tests.lib import virtual_loop
 
@@ -30,11 +31,14 @@ class RefusingProcesses:
 
 def watch_for_a_minute(processes):
     async def follow():
-        watch = ProcessWatch(processes, EngineHealth(None, LocalConditions(), None), decisive=False)
+        watch = ExitWatch(
+            HostContainers(None, processes), EngineHealth(None, LocalConditions(), None), decisive=False
+        )
         watch.follow(ContainerStatus(container_id="c", pid=7))
         await asyncio.sleep(60)
+        ended = watch.exit
         watch.close()
-        return watch.exit
+        return ended
 
     return virtual_loop.run(follow())
 

@@ -1,21 +1,32 @@
-"""Watches and signals the main processes of containers through the kernel, without the engine."""
+"""Finds, watches and signals the processes of containers through the kernel, without the engine.
+
+A container's cgroup has its id in its path, with cgroup v1 and v2, with either driver, and below any parent.
+``/proc/PID/cgroup`` shows that path, even where no cgroup file system is mounted.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import os
+import re
 import signal
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Protocol
 
-from swarm_agent.agent.tasks import shim_client
+from swarm_agent.agent.containers import shim_client
 from swarm_agent.objects.stored.records import ContainerStatus
 from swarm_agent.system import syscalls
 
+_CONTAINER_ID = re.compile(rb"[0-9a-f]{64}")
+_STATE, _THREADS, _START_TIME = 0, 17, 19  # fields of /proc/PID/stat, after the program's name
+
 
 class ContainerProcesses(Protocol):
+    async def find(self, container_id: str) -> Sequence[int]:
+        """Return the live processes in the container's cgroup, the oldest first: that is the main one."""
+
     async def wait(self, container: ContainerStatus) -> bool:
         """Wait until the process has ended. Returns False at once if this host has no such process."""
 
@@ -28,6 +39,21 @@ class ContainerProcesses(Protocol):
 
 class KernelProcesses:
     """Uses a pidfd, which costs nothing while the process runs and cannot hit a reused pid."""
+
+    def __init__(self, proc: str = "/proc") -> None:
+        self._proc = proc
+        self._scanning = asyncio.Lock()
+        self._scans = 0  # that have begun
+        self._latest: tuple[int, dict[str, list[int]]] = (0, {})  # a scan's number and result
+
+    async def find(self, container_id: str) -> Sequence[int]:
+        """Concurrent callers share a scan, but only one that began after their call."""
+        outdated = self._scans
+        async with self._scanning:
+            if self._latest[0] <= outdated:
+                self._scans += 1
+                self._latest = self._scans, await asyncio.to_thread(_scan_cgroups, self._proc)
+        return _sort_live(self._proc, self._latest[1].get(container_id, ()))
 
     async def wait(self, container: ContainerStatus) -> bool:
         loop = asyncio.get_running_loop()
@@ -49,6 +75,33 @@ class KernelProcesses:
 
     async def read_exit_code(self, container: ContainerStatus) -> int | None:
         return await asyncio.to_thread(shim_client.read_exit_code, container.container_id)
+
+
+def _scan_cgroups(proc: str) -> dict[str, list[int]]:
+    """Return the pids by container id. The process of a nested container belongs to the outer one too."""
+    found: dict[str, list[int]] = {}
+    for name in filter(str.isdigit, os.listdir(proc)):  # noqa: PTH208
+        for container_id in set(_CONTAINER_ID.findall(_read(f"{proc}/{name}/cgroup"))):
+            found.setdefault(container_id.decode(), []).append(int(name))
+    return found
+
+
+def _sort_live(proc: str, pids: Sequence[int]) -> list[int]:
+    """Sort by age, and leave out zombies, which stay in a cgroup v2 until their parent collects them."""
+    stats = {pid: _read(f"{proc}/{pid}/stat").rpartition(b")")[2].split() for pid in pids}
+    live = [
+        pid for pid, stat in stats.items() if stat and (stat[_STATE] not in b"ZX" or int(stat[_THREADS]) > 1)
+    ]
+    return sorted(live, key=lambda pid: (int(stats[pid][_START_TIME]), pid))
+
+
+def _read(path: str) -> bytes:
+    """Return nothing for a process that has ended or is hidden."""
+    try:
+        with open(path, "rb", buffering=0) as file:
+            return file.readall()
+    except (FileNotFoundError, ProcessLookupError, PermissionError):
+        return b""
 
 
 @contextlib.contextmanager

@@ -1,0 +1,1 @@
+"""Decides whether a container runs, from the engine's report and the kernel, and stops it."""

@@ -1,0 +1,205 @@
+"""Creates and starts a task's containers, with their image, ports, networks, files and lease."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from functools import partial
+from typing import Any, NamedTuple
+
+from swarm_agent.agent.containers.adapter import ContainerAdapter
+from swarm_agent.agent.containers.host_containers import HostContainers
+from swarm_agent.agent.engine.api_changes import adapt_container, add_endpoint_sysctls
+from swarm_agent.agent.engine.engine_client import Engine, EngineError
+from swarm_agent.agent.engine.engine_health import EngineHealth
+from swarm_agent.agent.engine.images import Images
+from swarm_agent.agent.tasks.container import create_body, needed_api
+from swarm_agent.agent.tasks.content_store import ContentStore
+from swarm_agent.agent.tasks.draining import LookAt, connections_of
+from swarm_agent.agent.tasks.host_ports import HostPorts
+from swarm_agent.agent.tasks.lease import Lease
+from swarm_agent.agent.tasks.route_port import PortAccess
+from swarm_agent.agent.tasks.task_networks import attach_request
+from swarm_agent.agent.tasks.task_socket import TaskSocket
+from swarm_agent.network.model.contract import ContainerNetwork, NodeNetwork
+from swarm_agent.objects import ports
+from swarm_agent.objects.errors import FailedPrecondition, SwarmError, Unavailable
+from swarm_agent.objects.json_types import Json
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.driver_options import get_sysctls
+from swarm_agent.objects.stored.records import Revision, Task
+
+log = logging.getLogger(__name__)
+
+MAX_PARALLEL = 8  # concurrent create and start calls to the engine; more only makes each slower
+
+
+class EngineTooOld(SwarmError):
+    """This node's engine does not support an option of the task."""
+
+
+class Shared(NamedTuple):
+    """What the controllers of a node share."""
+
+    engine: Engine
+    network: NodeNetwork
+    images: Images
+    slots: asyncio.Semaphore
+    contents: ContentStore
+    lease: Lease
+    ports: HostPorts
+    health: EngineHealth
+    containers: HostContainers
+    cluster_id: str = ""
+    connections: LookAt = connections_of
+    task_socket: TaskSocket = TaskSocket()
+    prepare_volume: Callable[[str, bool], Awaitable[None]] | None = None
+    port_access: PortAccess = PortAccess()
+
+
+class ContainerSetup:
+    """``volumes``: the managed volumes that this node owns for the task.
+
+    ``report_detail`` is called with an addition to the task's status message.
+    """
+
+    def __init__(
+        self,
+        shared: Shared,
+        task: Task,
+        revision: Revision,
+        logins: Mapping[str, tuple[str, ...]],
+        volumes: tuple[str, ...],
+        report_detail: Callable[[str], None],
+    ) -> None:
+        self._shared = shared
+        self._engine = shared.engine
+        self._task = task
+        self._revision = revision
+        self._logins = logins
+        self._volumes = volumes
+        self._report_detail = report_detail
+        self._lease = shared.lease if revision.singleton else None
+        self._details: dict[str, str] = {}
+
+    async def pull(self, image: str) -> str:
+        """Make an image available, and return the name or id that it has on this node."""
+        logins, report = self._logins.get(image, ()), partial(self._set_detail, "image")
+        return await self._shared.images.ensure(image, logins, task=self._task, report=report)
+
+    def _set_detail(self, subject: str, detail: str) -> None:
+        self._details[subject] = detail
+        self._report_detail("; ".join(filter(None, self._details.values())))
+
+    async def describe_held_ports(self) -> str:
+        """Describe the task's host-mode ports that a program of this host holds: clients would reach it."""
+        wanted = [
+            (defaults.protocol(p), p.published_port)
+            for p in self._revision.endpoint.ports or ()
+            if defaults.publish_mode(p) == "host" and p.published_port
+        ]
+        if not wanted:
+            return ""
+        holders = await self._shared.network.port_holders(shared=False)
+        node = self._shared.contents.node_name
+        return "; ".join(ports.not_taken(key, [(node, holders[key])]) for key in wanted if key in holders)
+
+    async def create(self, container: ContainerAdapter, shape: Callable[[Json], Json]) -> None:
+        """Create a container on the task's networks. ``shape`` may change the body of the create call."""
+        async with self._shared.slots:
+            revision = self._shared.contents.expanded(self._task, self._revision)
+            wiring = await self._attach_networks(revision)
+            body = await self._build_body(container.name, revision, wiring)
+            mounts = body["HostConfig"]["Mounts"]
+            version = (await self._engine.versions()).negotiate()
+            connect = add_endpoint_sysctls(dict(wiring.connect), get_sysctls(revision.template))
+            body, connect = adapt_container(shape(body), connect, version)
+            await self._prepare_volumes(mounts)
+            await container.begin(self._call_create(container.name, body))
+            for network, endpoint in connect.items():
+                await self._engine.call(
+                    "POST",
+                    f"/networks/{network}/connect",
+                    body={"Container": container.name, "EndpointConfig": endpoint},
+                )
+
+    async def _attach_networks(self, revision: Revision) -> ContainerNetwork:
+        """Return the network settings. A predefined local network of the engine needs none of ours."""
+        if not (self._task.node_address or self._task.networks):
+            local = [t.target for t in self._revision.template.networks or () if t.target]
+            return ContainerNetwork(network_mode=local[0] if local else "default", first=None)
+        try:
+            return await self._shared.network.attach(attach_request(self._task, revision))
+        except FailedPrecondition as err:
+            raise Unavailable(str(err)) from err  # retry: the network view with the task has not arrived yet
+
+    async def _build_body(self, name: str, revision: Revision, wiring: ContainerNetwork) -> Json:
+        shared, task = self._shared, self._task
+        files = await shared.contents.provide(task, revision)
+        nano_cpus = shared.contents.node.description.nano_cpus
+        body = create_body(task, revision, wiring, files, shared.cluster_id, nano_cpus)
+        host_config = body["HostConfig"]
+        host_config["Mounts"] = await shared.task_socket.select(
+            host_config["Mounts"], task, revision, self._engine
+        )
+        if self._lease is not None:
+            host_config["Devices"] = [*host_config.get("Devices", ()), self._lease.describe_permit(name)]
+        return body
+
+    async def _prepare_volumes(self, mounts: Iterable[Json]) -> None:
+        if self._shared.prepare_volume is not None:
+            written = (m["Source"] for m in mounts if m["Type"] == "volume" and not m["ReadOnly"])
+            for volume in dict.fromkeys((*self._volumes, *written)):
+                await self._shared.prepare_volume(volume, volume in self._volumes)
+
+    async def _call_create(self, name: str, body: dict[str, Any]) -> None:
+        api, what = needed_api(self._revision)
+        more: dict[str, Any] = {"api": api} if what else {}
+        try:
+            with self._shared.health.expect_progress(starts=False):
+                created = await self._engine.call(
+                    "POST", "/containers/create", query={"name": name}, body=body, **more
+                )
+            self._report_warnings(created.get("Warnings") or ())
+        except EngineError as err:
+            if what and "is too new" in str(err):
+                version = ".".join(map(str, api))
+                raise EngineTooOld(
+                    f"{what} needs an engine of API {version} or newer on this node: {err}"
+                ) from err
+            if err.status != 409:  # conflict: created by an earlier attempt whose answer was lost
+                raise
+
+    def _report_warnings(self, warnings: Iterable[str]) -> None:
+        """Log the engine's warnings. Those about a limit that it will not enforce go into the status, too."""
+        for warning in warnings:
+            log.warning(
+                "the engine created a container with a warning: %s", warning, extra={"task": self._task.id}
+            )
+            if "discarded" in warning:
+                self._set_detail(warning, f"warning: {warning.rstrip('.')}")
+
+    async def start(self, container: ContainerAdapter) -> None:
+        """Start an inspected container, under the lease if the task needs one."""
+        shared, task, container_id = self._shared, self._task, container.state.id
+        revision = shared.contents.expanded(task, self._revision)
+        if task.networks:
+            await shared.network.write_hosts(attach_request(task, revision), container_id)
+        # A reboot since the container's creation has removed its secrets and configs.
+        await shared.contents.prepare_start(task, revision, self._engine, container.name)
+        await shared.task_socket.prepare(task, revision)
+        if self._lease is not None:
+            self._lease.cover(container_id)
+        await container.begin(self._call_start(container.name, container_id))
+
+    async def _call_start(self, name: str, container_id: str) -> None:
+        try:
+            permit = self._lease.permit_start(name) if self._lease is not None else contextlib.nullcontext()
+            with permit, self._shared.health.expect_progress(starts=True):
+                await self._engine.call("POST", f"/containers/{name}/start", timeout_s=120)
+        except EngineError as err:
+            if self._lease is not None:
+                self._lease.ended(container_id)  # the engine refuses, so nothing runs
+            raise EngineError(err.status, f"starting container failed: {err}") from err

@@ -94,6 +94,14 @@ def test_an_agent_that_is_in_no_swarm(swarm: Swarm, inventory: Path) -> None:
     assert foretold_and_done(inventory) == {("Join the swarm", name), (node, name)}
 
 
+def test_rebuilt_worker_replaces_its_former_node(swarm, inventory):
+    former = swarm.nodes(MANAGER)[swarm.hosts.name(WORKER)]["ID"]
+    swarm.hosts.ssh(WORKER, "systemctl stop swarm-agent && find /var/lib/swarm-agent -mindepth 1 -delete")
+    assert any("former nodes" in task for task, _host in foretold_and_done(inventory))
+    nodes = swarm.get(MANAGER, "/nodes")
+    assert [(node["Status"]["State"], node["ID"] == former) for node in nodes] == [("ready", False)] * 2
+
+
 def test_a_member_whose_agent_is_stopped(swarm: Swarm, inventory: Path) -> None:
     start = "Start the network plugin and the agent"
     for number in (MANAGER, WORKER):

@@ -57,6 +57,17 @@ def reset_on_terminal(inventory, directory, answer):
     return process.returncode
 
 
+def test_rebuilt_manager_replaces_its_former_node(swarm, run):
+    former = get_node(swarm, 2)["ID"]
+    swarm.hosts.ssh(2, "systemctl stop swarm-agent && find /var/lib/swarm-agent -mindepth 1 -delete")
+    assert f"former node {former} of {swarm.hosts.name(2)} would be removed" in run("site", "--check")
+    assert f"former node {former} of {swarm.hosts.name(2)} was removed" in run("site")
+    nodes = swarm.get(1, "/nodes")
+    assert [node["ManagerStatus"]["Reachability"] for node in nodes] == ["reachable"] * 3
+    assert former not in [node["ID"] for node in nodes]
+    assert "former node" not in run("site")
+
+
 def test_reboot_keeps_the_volume_and_rebalances(swarm, run, volume):
     before = get_node(swarm, 3)["Spec"]
     with calling(swarm, [1, 2], 8080) as calls:

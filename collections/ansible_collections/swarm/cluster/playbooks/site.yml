@@ -137,9 +137,9 @@
             and q('swarm.cluster.swarm_hosts', 'managers', 'workers') | map('extract', hostvars)
             | swarm.cluster.swarm_inspected | map(attribute='ansible_facts.cluster_host.smoke_test.passed') | reject | list
        else 0 }}
-  vars: &membership
+  vars:
     # False for a new host if the tag membership is not selected.
-    cluster_has_joined: >-
+    cluster_has_joined: &has_joined >-
       {{ ansible_facts.cluster_host.swarm.state not in ['absent', 'inactive']
          or swarm_manager_joined is defined or swarm_worker_joined is defined }}
   tasks:
@@ -159,7 +159,10 @@
 - name: Set up proxy hosts, and compare the swarm with the inventory
   hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers', 'workers') }}"
   gather_facts: false
-  vars: *membership
+  vars:
+    cluster_has_joined: *has_joined
+    # scale.yml is about to remove them.
+    cluster_leaving: "{{ [cluster_remove | default([], true)] | flatten | map('split', ',') | flatten | map('trim') }}"
   tasks:
     - name: Install or remove the reverse proxy
       ansible.builtin.include_role:
@@ -185,15 +188,44 @@
       register: cluster_found
       when: swarm_manager_seed | default('') != ''
 
+    - name: Remove the former nodes of rebuilt hosts, and check the quorum
+      tags: [membership]
+      swarm.cluster.swarm_maintenance:
+        step: replace
+        # The facts may date from before a host joined.
+        hosts: >-
+          {%- set found = [] -%}
+          {%- for own in ansible_play_hosts | map('extract', hostvars) -%}
+          {%- set facts = own.ansible_facts.cluster_host -%}
+          {%- set joined = own.swarm_manager_joined.node_id | default('') or own.swarm_worker_joined.node_id | default('') -%}
+          {%- set _ = found.append({'node_id': joined or facts.swarm.node_id or facts.stored.node_id,
+                                    'hostname': facts.hostname, 'addresses': facts.addresses.values() | flatten}) -%}
+          {%- endfor -%}
+          {{ found }}
+        nodes: "{{ cluster_leaving }}"
+        wait_timeout: 90
+      delegate_to: "{{ swarm_manager_seed | default('', true) or inventory_hostname }}"
+      run_once: true
+      register: cluster_replaced
+      when:
+        - cluster_found.nodes | default([]) | length > 0
+        # restore.yml first copies their labels.
+        - cluster_playbook | default('') != 'restore'
+        # Otherwise the call is saved. In check mode, a rebuilt host has not joined, and has only one record.
+        - >-
+          ansible_check_mode or cluster_found.nodes | rejectattr('Status.State', 'equalto', 'ready') | length > 0
+          or cluster_found.nodes | map(attribute='Description.Hostname') | unique | length < cluster_found.nodes | length
+
     - name: Warn about nodes missing from the inventory
       tags: [membership]
       swarm.cluster.swarm_inventory:
-        nodes: "{{ cluster_found.nodes | rejectattr('Description.Hostname', 'in', cluster_leaving) }}"
+        nodes: "{{ cluster_others }}"
       vars:
-        # scale.yml is about to remove them.
-        cluster_leaving: "{{ [cluster_remove | default([], true)] | flatten | map('split', ',') | flatten }}"
+        cluster_others: >-
+          {{ cluster_found.nodes | default([]) | rejectattr('Description.Hostname', 'in', cluster_leaving)
+             | rejectattr('ID', 'in', cluster_leaving + cluster_replaced.former | default([])) }}
       run_once: true
       # restore.yml removes the former records of its hosts afterwards.
       when:
-        - cluster_found.nodes | default([]) | length > 0
+        - cluster_others | length > 0
         - cluster_playbook | default('') != 'restore'

@@ -12,6 +12,7 @@ Json = dict[str, Any]
 # Service label with the id of the node that the service is pinned to. Released agents reject unknown
 # labels that begin with "swarm-agent.".
 PIN_LABEL = "swarm-agent-maintenance-pin"
+VOLUME_TRACKING_LEVEL = 4
 MANAGED_VOLUME_LEVEL = 5
 MAINTENANCE_LABEL = "swarm-agent.maintenance"
 AFFINITY_LABEL = "swarm-agent.volume-affinity"

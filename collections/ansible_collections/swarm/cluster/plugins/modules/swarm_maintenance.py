@@ -26,14 +26,22 @@ attributes:
     support: full
 options:
   node:
-    description: ID of the node. Required, except with V(check_proxies), V(silence) and V(unsilence).
+    description: ID of the node. Not used by V(check_proxies), V(replace), V(silence) and V(unsilence).
     type: str
   nodes:
-    description: With V(check_proxies) and V(silence), the IDs of the nodes. None silences the whole swarm.
+    description:
+      - With V(check_proxies) and V(silence), the IDs of the nodes. None silences the whole swarm.
+      - With V(replace), the IDs or names of nodes to ignore.
     type: list
     elements: str
     default: []
     version_added: 0.5.0
+  hosts:
+    description: With V(replace), the C(node_id), C(hostname) and C(addresses) of each host.
+    type: list
+    elements: dict
+    default: []
+    version_added: 0.9.0
   reason:
     description: With V(silence) and V(unsilence), the name of the silence.
     type: str
@@ -46,10 +54,11 @@ options:
       - V(check_movable) fails if the node owns a managed volume that a drain would not move.
       - V(check_moved) fails if it still owns one.
       - V(check_proxies) fails if services have routes, and O(nodes) are the last proxy hosts that are up.
+      - V(replace) removes the former nodes of rebuilt O(hosts), and warns about managers that are down.
       - V(silence) postpones notifications for O(wait_timeout) and five minutes. It never reports a change.
       - V(unsilence) ends the silences with O(reason) a minute from now, when their findings have cleared.
     type: str
-    choices: [report, start, finish, check_movable, check_moved, check_proxies, silence, unsilence]
+    choices: [report, start, finish, check_movable, check_moved, check_proxies, replace, silence, unsilence]
     required: true
   availability:
     description: With V(finish), the availability to set instead of the recorded one.
@@ -79,6 +88,11 @@ replicas:
   description: Running tasks by service ID, for the services with a volume on the node.
   returned: when O(step=start)
   type: dict
+former:
+  description: The IDs of the hosts' former nodes, whether they were removed or not.
+  returned: when O(step=replace)
+  type: list
+  elements: str
 silences:
   description: The silences in force; none if the swarm sends no notifications.
   returned: when O(step=silence) or O(step=unsilence)
@@ -93,6 +107,7 @@ from collections.abc import Callable
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import (
     _client,
+    _former_nodes,
     _last_proxy,
     _maintenance,
     _outcome,
@@ -102,7 +117,6 @@ from ansible_collections.swarm.cluster.plugins.module_utils._maintenance import 
 
 # Node labels, so that an interrupted run can continue.
 AVAILABILITY_LABEL = "swarm-agent.before-maintenance"
-VOLUME_TRACKING_LEVEL = 4
 NOTIFICATIONS_LEVEL = 7
 NODE_STEPS = ("report", "start", "finish", "check_movable", "check_moved")
 SILENCE_STEPS = ("silence", "unsilence")
@@ -131,7 +145,7 @@ class MaintenanceModule:
 
     def report(self) -> None:
         found = []
-        tracked = self.level >= VOLUME_TRACKING_LEVEL
+        tracked = self.level >= _maintenance.VOLUME_TRACKING_LEVEL
         for volume in self.client.get("/swarm-agent/volumes", {"node": self.node_id}) if tracked else ():
             if _maintenance.moves_on_drain(volume, self.node):
                 continue
@@ -169,7 +183,7 @@ class MaintenanceModule:
             raise ApiError(
                 f"{self.hostname} was not removed: it has the only current copy of volume "
                 f"{', '.join(volume['Name'] for volume in volumes)}. Move, fail over or restore it with "
-                f"swarmctl volume, or give up the data with docker node rm --force {self.hostname}"
+                f"swarmctl volume, or give up the data with docker node rm --force {self.node_id}"
             )
 
     def start(self) -> None:
@@ -185,7 +199,7 @@ class MaintenanceModule:
         added = {AVAILABILITY_LABEL: before}
         if before != "drain":  # otherwise the tasks would wait for ever
             added[MAINTENANCE_LABEL] = "true"
-            if self.level < VOLUME_TRACKING_LEVEL:
+            if self.level < _maintenance.VOLUME_TRACKING_LEVEL:
                 self.pin([service for service in services if _maintenance.needs_pin(service["Spec"])])
         self.update(self.path, lambda now: {**now, "Labels": {**(now.get("Labels") or {}), **added}})
 
@@ -353,6 +367,8 @@ def check_proxies(module: AnsibleModule) -> Json:
 def run(module: AnsibleModule) -> Json:
     if module.params["step"] == "check_proxies":
         return check_proxies(module)
+    if module.params["step"] == "replace":
+        return _former_nodes.FormerNodeRemover(module, module.params["nodes"]).run()
     if module.params["step"] in SILENCE_STEPS:
         return {"changed": False, "silences": set_silence(module)}
     return MaintenanceModule(module).run()
@@ -363,8 +379,13 @@ def main() -> None:
         _client.ARGUMENTS,
         node={"type": "str"},
         nodes={"type": "list", "elements": "str", "default": []},
+        hosts={"type": "list", "elements": "dict", "default": []},
         reason={"type": "str"},
-        step={"type": "str", "choices": [*NODE_STEPS, "check_proxies", *SILENCE_STEPS], "required": True},
+        step={
+            "type": "str",
+            "choices": [*NODE_STEPS, "check_proxies", "replace", *SILENCE_STEPS],
+            "required": True,
+        },
         availability={"type": "str", "choices": ["active", "pause", "drain"]},
         replicas={"type": "dict", "default": {}},
         wait_timeout={"type": "int", "default": 600},

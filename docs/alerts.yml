@@ -166,7 +166,7 @@ groups:
           description: swarmctl doctor names the cause and the fix.
       - alert: SwarmWarningFinding
         expr: >-
-          swarm_doctor_findings{code=~"NODE_SILENT|DISK_FILLING|NODE_CONDITION|CLOCK_OFF"} > 0
+          swarm_doctor_findings{code=~"NODE_SILENT|DISK_FILLING|NODE_CONDITION|CLOCK_OFF|LIVE_RESTORE_OFF"} > 0
           or swarm_doctor_findings{code=~"CERTIFICATE_REFUSED|ROTATION_WAITS|PATH_NARROW|DATA_SHARED"} > 0
           or swarm_doctor_findings{code=~"RESOLVER_UNREACHABLE|CONTAINER_STUCK|CONTAINER_MISSING"} > 0
           or swarm_doctor_findings{code=~"SUBNET_IN_USE|PORT_HELD|PORT_NOT_LISTENING|UPDATE_STUCK"} > 0

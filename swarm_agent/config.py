@@ -64,6 +64,9 @@ class AgentConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """Whether the engine may be a member of a Docker Swarm at the same time. That swarm keeps its containers, networks and ports; without
     ``live-restore``, which it rules out, a restart of the engine ends the containers of both. Each swarm needs ports of its own."""
 
+    expect_live_restore: bool = True
+    """Whether an engine without ``live-restore`` raises the finding ``LIVE_RESTORE_OFF``."""
+
     join_port: int = 2377
     """TCP, managers only: the join server."""
 

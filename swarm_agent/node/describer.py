@@ -10,9 +10,11 @@ import contextlib
 import logging
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
+from swarm_agent.agent.checks.live_restore import check_live_restore
 from swarm_agent.agent.conditions import LocalConditions
 from swarm_agent.agent.engine.engine_health import EngineHealth
 from swarm_agent.agent.network_applier import NetworkApplier
@@ -24,6 +26,7 @@ from swarm_agent.ca.tokens import root_digest
 from swarm_agent.node.context import NodeContext
 from swarm_agent.node.state import DESCRIPTION, NodeStateFiles
 from swarm_agent.objects.errors import SwarmError
+from swarm_agent.objects.examination import Trouble
 from swarm_agent.objects.stored import conditions
 from swarm_agent.objects.stored.records import HostNet, NodeDescription
 from swarm_agent.system import ticks
@@ -54,6 +57,7 @@ class NodeDescriber:
         self._reported = NodeDescription()  # the description last sent to a manager
         self._held_ports = HeldPorts()
         self._host_net = HostNet()
+        self.troubles: tuple[Trouble, ...] = ()  # of the engine's settings
         self._mtu = 0  # the last one that was known
         self._describing = asyncio.Lock()  # an older description must not overtake a newer one
         self.due = asyncio.Event()  # set it to have the node described again soon
@@ -62,6 +66,10 @@ class NodeDescriber:
         self.health = EngineHealth(
             self._engine, self.conditions, self._environment.engine_disks(), self._network.check_netd
         )
+
+    def _record_info(self, info: dict[str, Any]) -> None:
+        self.health.record_info(info)
+        self.troubles = check_live_restore(info, self._config)
 
     async def _describe(self) -> None:
         """Update the description. Raises the engine's errors. An unreadable network keeps its last state."""
@@ -77,7 +85,7 @@ class NodeDescriber:
             self._held_ports.ports,
             self._host_net,
             self._node_files.membership.data_addr,
-            self.health.record_info,
+            self._record_info,
         )
         port = self._config.volume_port
         tools = self._environment.volume_tools(port, self._config.volume_pool)

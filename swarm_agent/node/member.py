@@ -94,7 +94,11 @@ class LocalMember:
             network,
             self.views,
             self.workload.worker,
-            lambda: (*self.managing.certificate.troubles(), *self.workload.proxy.failing.troubles),
+            lambda: (
+                *self.managing.certificate.troubles(),
+                *self.workload.proxy.failing.troubles,
+                *self._describer.troubles,
+            ),
             lambda: self.manager.state_digests if self.manager is not None else None,
             self.session.report_check,
             supervisor,

@@ -172,3 +172,25 @@ def test_diff_has_no_passwords(tmp_path, run):
     (diff,) = run(settings={"live-restore": True})["diff"]
     assert json.loads(diff["after"])["proxies"] == {"http-proxy": "http://***@proxy:3128"}
     assert "pw-7f3a" not in str(diff)
+
+
+@pytest.mark.parametrize("check", [False, True])
+def test_overwritten_settings_cause_a_warning_without_secrets(tmp_path, run, capsys, check):
+    ours = {"live-restore": True, "log-opts": {"splunk-token": "hunter2"}}
+    run(settings={**ours, "log-opts": {}})
+    run(settings=ours)
+    assert capsys.readouterr().out == ""
+
+    (tmp_path / "docker/daemon.json").write_text('{"log-opts": {"max-size": "1m"}}')
+    assert run(settings=ours, check=check)["changed"]
+    warning = capsys.readouterr().out
+    assert "has removed or changed live-restore, log-opts" in warning
+    assert "docker_daemon_options of geerlingguy.docker: live-restore: true; log-opts with" in warning
+    assert "hunter2" not in warning
+
+
+def test_other_writer_with_the_same_settings_is_left_alone(tmp_path, run, capsys):
+    run(settings=OURS)
+    (tmp_path / "docker/daemon.json").write_text(json.dumps({**OURS, "debug": True}, indent=4))
+    assert not run(settings=OURS, purge=True)["changed"]
+    assert capsys.readouterr().out == ""

@@ -23,6 +23,7 @@ READ_TASK, KEEP_TASK = yaml.safe_load((ROLE / "tasks/keep_settings.yml").read_te
 CONFIG = "/etc/swarm-agent/agent.toml"
 HOSTS = {
     "plain": {},
+    "no_live_restore": {"swarm_engine_settings": '{"live-restore": false}'},
     "guest": {"swarm_engine_guest": True, "swarm_agent_socket": "own", "swarm_engine_socket": "/run/e.sock"},
     "tuned": {
         "swarm_advertise_addr": "192.0.2.1",
@@ -90,8 +91,10 @@ def render_files(folder, hosts, *steps):
 
 def test_role_renders_the_same_files_from_the_derived_variables(tmp_path):
     before, discovered = render_files(tmp_path / "first", HOSTS), {}
-    for name in HOSTS:
+    for name, variables in HOSTS.items():
         files = {one["path"]: one["content"] for one in before[name] if one.get("state", "file") == "file"}
+        assert ("expect_live_restore = false" in files[CONFIG]) == (name == "no_live_restore")
+        files["/etc/docker/daemon.json"] = variables.get("swarm_engine_settings", "{}")
         files["/sys/fs/selinux/enforce"] = "1"
         files["/etc/fstab"] = "/var/lib/swarm-volumes.img /var/lib/swarm-volumes btrfs loop 0 0"
         files["/var/lib/swarm-volumes.img"] = "\0" * 2**20

@@ -161,6 +161,7 @@ class FakeEngine:
         self.permits: set[str] = set()  # the devices below /permits that exist
         self.boots = 0
         self.starts = 0  # of all containers together
+        self.live_restore = True
         self.generic: list[dict[str, Any]] = []  # GenericResources of /info
         self.on_call: Callable[[str, str], None] = lambda method, path: None
         self.now: Callable[[], int] = lambda: 0  # the host's clock, nanoseconds since the epoch
@@ -354,6 +355,7 @@ class FakeEngine:
             "NCPU": self.cpus,
             "MemTotal": self.memory,
             "ServerVersion": "28.0.0",
+            "LiveRestoreEnabled": self.live_restore,
             "Swarm": {"LocalNodeState": "inactive"},
             "Plugins": {"Volume": ["local"], "Network": ["bridge", "host"], "Log": ["json-file"]},
             "Labels": [],

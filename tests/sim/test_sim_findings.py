@@ -136,6 +136,18 @@ def test_restarted_agent_keeps_its_findings():
     play(story)
 
 
+def test_engine_without_live_restore_is_reported_until_it_is_on():
+    async def story(cluster):
+        await cluster.start(1, 1)
+        cluster["w1"].engine.live_restore = False
+        found = await await_codes(cluster, "LIVE_RESTORE_OFF", seconds=90)
+        assert found["LIVE_RESTORE_OFF"].node == "w1"
+        cluster["w1"].engine.live_restore = True
+        await await_codes(cluster)
+
+    play(story)
+
+
 def test_diverged_state_is_found_unasked():
     async def story(cluster):
         await cluster.start(3, 0)

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from devtools.hosts.image import Kind
+from devtools.hosts.shell import wait_for
 from devtools.hosts.swarm import play, tasks
 
 HOST = 9
@@ -107,6 +108,19 @@ def test_engine_settings_apply_without_stopping_containers(run, ssh):
     ssh("docker rm --force bystander")
     run("reset")
     assert ssh(list_pools) == before[1]
+
+
+def test_other_writer_of_daemon_json_is_noticed(run, ssh):
+    def is_reported():
+        return "LIVE_RESTORE_OFF" in ssh("swarmctl doctor || true")
+
+    settings = json.loads(ssh("cat /etc/docker/daemon.json"))
+    run("site")
+    restart_engine(ssh, settings)
+    wait_for("the finding", is_reported, timeout=90)
+    assert "geerlingguy.docker: live-restore: true" in " ".join(run("site").said.split())
+    wait_for("the end of the finding", lambda: not is_reported(), timeout=90)
+    assert "geerlingguy" not in run("site").said
 
 
 def test_unfit_host_is_refused_unchanged(run, ssh):

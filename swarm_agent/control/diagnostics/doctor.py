@@ -92,7 +92,7 @@ def find_in_nodes(
         yield None
     yield from _releases(nodes)
     yield from _managers(nodes)
-    yield from _states(nodes, examined)
+    yield from _states(view, nodes, examined)
     yield from _paths(nodes, examined, _carrying_port(view, nodes))
     yield from _listeners(view, examined)
     yield from routes.find_in_reports(view, examined)
@@ -161,6 +161,13 @@ def name(node: Node) -> str:
     return node.description.hostname or node.id
 
 
+def _refer_to(view: View, node: Node) -> str:
+    """Return the node's name for a command, or its id if the name is ambiguous, as for a rebuilt host."""
+    host = node.description.hostname
+    named = [other for other in view.nodes.by("hostname", host.lower()) if other.description.hostname == host]
+    return node.id if len(named) > 1 else name(node)
+
+
 def _is_explained(found: Finding, node: Node) -> bool:
     """Whether a condition of the node already reports the cause of an examination's finding."""
     if found.code == "NAMES_AWAY":
@@ -176,26 +183,31 @@ def is_addressable(node: Node) -> bool:
 
 # --- nodes -----------------------------------------------------------------------------------------------------------
 def _node(view: View, node: Node, now: int) -> Iterator[Finding]:
-    host = name(node)
+    host, reference = name(node), _refer_to(view, node)
     yield from _certificate(view, node, now)
     if node.status.state == NodeState.DOWN:
-        demote = f"docker node demote {host}, then " if node.role == "manager" else ""
+        demote = f"docker node demote {reference}, then " if node.role == "manager" else ""
         cause = (
             "its host was shut down" if node.get_condition(conditions.SHUTTING_DOWN) else node.status.message
         )
-        what = ": ".join(filter(None, ("the node is down", cause)))
-        yield finding("NODE_DOWN", host, "node", what, since=node.status.since, demote=demote)
+        which = "the node" if reference == host else f"the node {node.id}, one of several with this name,"
+        what = ": ".join(filter(None, (f"{which} is down", cause)))
+        yield finding(
+            "NODE_DOWN", host, "node", what, since=node.status.since, demote=demote, reference=reference
+        )
         if copy := node.get_condition(conditions.DUPLICATE_IDENTITY):  # the refused host may be the only one
             yield finding("NODE_DUPLICATED", host, "identity", copy.message, since=copy.since)
         if node.role == "manager" and view.cluster is not None and view.cluster.next_root is not None:
             what = "the root CA rotation needs all managers, and this one is down"
-            yield finding("ROTATION_WAITS", host, "root certificate", what)
+            yield finding("ROTATION_WAITS", host, "root certificate", what, reference=reference)
         return
     for condition in node.conditions:
         if condition.type == conditions.MANAGER_UNREACHABLE and not is_addressable(node):
             continue
         effect = conditions.get_effect(condition)
-        yield finding(effect.code, host, effect.entry, condition.message, since=condition.since)
+        yield finding(
+            effect.code, host, effect.entry, condition.message, since=condition.since, reference=reference
+        )
     if node.description.other_swarm:
         what = f"the engine's built-in swarm mode is {node.description.other_swarm}"
         yield finding("ENGINE_SHARED", host, "engine", what)
@@ -277,19 +289,19 @@ def _managers(nodes: list[Node]) -> Iterator[Finding]:
         yield finding("NO_SPARE_MANAGER", "", "managers", what, degree=degree, hosts=hosts, repair=repair)
 
 
-def _states(nodes: list[Node], examined: Mapping[str, Examination]) -> Iterator[Finding]:
+def _states(view: View, nodes: list[Node], examined: Mapping[str, Examination]) -> Iterator[Finding]:
     """Managers whose state is not that of most others."""
     states = {
-        name(node): examined[node.id].state
+        node.id: examined[node.id].state
         for node in nodes
         if node.role == "manager" and node.id in examined and examined[node.id].state
     }
     if len(set(states.values())) > 1:
         usual, _ = Counter(states.values()).most_common(1)[0]
-        for host, state in states.items():
-            if state != usual:
+        for node in nodes:
+            if states.get(node.id, usual) != usual:
                 what = "the manager's state differs from the majority's at the same Raft index"
-                yield finding("MANAGERS_DIFFER", host, "state", what)
+                yield finding("MANAGERS_DIFFER", name(node), "state", what, reference=_refer_to(view, node))
 
 
 # --- paths between nodes ---------------------------------------------------------------------------------------------

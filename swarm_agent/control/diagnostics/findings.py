@@ -350,7 +350,7 @@ def finding(
     ``more``: ``service``, and what the code's advice needs besides it and the node. What a node reports may lack it.
     """
     known = CODES.get(code, _UNKNOWN)
-    advice = known.do.format_map(defaultdict(str, more, node=node))
+    advice = known.do.format_map(defaultdict(str, {"reference": node, **more}, node=node))
     service = more.get("service", "")
     # The host of a service's finding, or the odd one out in an upgrade, changes while the problem lasts.
     subject = service or (node if code != "RELEASES_DIFFER" else "")

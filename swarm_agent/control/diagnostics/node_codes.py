@@ -8,7 +8,10 @@ from swarm_agent.objects.findings import CRITICAL, INFO, WARNING, Severity
 
 
 class Code(NamedTuple):
-    """``do`` may contain ``{node}`` and names that :func:`finding` is given."""
+    """``do`` may contain ``{node}`` and names that :func:`finding` is given.
+
+    Commands take ``{reference}``: the node's name, or its id if several nodes have that name.
+    """
 
     severity: Severity  # the usual one; a service without any running task is critical
     summary: str  # for the reference
@@ -33,7 +36,7 @@ NODE_CODES: Final[dict[str, Code]] = {
         "The node is down; its tasks are rescheduled",
         "its tasks are rescheduled on other nodes, if they have capacity",
         "on {node}: systemctl status docker swarm-agent; if the host is permanently lost: {demote}docker "
-        "node rm {node}",
+        "node rm {reference}",
     ),
     "NODE_SILENT": Code(
         WARNING,
@@ -114,7 +117,7 @@ NODE_CODES: Final[dict[str, Code]] = {
         WARNING,
         "It reports a condition of a newer release",
         "the node gets no new tasks, because it reports a condition of a newer release",
-        "upgrade the managers; docker node inspect {node} shows the condition",
+        "upgrade the managers; docker node inspect {reference} shows the condition",
     ),
     "ENGINE_SHARED": Code(
         INFO,
@@ -122,6 +125,14 @@ NODE_CODES: Final[dict[str, Code]] = {
         "restarting the engine stops the containers of both swarms",
         "after the migration, on {node}: docker --host unix:///var/run/docker.sock swarm leave; then set "
         "swarm_engine_guest to false and run site.yml",
+    ),
+    "LIVE_RESTORE_OFF": Code(
+        WARNING,
+        "Its engine runs without `live-restore`",
+        "restarting or upgrading the engine stops all containers of this node",
+        'run site.yml, or on {node}: set "live-restore": true in /etc/docker/daemon.json; systemctl reload '
+        "docker. If another Ansible role writes that file, add the setting to its variables",
+        examined=True,
     ),
     "CLOCK_OFF": Code(
         WARNING,
@@ -148,7 +159,8 @@ NODE_CODES: Final[dict[str, Code]] = {
         WARNING,
         "CA rotation is waiting for a manager that is down",
         "both root CAs stay trusted until the rotation finishes; services are not affected",
-        "start the host; if it is permanently lost: docker node demote {node}, then docker node rm {node}",
+        "start the host; if it is permanently lost: docker node demote {reference}, then docker node rm "
+        "{reference}",
     ),
     "MANAGER_BROKEN": Code(
         WARNING,
@@ -172,7 +184,8 @@ NODE_CODES: Final[dict[str, Code]] = {
         CRITICAL,
         "Managers' states diverge: a bug or faulty memory",
         "it may return wrong data, and make wrong decisions if it becomes the leader",
-        "resync it: docker node demote {node}, then docker node promote {node}; please report this bug",
+        "resync it: docker node demote {reference}, then docker node promote {reference}; please report "
+        "this bug",
         examined=True,
     ),
     "RELEASES_DIFFER": Code(

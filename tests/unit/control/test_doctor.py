@@ -328,3 +328,12 @@ def test_last_clock_of_a_silent_node_is_not_compared():
     store.apply(1, 1, encode_entry(StoreEntry(1, groups)))
     examined = {**EXAMINED, "n1": examination(1, clock=earlier), "n2": examination(2, clock=earlier)}
     assert [one.code for one in find_in_nodes(store, examined, {"n3"}, NOW) if one] == ["NODE_SILENT"]
+
+
+def test_commands_name_the_id_of_a_node_whose_name_is_ambiguous():
+    assert told(DOWN)[0].do.endswith("docker node demote h2, then docker node rm h2")
+    rebuilt = replace(NODES[1], id="n4", number=4)
+    down, rotation = told(DOWN, rebuilt, CHANGING_ROOT, examined=None)[:2]
+    assert "the node n2, one of several with this name, is down" in down.what
+    for one in (down, rotation):
+        assert one.do.endswith("docker node demote n2, then docker node rm n2")

@@ -11,6 +11,7 @@ version_added: 0.1.0
 description:
   - Internal to this collection's roles and playbooks.
   - Sets keys of C(/etc/docker/daemon.json) and certificate authorities of registries. Other keys stay as they are.
+  - Warns if another writer has removed or changed a key that this module had set.
   - The previous values are recorded on the host, so that V(absent) undoes this module's changes and nothing else. Settings that
     somebody else has changed since are kept, and so are those that select the engine's storage.
 extends_documentation_fragment:
@@ -114,6 +115,7 @@ settings:
 import json
 import os
 import re
+import socket
 import tempfile
 
 from ansible.module_utils.basic import AnsibleModule
@@ -165,6 +167,24 @@ def list_storage_keys(settings: dict, record: dict) -> list[str]:
         for key, note in record["settings"].items()
         if settings.get(key) == note["set"] and (key in STORAGE_KEYS or (key == "features" and "containerd-snapshotter" in note["set"]))
     ]
+
+
+def describe_overwritten(settings: dict, wanted: dict, record: dict) -> str:
+    """Describe the wanted keys that this module wrote and another writer has removed or changed. Values other than switches may be secret."""
+    lost = sorted(
+        key for key, value in wanted.items() if key in record["settings"] and settings.get(key) not in (value, record["settings"][key]["set"])
+    )
+    if not lost:
+        return ""
+    needed = [
+        "%s: %s" % (key, json.dumps(wanted[key])) if isinstance(wanted[key], bool) else "%s with its value from swarm_engine_settings" % key
+        for key in lost
+    ]
+    return (
+        "another role or program has removed or changed %s, which this role had set and now sets again. If both keep writing the file, "
+        "each run restarts the engine, and without live-restore all its containers. Add to the other role's variables, such as "
+        "docker_daemon_options of geerlingguy.docker: %s" % (", ".join(lost), "; ".join(needed))
+    )
 
 
 def text_of(settings):
@@ -278,6 +298,10 @@ class SettingsModule:
         return take_back(settings, dict(record, files=files), keep)
 
     def present(self, before, record):
+        overwritten = describe_overwritten(before, self.params["settings"], record)
+        if overwritten:
+            # Ansible shows equal warnings of several hosts only once.
+            self.module.warn("%s on %s: %s" % (self.settings_path, socket.gethostname(), overwritten))
         after, noted = put(before, self.params["settings"], record)
         if self.params["purge"]:
             after, noted = self.purge(after, noted)

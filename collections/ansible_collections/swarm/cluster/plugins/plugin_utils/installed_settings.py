@@ -39,7 +39,11 @@ VARIABLES = {
     "volume_port": "swarm_agent_volume_port",
     "wireguard_port": "swarm_agent_wireguard_port",
 }
-_FIXED = {"socket": "/run/swarm-agent/docker.sock", "volume_pool": "/var/lib/swarm-volumes"}
+_FIXED = {
+    "expect_live_restore": False,  # it follows from swarm_engine_settings
+    "socket": "/run/swarm-agent/docker.sock",
+    "volume_pool": "/var/lib/swarm-volumes",
+}
 _SUPERSEDED_BY = {
     "swarm_agent_join_port": ("swarm_agent_front_door_port",),
     "swarm_agent_volume_pool_device": ("swarm_agent_volume_pool_size",),

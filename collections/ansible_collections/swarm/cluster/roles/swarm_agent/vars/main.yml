@@ -113,6 +113,10 @@ swarm_agent_selinux: "{{ ansible_facts.cluster_host.selinux and swarm_agent_seli
 # The reverse proxy has a module of its own.
 swarm_agent_policy_file: "{{ swarm_agent_directory }}/{{ swarm_agent_module | default('swarm_agent') }}.cil"
 swarm_agent_policy: "{{ lookup('ansible.builtin.file', swarm_agent_policy_file | basename, rstrip=false) }}"
+# Whether the inventory turns live-restore off. In an INI inventory, JSON that contains false stays a string.
+swarm_agent_without_live_restore: >-
+  {%- set stated = swarm_engine_settings | default({}, true) -%}
+  {{ (stated | from_yaml if stated is string else stated)['live-restore'] | default(true) is false }}
 swarm_agent_is_proxy: "{{ lookup('swarm.cluster.swarm_group', 'proxies') in group_names }}"
 # Each unit file passes a digest of itself to the process that it starts. A template lookup copies all variables and
 # is slow, so these are rendered once, without the digest, and others only if their file is to exist.

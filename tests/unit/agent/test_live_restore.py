@@ -1,0 +1,23 @@
+"""An engine without live-restore is reported, unless that is intended."""
+
+import pytest
+
+from swarm_agent.agent.checks.live_restore import check_live_restore
+from swarm_agent.config import AgentConfig
+
+OFF = {"LiveRestoreEnabled": False}
+
+
+@pytest.mark.parametrize(
+    ("info", "settings", "reported"),
+    [
+        (OFF, {}, True),
+        ({"LiveRestoreEnabled": True}, {}, False),
+        (OFF, {"expect_live_restore": False}, False),
+        (OFF, {"guest": True}, False),
+        ({**OFF, "Swarm": {"LocalNodeState": "active"}}, {}, False),
+    ],
+)
+def test_only_unintended_lack_is_reported(info, settings, reported):
+    codes = [one.code for one in check_live_restore(info, AgentConfig(**settings))]
+    assert codes == ["LIVE_RESTORE_OFF"] * reported

@@ -28,13 +28,8 @@ TEST_PREFIX, TEST_SUBNET = reservation.TEST_PREFIX, reservation.TEST_SUBNET
 ZIP_BYTECODE = [Path(__file__).with_name(f"zip_bytecode.{suffix}") for suffix in ("py", "pth")]
 NO_KINDS: Mapping[int, image.Kind] = MappingProxyType({})
 
-# Not --privileged: a machine whose own bounding set lacks CAP_SYS_RESOURCE refuses that.
-_HOST_OPTIONS = (
-    "--cgroupns=private --cap-add=ALL --cap-drop=SYS_RESOURCE --security-opt=seccomp=unconfined "
-    "--security-opt=apparmor=unconfined --device-cgroup-rule=a_*:*_rwm --device=/dev/net/tun --device=/dev/fuse "
-    "--stop-signal=SIGRTMIN+3 --tmpfs=/run --tmpfs=/run/lock --tmpfs=/tmp:exec,mode=1777 --volume=/var/lib/docker "
-    "--volume=/var/lib/containerd"
-)
+# Tests of volumes and disk faults need loop devices and FUSE.
+_HOST_OPTIONS = (*image.HOST["container"]["options"], "--device-cgroup-rule=a *:* rwm", "--device=/dev/fuse")
 
 
 @dataclass(frozen=True)
@@ -147,9 +142,7 @@ class HostSet:
 
     def _start_host(self, number: int, tag: str) -> bool:
         name = self.name(number)
-        options = [
-            option.replace("_", " ") if "a_*" in option else option for option in _HOST_OPTIONS.split()
-        ]
+        options = list(_HOST_OPTIONS)
         if self.isolated:
             options.append(f"--volume={isolation.write_resolv_conf(self.directory, name)}:/etc/resolv.conf")
         return self._start(

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import tempfile
+import tomllib
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -18,25 +19,17 @@ from devtools.hosts.releases import find_own_engine
 from devtools.hosts.shell import Failure, run, say
 from devtools.hosts.variants import VARIANTS, apply, describe_own_engine
 
-HERE = Path(__file__).parent
-ROOTFS = HERE / "rootfs"
+_SOURCE = (
+    Path(__file__).parents[2] / "collections/ansible_collections/swarm/cluster/playbooks/files/test_host"
+)
+ROOTFS = _SOURCE / "rootfs"
+HOST = tomllib.loads((_SOURCE / "host.toml").read_text())
 
-_BASE = (
-    "systemd,systemd-sysv,dbus,libpam-runtime,openssh-server,python3,python3-apt,sudo,ca-certificates,iproute2,iptables,"
-    "nftables,procps,iputils-ping,curl,kmod,e2fsprogs"
+_BASE, _ENGINE, _PROXY, _VOLUMES = (
+    ",".join(HOST["packages"][name]) for name in ("base", "engine", "proxy", "volumes")
 )
-_ENGINE = "docker.io,conntrack,tcpdump,docker-registry,wireguard-go"
-_PROXY = "haproxy"
-_VOLUMES = "restic,rsync,btrfs-progs"  # so that a lab without a way out can make backups
-# Debian 13 has the docker command in a package of its own, which docker.io only recommends.
-_COMMAND = {"bookworm": "", "trixie": ",docker-cli"}
-# Units that do nothing in a container but cost a second at each boot.
-_MASKED = (
-    "systemd-udevd.service systemd-udevd-kernel.socket systemd-udevd-control.socket getty.target console-getty.service "
-    "apt-daily.timer apt-daily-upgrade.timer systemd-logind.service e2scrub_all.timer e2scrub_reap.service fstrim.timer "
-    "systemd-update-utmp.service systemd-update-utmp-runlevel.service modprobe@.service sys-kernel-debug.mount "
-    "sys-kernel-tracing.mount sys-kernel-config.mount sys-fs-fuse-connections.mount docker-registry.service"
-)
+_COMMAND = {suite: ",".join(["", *names]) for suite, names in HOST["packages"]["releases"].items()}
+_MASKED = " ".join(HOST["units"]["masked"])
 
 
 @dataclass(frozen=True)

@@ -83,6 +83,20 @@ def test_deployment_is_refused_until_compose_stops(tmp_path, mount, source):
     play(story, 11)
 
 
+def test_container_whose_process_has_survived_compose_stop_counts_as_running():
+    async def story(c):
+        await compose_up(c)
+        engine = get_server(c).engine
+        engine.faults.runtime_missing = True
+        await compose(c, "stop")
+        engine.faults.runtime_missing = False
+        with pytest.raises(ApiError, match="shop-db-1"):
+            await create(c)
+        assert not engine.containers["shop-db-1"].signals
+
+    play(story, 11)
+
+
 def test_docker_commands_are_refused():
     async def story(c):
         await compose_up(c)

@@ -8,7 +8,8 @@ import posixpath
 from collections import deque
 from collections.abc import Iterable, Sequence
 
-from swarm_agent.agent.engine.engine_client import Engine, EngineError
+from swarm_agent.agent.containers.host_containers import HostContainers
+from swarm_agent.agent.engine.engine_client import EngineError
 from swarm_agent.agent.foreign_data.host_files import HostFolders
 from swarm_agent.agent.foreign_data.postgres_servers import find_data_directory, find_server_command
 from swarm_agent.agent.foreign_data.relations import (
@@ -44,8 +45,8 @@ DATABASE_S = 20.0  # for a second attempt, so that a database also starts on an 
 class DataChecker:
     """Asks the engine each time, because a user deploys right after ``docker compose stop``."""
 
-    def __init__(self, engine: Engine, folders: HostFolders) -> None:
-        self._engine, self._folders = engine, folders
+    def __init__(self, containers: HostContainers, folders: HostFolders) -> None:
+        self._containers, self._engine, self._folders = containers, containers.engine, folders
         self._seen: deque[tuple[str, str]] = deque(maxlen=1000)  # projects and their folders
         self._troubles: list[Trouble] = []
         self._pairs: set[tuple[str, str]] = set()  # tasks and containers that were running on one database
@@ -182,19 +183,27 @@ class DataChecker:
         self, mounts: Sequence[WritableMount], containers: Sequence[OutsideContainer]
     ) -> list[OtherWriter]:
         facts = await self._inspect_sources(mounts, containers)
-        return [
-            OtherWriter(
-                service=mount.service,
-                source=mount.source,
-                container=container.name,
-                project=container.project,
-                relation=relation,
-                is_running=container.is_running,
-            )
-            for mount, container in itertools.product(mounts, containers)
-            if (relation := relate(mount, container, facts))
-            and (container.is_running or (relation != "unrelated" and await self._will_return(container)))
-        ]
+        writers = []
+        for mount, container in itertools.product(mounts, containers):
+            relation = relate(mount, container, facts)
+            if not relation:
+                continue
+            is_running, will_return = container.is_running, False
+            if container.state == "exited" and relation != "unrelated":
+                state = await self._containers.read(container.name)
+                is_running, will_return = state.is_alive, _starts_with_engine(state.inspection)
+            if is_running or will_return:
+                writers.append(
+                    OtherWriter(
+                        service=mount.service,
+                        source=mount.source,
+                        container=container.name,
+                        project=container.project,
+                        relation=relation,
+                        is_running=is_running,
+                    )
+                )
+        return writers
 
     async def _inspect_sources(
         self, mounts: Sequence[WritableMount], containers: Sequence[OutsideContainer]
@@ -210,13 +219,6 @@ class DataChecker:
                 paths[volume["Name"]] = get_bound_path(volume.get("Options") or {}) or volume["Mountpoint"]
         facts = await self._folders.inspect({path for path in paths.values() if path.startswith("/")})
         return {source: facts.get(path, PathFacts(path)) for source, path in paths.items()}
-
-    async def _will_return(self, container: OutsideContainer) -> bool:
-        """Return whether the engine starts this stopped container when it starts itself."""
-        if container.state != "exited":
-            return False
-        found = await self._inspect_container(container.name)
-        return bool(found and (found["HostConfig"].get("RestartPolicy") or {}).get("Name") == "always")
 
     async def _inspect_container(self, name: str) -> Json | None:
         try:
@@ -298,3 +300,8 @@ def _may_block(container: OutsideContainer, task: Task) -> bool:
 def _build_query(tasks: Iterable[tuple[Task, Revision]]) -> DataQuery:
     mounts = (list_writable(task.service_name, task.service_labels, one.template) for task, one in tasks)
     return DataQuery(mounts=tuple(dict.fromkeys(itertools.chain.from_iterable(mounts))))
+
+
+def _starts_with_engine(inspection: Json) -> bool:
+    """Return whether the engine starts this stopped container when it starts itself."""
+    return bool(((inspection.get("HostConfig") or {}).get("RestartPolicy") or {}).get("Name") == "always")

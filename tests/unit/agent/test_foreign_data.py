@@ -15,6 +15,7 @@ from swarm_agent.objects.data_surveys import DataQuery, WritableMount
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.spec.specs import STACK_LABEL, ContainerSpec, Mount, TaskTemplate
 from swarm_agent.objects.stored.records import Task
+from tests.lib.fake_engine import open_containers
 
 
 class ListingEngine:
@@ -25,6 +26,10 @@ class ListingEngine:
         if isinstance(self.responses[path], Exception):
             raise self.responses[path]
         return self.responses[path]
+
+
+def open_checker(engine, folders):
+    return DataChecker(open_containers(engine), folders)
 
 
 def container(source, project="shop", service="db", image="postgres:15", folder="/none", **more):
@@ -83,7 +88,7 @@ def test_relation_of_a_container(tmp_path, ours, theirs, more, relation):
     ]
     ours, theirs = (one.replace("~", str(tmp_path)) for one in (ours, theirs))
     mount = WritableMount(service="shop_db", stack="shop", image="docker.io/library/postgres:16", source=ours)
-    checker = DataChecker(ListingEngine([container(theirs, **more)], volumes), LocalFolders(tmp_path))
+    checker = open_checker(ListingEngine([container(theirs, **more)], volumes), LocalFolders(tmp_path))
     report = asyncio.run(checker.check(DataQuery(mounts=(mount,))))
     assert (report.error, [one.relation for one in report.writers]) == ("", [relation] if relation else [])
 
@@ -107,7 +112,7 @@ def test_folder_of_a_removed_container_is_remembered(tmp_path):
     put(tmp_path / ".hidden/data/upload")
     put(tmp_path / ".hidden/empty/.gitkeep")
     containers = [container(f"{tmp_path}/.hidden/data", folder=f"{tmp_path}/.hidden")]
-    checker = DataChecker(ListingEngine(containers), LocalFolders(tmp_path))
+    checker = open_checker(ListingEngine(containers), LocalFolders(tmp_path))
     for user in ("old", ""):
         (found,) = asyncio.run(checker.check(DataQuery(projects=("shop",), paths=("data", "empty")))).folders
         assert (found.path, found.container) == (f"{tmp_path}/.hidden/data", user)
@@ -167,14 +172,14 @@ def test_only_a_second_server_waits_under_other_names(tmp_path, more, ours, thei
     own = container(str(tmp_path), Command=ours, State="created", Labels={"com.docker.swarm.task.id": "t"})
     engine = ListingEngine([own, container(str(tmp_path), Command=theirs, **more)])
     engine.responses["/containers/old/json"] = {"Config": {"Cmd": theirs.split()}}  # without PGDATA
-    assert may_start(DataChecker(engine, LocalFolders(tmp_path)), tmp_path) == starts
+    assert may_start(open_checker(engine, LocalFolders(tmp_path)), tmp_path) == starts
 
 
 @pytest.mark.parametrize("error", [TimeoutError(), Unavailable("broken")])
 @pytest.mark.parametrize(("file", "starts"), [("upload", True), ("PG_VERSION", False)])
 def test_failed_listing_delays_only_databases(tmp_path, error, file, starts):
     put(tmp_path / file)
-    assert may_start(DataChecker(ListingEngine(error), LocalFolders(tmp_path)), tmp_path) == starts
+    assert may_start(open_checker(ListingEngine(error), LocalFolders(tmp_path)), tmp_path) == starts
 
 
 def test_hung_folder_does_not_count_as_empty(tmp_path, monkeypatch):
@@ -182,7 +187,7 @@ def test_hung_folder_does_not_count_as_empty(tmp_path, monkeypatch):
     monkeypatch.setattr(host_files, "read_facts", lambda _: (entered.set(), released.wait()))
     monkeypatch.setattr(host_files, "HUNG_S", 0)
     folders = LocalFolders(tmp_path)
-    checker = DataChecker(ListingEngine([container("/nas/data", folder="/nas")]), folders)
+    checker = open_checker(ListingEngine([container("/nas/data", folder="/nas")]), folders)
     threading.Thread(target=lambda: asyncio.run(folders.inspect(["/nas/data"]))).start()
     entered.wait()
     try:

@@ -278,7 +278,7 @@ def test_a_diff_shows_the_changed_places_alone() -> None:
         ("env_files[0]", {"env_files": ["/nowhere"]}),
         ("command", {"command": "a 'b"}),
         ("ulimits[0]", {"ulimits": ["nofile"]}),
-        ("logging.driver", {"logging": {"driver": None, "options": {}}}),
+        ("logging.driver", {"logging": {"driver": None, "options": {"tag": "a"}}}),
         ("max_concurrent", {"max_concurrent": 1}),
         ("mounts[0].tmpfs_mode", {"mounts": [{**NO_MOUNT, "type": "tmpfs", "tmpfs_mode": "0800"}]}),
         ("mounts[0].tmpfs_size", {"mounts": [{**NO_MOUNT, "type": "volume", "tmpfs_size": "1M"}]}),

@@ -7,6 +7,7 @@ import json
 
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.module_utils.common.parameters import remove_values
+from ansible_collections.swarm.cluster.plugins.module_utils._community_options import translate
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 from ansible_collections.swarm.cluster.plugins.modules.swarm_stack import build_argument_spec
 from ansible_collections.swarm.cluster.plugins.plugin_utils.stepwise import Stepwise, switch
@@ -19,11 +20,12 @@ class ActionModule(Stepwise):
 
     def _execute_module(self, module_args=None, task_vars=None, **more):
         arguments = self._task.args if module_args is None else module_args
-        if arguments.get("project_dir") and arguments.get("compose") and not arguments.get("resume"):
+        translated, errors = translate(arguments, {})
+        if not errors and arguments.get("project_dir") and arguments.get("compose") and not arguments.get("resume"):
             # Only here, because it needs the agent's sources.
             from ansible_collections.swarm.cluster.plugins.plugin_utils._builds import prepare_project
 
-            checked = ArgumentSpecValidator(build_argument_spec()).validate(json.loads(json.dumps(arguments, default=str)))
+            checked = ArgumentSpecValidator(build_argument_spec()).validate(json.loads(json.dumps(translated, default=str)))
             params = checked.validated_parameters
             if not checked.error_messages and params["state"] == "present":  # else the module reports or handles it
                 try:

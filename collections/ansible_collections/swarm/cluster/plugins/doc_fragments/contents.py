@@ -31,6 +31,24 @@ options:
     description:
       - Labels. They replace the existing ones; if omitted, those are left unchanged.
     type: dict
+  force:
+    description:
+      - Remove it and create it again if O(template_driver) differs. Changed content is stored without this option, and equal content never is.
+    type: bool
+    default: false
+    version_added: 0.9.0
+  rolling_versions:
+    description:
+      - Store each new content under a new name, C(NAME_v1), C(NAME_v2) and so on, as C(community.docker) does. The result has the current name and id.
+    type: bool
+    default: false
+    version_added: 0.9.0
+  versions_to_keep:
+    description:
+      - With O(rolling_versions), how many of these names to keep; V(-1) keeps all. One that a service uses is removed by a later run.
+    type: int
+    default: 5
+    version_added: 0.9.0
   template_driver:
     description:
       - With V(golang), templates such as V({{ .Node.Hostname }}) in the content are replaced for each task.

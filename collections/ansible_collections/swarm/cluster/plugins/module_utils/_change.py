@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import Any
 
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
@@ -50,6 +50,23 @@ def _format_log(outcome: Json) -> str:
     if log["Error"]:
         lines.append(f"The log of {task} could not be read completely: {log['Error']}")
     return "".join(f"\n{line}" for line in lines)
+
+
+def wait_until_stopped(client: Client, service_ids: Container[str], timeout_s: float) -> int:
+    """Wait for the tasks of removed services. Return how many still run at the timeout."""
+    deadline = time.monotonic() + timeout_s
+    while True:
+        # A node that is down cannot report that its tasks have stopped.
+        down = {node["ID"] for node in client.get("/nodes") if node["Status"]["State"] == "down"}
+        left = sum(
+            task.get("ServiceID") in service_ids
+            and task["Status"]["State"] in ("running", "starting", "preparing")
+            and task.get("NodeID") not in down
+            for task in client.get("/tasks")
+        )
+        if not left or time.monotonic() > deadline:
+            return left
+        time.sleep(POLL_S)
 
 
 def fetch_progress(client: Client, service_id: str, **query: object) -> Json:

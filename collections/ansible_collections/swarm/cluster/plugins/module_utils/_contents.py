@@ -8,7 +8,7 @@ import binascii
 import hashlib
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _content_versions, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _community_options, _content_versions, _missing, _numbered_contents, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
 MUTUALLY_EXCLUSIVE = [("data", "data_src")]
@@ -22,14 +22,42 @@ class ContentModule:
         self.params = module.params
         self.kind = kind
         self.client = _client.Client.of(module)
+        self.name = module.params["name"]  # of the object, which has a number with rolling_versions
 
     def run(self):
-        data = self.data()
+        return _missing.tolerate_missing_file(self.module, self.apply, self.result([self.kind], None, 0))
+
+    def apply(self):
+        data = self.data() if self.params["state"] == "present" else None
         labels = text_map(self.params["labels"], "labels") if self.params["labels"] is not None else None
         _client.require_manager(self.client)
+        if self.params["rolling_versions"]:
+            return _client.undisturbed(lambda: self.apply_numbered(data, labels))
         if self.params["state"] == "absent":
             return _client.undisturbed(self.absent)
         return _client.undisturbed(lambda: self.present(data, labels))
+
+    def apply_numbered(self, data, labels):
+        rows = _numbered_contents.list_numbered(self.client, self.kind, self.params["name"])
+        if self.params["state"] == "absent":
+            for row in rows.values():
+                self.client.remove("/%ss/%s" % (self.kind, row["ID"]), self.module)
+            return self.result([self.kind] if rows else [], None, 0, {row["Spec"]["Name"]: {} for row in rows.values()})
+        number = max(rows, default=0)
+        old = (rows[number]["Spec"].get("Labels") or {}) if rows else {}
+        if not rows or (data is not None and not self.has_content(rows[number], data)):
+            number, old = number + 1, {key: value for key, value in old.items() if key != "ansible_key"}
+        self.name = "%s_v%d" % (self.params["name"], number)
+        own = {key: value for key, value in old.items() if labels is None or key == "ansible_key"}
+        result = self.present(data, {**own, **(labels or {}), _numbered_contents.LABEL: str(number)})
+        older = [row for key, row in rows.items() if key != number]
+        removed = _numbered_contents.remove_surplus(self.client, self.kind, older, self.params["versions_to_keep"])
+        changes = result["changes"] + ["remove " + name for name in removed]
+        return dict(result, changed=bool(changes), changes=changes)
+
+    def has_content(self, row, data):
+        versions = self.client.get("/swarm-agent/%ss/%s/versions" % (self.kind, row["ID"]))
+        return any(version["Current"] and version["Digest"] == digest(data) for version in versions)
 
     def data(self):
         """The content as bytes; None if it is not stated."""
@@ -38,7 +66,7 @@ class ContentModule:
                 with open(self.params["data_src"], "rb") as file:
                     return file.read()
             except OSError as error:
-                raise Invalid("data_src", "cannot read %s on this host: %s" % (self.params["data_src"], error.strerror)) from error
+                raise (_missing.MissingFile if isinstance(error, FileNotFoundError) else Invalid)("data_src", "cannot read %s on this host: %s" % (self.params["data_src"], error.strerror)) from error
         if self.params["data"] is None:
             return None
         if not self.params["data_is_b64"]:
@@ -49,7 +77,7 @@ class ContentModule:
             raise Invalid("data", "is not valid base64: %s" % error) from error
 
     def find(self):
-        found = self.client.get("/%ss" % self.kind, {"filters": {"names": {self.params["name"]: True}}}) or ()
+        found = self.client.get("/%ss" % self.kind, {"filters": {"names": {self.name: True}}}) or ()
         return next(iter(found), None)
 
     def result(self, changes, row, number, before=None, after=None):
@@ -58,7 +86,7 @@ class ContentModule:
             "changed": bool(changes),
             "changes": changes,
             self.kind + "_id": id_,
-            self.kind + "_name": self.params["name"],
+            self.kind + "_name": self.name,
             "version": number,
             "outdated_services": [],
             "diff": {"before": before or {}, "after": after or {}},
@@ -77,9 +105,12 @@ class ContentModule:
             return self.create(data, labels or {})
         driver = (row["Spec"].get("Templating") or {}).get("Name")
         if self.params["template_driver"] is not None and self.params["template_driver"] != driver:
+            if self.params["force"] and data is not None:
+                self.client.remove("/%ss/%s" % (self.kind, row["ID"]), self.module)
+                return self.result([self.kind], None, 1) if self.client.check_mode else self.create(data, labels or {})
             raise Invalid(
                 "template_driver",
-                "cannot be changed: %s %s has %s. Remove it first (state: absent)" % (self.kind, self.params["name"], driver or "none"),
+                "cannot be changed: %s %s has %s. Remove it first (state: absent), or set force and data" % (self.kind, self.name, driver or "none"),
             )
         path = "/swarm-agent/%ss/%s/versions" % (self.kind, row["ID"])
         versions = self.client.get(path)
@@ -93,7 +124,7 @@ class ContentModule:
             self.client.change(
                 "POST", "/%ss/%s/update" % (self.kind, row["ID"]), {"version": now["Version"]["Index"]}, dict(now["Spec"], Labels=labels)
             )
-        outdated, warnings = _content_versions.find_outdated_services(self.client, (self.kind, self.params["name"]), versions, number)
+        outdated, warnings = _content_versions.find_outdated_services(self.client, (self.kind, self.name), versions, number)
         for warning in warnings:
             self.module.warn(warning)
         return dict(self.result(changes, row, number, before, after), outdated_services=outdated)
@@ -118,7 +149,7 @@ class ContentModule:
     def create(self, data, labels):
         if data is None:
             raise Invalid("data", "%s %s does not exist yet, and creating it needs data or data_src" % (self.kind, self.params["name"]))
-        spec = {"Name": self.params["name"], "Labels": labels, "Data": base64.b64encode(data).decode()}
+        spec = {"Name": self.name, "Labels": labels, "Data": base64.b64encode(data).decode()}
         if self.params["template_driver"] is not None:
             spec["Templating"] = {"Name": self.params["template_driver"]}
         answer = self.client.change("POST", "/%ss/create" % self.kind, body=spec)
@@ -139,13 +170,16 @@ def build_argument_spec(kind):
         data_is_b64={"type": "bool", "default": False},
         data_src={"type": "path"},
         labels={"type": "dict"},
+        force={"type": "bool", "default": False},
+        rolling_versions={"type": "bool", "default": False},
+        versions_to_keep={"type": "int", "default": 5},
         template_driver={"type": "str", "choices": ["golang"]},
     )
 
 
 def main(kind):
     """The module ``swarm_secret`` or ``swarm_config``."""
-    module = AnsibleModule(argument_spec=build_argument_spec(kind), supports_check_mode=True, mutually_exclusive=MUTUALLY_EXCLUSIVE)
+    module = _community_options.CompatibleModule((), {}, argument_spec=build_argument_spec(kind), supports_check_mode=True, mutually_exclusive=MUTUALLY_EXCLUSIVE)
     _outcome.finish(module, "swarm_%s %s" % (kind, module.params["name"]), ContentModule(module, kind).run)
 
 

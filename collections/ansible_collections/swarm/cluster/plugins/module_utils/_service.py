@@ -11,6 +11,7 @@ import shlex
 from ansible.module_utils.common.validation import check_type_dict
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply, as_set, plain
+from ansible_collections.swarm.cluster.plugins.module_utils._missing import MissingFile
 from ansible_collections.swarm.cluster.plugins.module_utils._port_addresses import merge_ports
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, nano_cpus, nanoseconds, size, text, text_map
 
@@ -66,10 +67,10 @@ def assignments(params, ids):
     _healthcheck(params.get("healthcheck") or {}, put)
     if params.get("logging") is not None:
         driver = params["logging"]
-        if not driver["driver"]:
+        if not driver["driver"] and driver["options"]:
             raise Invalid("logging.driver", "is needed, because options belong to a driver")
         wanted = {"Name": driver["driver"], "Options": text_map(driver["options"] or {}, "logging.options")}
-        put(_TEMPLATE + ("LogDriver",), wanted, parts.log_driver)
+        put(_TEMPLATE + ("LogDriver",), wanted if driver["driver"] else None, parts.log_driver)
     return found
 
 
@@ -164,7 +165,7 @@ def _env_file(path, option):
         with open(path, encoding="utf-8") as file:
             lines = file.read().splitlines()
     except (OSError, UnicodeDecodeError) as error:
-        raise Invalid(option, "cannot read %s on this host: %s" % (path, error)) from error
+        raise (MissingFile if isinstance(error, FileNotFoundError) else Invalid)(option, "cannot read %s on this host: %s" % (path, error)) from error
     return [
         _pair(line.lstrip(), "%s: line %d of %s" % (option, number, path))
         for number, line in enumerate(lines, 1)

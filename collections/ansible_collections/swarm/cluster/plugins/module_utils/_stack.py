@@ -4,38 +4,51 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import json
 import os
+import re
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _env_files, _hidden_values
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply, difference
 from ansible_collections.swarm.cluster.plugins.module_utils._logins import find_logins
+from ansible_collections.swarm.cluster.plugins.module_utils._missing import MissingFile
 from ansible_collections.swarm.cluster.plugins.module_utils._project_files import read_mounts
+from ansible_collections.swarm.cluster.plugins.module_utils._service import image_name
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, warn_if_unquoted
 
 # The keys of a Compose file whose values are arbitrary text.
 _FREE_TEXT = ("aliases", "args", "command", "content", "driver_opts", "entrypoint", "environment", "labels", "options", "sysctls", "test")
 
+_IMAGE_LABEL = "com.docker.stack.image"
+_RESOLVED = (("TaskTemplate", "ContainerSpec", "Image"), ("TaskTemplate", "Placement", "Platforms"))
+
 SETTLED_S = 5.0  # so long all services must stay as declared before a deployment has succeeded
 
 
 def read(client, compose, environment, with_logins=False, folder="", build="", env_files=None, **more):
-    """The stack's specs, as the swarm reads them from ``compose``: paths of files on this host, and mappings. It asks for further files until it
+    """The stack's specs, as the swarm reads them from ``compose``: paths of files on this host, their texts, and mappings. It asks for further files until it
     has all. On the controller, ``folder`` is the project's directory, and ``build`` selects the services to build."""
     target = "/swarm-agent/compose?mounts=1" + (build and "&build=" + build)
     files, contents, inline = [], {}, set()
-    for number, item in enumerate(compose):
-        if isinstance(item, str):
+    for number, item in enumerate(_list_entries(compose)):
+        if _is_text(item) and not os.path.exists(os.path.join(folder, item)):
+            path = "%s/compose[%d]" % (folder, number)
+            inline.add(path)
+            contents[path] = base64.b64encode(item.encode()).decode()
+        elif isinstance(item, str):
             path = os.path.abspath(os.path.join(folder, os.path.expanduser(item)))
             contents[path] = _content(path)
             if contents[path] is None:
-                raise Invalid("compose[%d]" % number, "there is no file %s on %s" % (path, "the controller" if folder else "this host"))
+                raise (Invalid if folder else MissingFile)("compose[%d]" % number, "there is no file %s on %s" % (path, "the controller" if folder else "this host"))
         elif isinstance(item, dict):
             _warn_about_numbers(item, "compose[%d]" % number)
             path = "%s/compose[%d]" % (folder, number)
             inline.add(path)
             contents[path] = base64.b64encode(json.dumps(item).encode()).decode()
         else:
-            raise Invalid("compose[%d]" % number, "must be the path of a file or a mapping, not of type %s" % type(item).__name__)
+            raise Invalid("compose[%d]" % number, "must be the path of a file, its text or a mapping, not of type %s" % type(item).__name__)
         files.append(path)
     body = dict(more, Files=files, Contents=contents, Environment=environment)
     warnings = []
@@ -43,7 +56,7 @@ def read(client, compose, environment, with_logins=False, folder="", build="", e
         body["EnvFiles"] = [os.path.abspath(os.path.join(folder, os.path.expanduser(path))) for path in env_files]
         contents.update((path, _content(path)) for path in body["EnvFiles"])
     unread = _env_files.describe_unread(files, contents, environment) if env_files is None else []
-    with _env_files.explain_errors(unread):
+    with _notice_missing_files(body, on_host=not folder), _env_files.explain_errors(unread):
         if with_logins:  # a credential store cannot list its registries, so the images come first
             services = _send(client, target, dict(body, Digests=False))["Spec"].get("Services", ())
             images = [service["TaskTemplate"]["ContainerSpec"]["Image"] for service in services]
@@ -51,6 +64,43 @@ def read(client, compose, environment, with_logins=False, folder="", build="", e
         answer = _send(client, target, body)
     found = [path for path, content in contents.items() if content is not None and path not in inline]
     return dict(answer, Warnings=warnings + answer["Warnings"], Notes=unread + answer.get("Notes", []), Files=found)
+
+
+def _list_entries(compose):
+    """Ansible would split a single text at its commas, as it does with a string of paths."""
+    if isinstance(compose, list):
+        return compose
+    return compose.split(",") if isinstance(compose, str) and not _is_text(compose) else [compose]
+
+
+def _is_text(item):
+    return isinstance(item, str) and bool(re.search(r"\n|:\s|^\{", item.strip()))
+
+
+@contextlib.contextmanager
+def _notice_missing_files(body, on_host):
+    """Tell apart a refusal that names a file which was asked for and does not exist."""
+    try:
+        yield
+    except (ApiError, Invalid) as error:
+        absent = [os.path.basename(path) for path, content in body["Contents"].items() if content is None]
+        if on_host and any(name in str(error) for name in absent):
+            raise MissingFile("compose", str(error).removeprefix("compose: ")) from error
+        raise
+
+
+def keep_digests(spec, live):
+    """The stack's spec with the present image of each service whose file still names the same one."""
+    known = {one["Spec"]["Name"]: one["Spec"] for one in live}
+    services = []
+    for service in spec.get("Services") or ():
+        old = known.get(service["Name"])
+        if old and (old.get("Labels") or {}).get(_IMAGE_LABEL) == service["Labels"][_IMAGE_LABEL]:
+            kept = [Assignment(path, Assignment(path, None).now(old)) for path in _RESOLVED]
+            if image_name(kept[0].value) == image_name(kept[0].now(service)) and "@" not in service["Labels"][_IMAGE_LABEL]:
+                service = apply(service, difference(service, kept))
+        services.append(service)
+    return dict(spec, Services=services)
 
 
 def _warn_about_numbers(definition, path):

@@ -30,6 +30,13 @@ options:
       - Name of the network.
     type: str
     required: true
+    aliases: [network_name]
+  scope:
+    description:
+      - Accepted for tasks that were written for C(community.docker.docker_network). Both values give a network of the whole swarm.
+    type: str
+    choices: [swarm, global]
+    version_added: 0.9.0
   state:
     description:
       - Whether the network should exist. It cannot be removed while a service or container uses it.
@@ -44,7 +51,7 @@ options:
     choices: [overlay, macvlan, ipvlan, bridge]
   driver_options:
     description:
-      - Options of the driver.
+      - Options of the driver. Booleans become V(true) and V(false).
     type: dict
   attachable:
     description:
@@ -128,8 +135,7 @@ changes:
   sample: ["Internal"]
 """
 
-from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _outcome
+from ansible_collections.swarm.cluster.plugins.module_utils import _client, _community_options, _compare, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
@@ -172,11 +178,11 @@ def assignments(params):
     if params["labels"] is not None:
         found.append(_compare.Assignment(("Labels",), text_map(params["labels"], "labels")))
     if params["driver_options"] is not None:
-        options = text_map(params["driver_options"], "driver_options")
+        options = text_map({key: str(one).lower() if isinstance(one, bool) else one for key, one in params["driver_options"].items()}, "driver_options")
         found.append(_compare.Assignment(("Options",), options, stated(options)))
     if params["config_from"] is not None:
         found.append(_compare.Assignment(("ConfigFrom", "Network"), params["config_from"]))
-    if params["ipam_config"] is not None:
+    if params["ipam_config"]:
         configs = [{SUBNET[key]: value for key, value in config.items() if value is not None} for config in params["ipam_config"]]
         found.append(_compare.Assignment(("IPAM", "Config"), configs, subnets(configs)))
     return found
@@ -260,7 +266,8 @@ class NetworkModule:
 def build_argument_spec():
     return dict(
         _client.ARGUMENTS,
-        name={"type": "str", "required": True},
+        name={"type": "str", "required": True, "aliases": ["network_name"]},
+        scope={"type": "str", "choices": ["swarm", "global"]},
         state={"type": "str", "choices": ["present", "absent"], "default": "present"},
         driver={"type": "str", "choices": ["overlay", "macvlan", "ipvlan", "bridge"]},
         driver_options={"type": "dict"},
@@ -285,7 +292,7 @@ def build_argument_spec():
 
 
 def main():
-    module = AnsibleModule(argument_spec=build_argument_spec(), supports_check_mode=True)
+    module = _community_options.CompatibleModule((), _community_options.NETWORK, argument_spec=build_argument_spec(), supports_check_mode=True)
     _outcome.finish(module, "swarm_network " + module.params["name"], NetworkModule(module).run, assignments)
 
 

@@ -21,6 +21,7 @@ extends_documentation_fragment:
   - swarm.cluster.connection
   - swarm.cluster.attributes
   - swarm.cluster.service
+  - swarm.cluster.service_update
 attributes:
   check_mode:
     support: full
@@ -39,48 +40,15 @@ options:
   state:
     description:
       - Whether the service should exist.
+      - V(rolled_back) returns it to O(revision), or else to its previous specification unless its last change was a rollback.
     type: str
-    choices: [present, absent]
+    choices: [present, absent, rolled_back]
     default: present
-  exclusive:
+  revision:
     description:
-      - Treat the task as the whole specification, so that omitted options return to the defaults of a new service. O(image) is required.
-      - The service also gets the current version of each secret and config, unless one of its O(labels) selects a version.
-      - It keeps the digest of an unchanged image, assigned ports, stored registry credentials, the count of an autoscaled service or with
-        O(replicas=-1), and the labels and constraints of a stack, a maintenance or a migration.
-    type: bool
-    default: false
+      - With O(state=rolled_back), the revision to restore, as RV(revision) returned it. Its labels and its count stay as they are.
+    type: int
     version_added: 0.9.0
-  recreate:
-    description:
-      - Remove the service and create it again if its mode differs from O(mode), which cannot be changed otherwise.
-    type: bool
-    default: false
-  resolve_image:
-    description:
-      - When to resolve the image tag to a digest, so that all nodes run the same image.
-      - V(changed) asks if O(image) differs from the service's image. V(always) or V(true) asks every time, V(never) or V(false) leaves it to the
-        nodes.
-    type: raw
-    default: changed
-  registry_auth:
-    description:
-      - Credentials for the image's registry, passed to the nodes that pull it. Changing them restarts no task.
-      - C(swarmctl registry login) stores credentials for all services.
-    type: dict
-    suboptions:
-      username:
-        description: User name.
-        type: str
-        required: true
-      password:
-        description: Password or token.
-        type: str
-        required: true
-  force_update:
-    description: Replace all tasks even if nothing else changes.
-    type: bool
-    default: false
   show_values:
     description:
       - Show the values of variables, commands and driver options in the diff and in RV(service). They may be secret.
@@ -135,6 +103,11 @@ EXAMPLES = r"""
     name: web
     replicas: 5
 
+- name: Undo its last update
+  swarm.cluster.swarm_service:
+    name: web
+    state: rolled_back
+
 - name: Remove it
   swarm.cluster.swarm_service:
     name: web
@@ -167,6 +140,16 @@ changed_variables:
   elements: str
   sample: ["LOG_LEVEL"]
   version_added: 0.8.0
+revision:
+  description: The number of the service's revision after the change.
+  returned: success, outside check mode, unless O(state=absent)
+  type: int
+  version_added: 0.9.0
+rebuilt:
+  description: Whether O(recreate) has replaced the service, or would.
+  returned: success
+  type: bool
+  version_added: 0.9.0
 awaited:
   description: The condition that was still pending at the timeout.
   returned: on timeout
@@ -188,14 +171,15 @@ import base64
 import functools
 import json
 import random
+import re
 import time
 from urllib.parse import quote
 
 from ansible_collections.swarm.cluster.plugins.module_utils import _client, _compare, _converge, _deprecated, _hidden_values, _outcome
 from ansible_collections.swarm.cluster.plugins.module_utils import _change, _content_versions, _exclusive, _port_addresses, _recovery, _service, _service_options
+from ansible_collections.swarm.cluster.plugins.module_utils import _community_options, _logins, _missing, _revisions
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
-from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 PRIVATE_OPTIONS = ("env", "command", "args", "healthcheck", "labels", "container_labels", "logging", "log_driver", "mounts", "networks")
@@ -210,7 +194,7 @@ class ServiceModule:
         self.client = _client.Client.of(module)
         self.name = module.params["name"]
         resolve = str(self.params["resolve_image"]).lower()
-        self.params["resolve_image"] = {"true": "always", "false": "never"}.get(resolve, resolve)
+        self.params["resolve_image"] = {"true": "always", "yes": "always", "false": "never", "no": "never"}.get(resolve, resolve)
         self.missing = []  # what an earlier task may have created, had this not been check mode
         self.recovery = _recovery.Recovery(self.client, self.params["resume"])
         self.renewed = set()  # in check mode: the kind and name of each secret and config that would have a new version by now
@@ -220,6 +204,9 @@ class ServiceModule:
         return _content_versions.CurrentVersions(self.client, self.renewed)
 
     def run(self):
+        return _missing.tolerate_missing_file(self.module, self.apply, {"service": {}, "changed_variables": [], "reset": [], "rebuilt": False})
+
+    def apply(self):
         for warning in _deprecated.migrate_service_options(self.params):
             self.module.warn(warning)
         _service.check_name(self.name)
@@ -231,7 +218,10 @@ class ServiceModule:
             self.params.update(mode=self.params["mode"] or "replicated", labels=self.params["labels"] or {}, publish=self.params["publish"] or [])
         _service.assignments(self.params, _ANY_IDS)  # refuse invalid values before calling the API
         _client.require_manager(self.client)
-        result = _client.undisturbed(self.absent if self.params["state"] == "absent" else self.present)
+        if self.params["revision"] is not None and self.params["state"] != "rolled_back":
+            raise Invalid("revision", "needs state: rolled_back")
+        step = self.rolled_back if self.params["state"] == "rolled_back" and not self.params["resume"] else self.present
+        result = {"rebuilt": False, **_client.undisturbed(self.absent if self.params["state"] == "absent" else step)}
         return result if self.params["show_values"] else dict(result, service=_hidden_values.hide_values(result["service"]))
 
     def describe_change(self, before, after):
@@ -260,21 +250,22 @@ class ServiceModule:
         return result
 
     def wait_gone(self, service_id):
-        deadline = time.monotonic() + self.params["wait_timeout"]
-        while True:
-            # A node that is down cannot report that its tasks have stopped.
-            down = {node["ID"] for node in self.client.get("/nodes") if node["Status"]["State"] == "down"}
-            left = [
-                task
-                for task in self.client.get("/tasks")
-                if task.get("ServiceID") == service_id and task["Status"]["State"] in ("running", "starting", "preparing")
-                and task.get("NodeID") not in down
-            ]
-            if not left:
-                return
-            if time.monotonic() > deadline:
-                raise ApiError("service %s is removed, but after %d s, %d of its tasks are still running" % (self.name, self.params["wait_timeout"], len(left)))
-            time.sleep(0.3)
+        if left := _change.wait_until_stopped(self.client, {service_id}, self.params["wait_timeout"]):
+            raise ApiError("service %s is removed, but after %d s, %d of its tasks are still running" % (self.name, self.params["wait_timeout"], left))
+
+    # -- rolled back
+
+    def rolled_back(self):
+        for option in (*_service_options.SPEC, "exclusive", "recreate", "force_update", "registry_auth", "with_registry_auth"):
+            if self.params[option] is not None and self.params[option] is not False:
+                raise Invalid(option, "cannot be combined with state: rolled_back")
+        service = self.find()
+        if service is None:
+            raise Invalid("name", "there is no service %s to roll back" % self.name)
+        result, warnings = _revisions.roll_back(self.client, service, self.params["revision"])
+        for warning in warnings:
+            self.module.warn(warning)
+        return self.settle(service["ID"], result, None)
 
     # -- present
 
@@ -282,7 +273,7 @@ class ServiceModule:
         if self.params["resume"]:  # an earlier run has changed it, and this one goes on waiting
             if set(self.params["resume"]) - {"changes", "revision", "log", "retry"} != {"id", "stale"}:
                 raise Invalid("resume", "is not what an earlier run has returned")
-            return self.wait(self.params["resume"], {"changed": False, "changes": [], "changed_variables": [], "reset": []})
+            return self.wait(self.params["resume"], dict(changed=False, changes=[], changed_variables=[], reset=[], revision=self.params["resume"].get("revision")))
         service = self.find()
         if service is None:
             return self.create()
@@ -322,7 +313,7 @@ class ServiceModule:
             **self.describe_change(**_compare.diff(before, after, changed)),
             "service": dict(service, Spec=after),
         }
-        if not changed and self.params["registry_auth"] and self.replace_credentials(service["ID"]):
+        if not changed and self.auth_header() and self.replace_credentials(service["ID"]):
             result.update(changed=True, changes=["RegistryAuth"])
         if not changed and self.recovery.start([_change.find_progress(self.client, service["ID"])]):
             result.update(changed=True, changes=[*result["changes"], "Retry"])
@@ -349,6 +340,7 @@ class ServiceModule:
             "changed": True,
             "changes": sorted({".".join(a.path) for a in wanted}),
             "reset": self.add_omitted(wanted, replaces)[1] if replaces else [],
+            "rebuilt": bool(replaces),
             **self.describe_change(_compare.readable("", replaces or {}), _compare.readable("", spec)),
             "service": {"Spec": spec},
         }
@@ -362,17 +354,25 @@ class ServiceModule:
     def make_room(self, spec):
         """Remove the service that ``spec`` replaces, unless the swarm would refuse this one. Name and ports are still taken when it is asked."""
         alone = dict(_port_addresses.release_ports(spec), Name="check-%032x" % random.getrandbits(128))
-        if not self.missing:
-            self.client.call("POST", _client.DRY_RUN + "/services/create", body=alone, headers=self.auth_header())
+        self.request(_client.DRY_RUN + "/services/create", None, alone, self.client.call)
         self.absent()
 
+    def request(self, path, query, spec, call):
+        """The swarm's response; {} in check mode if it lacks an object that the service needs."""
+        try:
+            return {} if self.missing else call("POST", path, query, spec, self.auth_header())
+        except ApiError as error:
+            if not self.module.check_mode or not _missing.parse_refusal(error):
+                raise
+            self.missing += map(" ".join, _missing.parse_refusal(error))
+            return {}
+
     def send(self, path, query, spec):
+        answer = self.request(path, query, spec, self.client.change)
         if self.missing:  # in check mode
             self.module.warn(
                 "the swarm has no %s yet, so whether service %s would be accepted is not known" % (", ".join(self.missing), self.name)
             )
-            return {}
-        answer = self.client.change("POST", path, query, spec, self.auth_header())
         for warning in answer.get("Warnings") or ():
             self.module.warn(warning)
         return answer
@@ -384,7 +384,7 @@ class ServiceModule:
         resume = {"id": service_id, "stale": stale, "changes": result["changes"], **self.recovery.save()}
         revision = _change.find_revision(self.client, service_id)
         if revision:
-            resume["revision"] = revision
+            resume["revision"] = result["revision"] = revision
         if not self.params["wait"]:
             return dict(result, service=self.client.get("/services/" + service_id), resume=resume)
         return self.wait(resume, result)
@@ -485,6 +485,8 @@ class ServiceModule:
             answer = self.client.get("/distribution/%s/json" % image, headers=self.auth_header())
         except ApiError as error:
             self.module.warn("could not get the digest of image %s from its registry, so each node will resolve the tag itself: %s" % (image, error))
+            if not self.auth_header() and re.search("unauthorized|denied|auth", str(error), re.IGNORECASE):
+                self.module.warn("to use this host's docker login for image %s, set with_registry_auth: true" % image)
             return None
         digest = ((answer or {}).get("Descriptor") or {}).get("digest")
         return "%s@%s" % (_service.image_name(image), digest) if digest else None
@@ -510,12 +512,22 @@ class ServiceModule:
             return name
         return found.get("ID") or found["Id"]
 
+    @functools.cached_property
+    def login(self):
+        if auth := self.params["registry_auth"]:
+            return {"username": auth["username"], "password": auth["password"]}
+        if not self.params["with_registry_auth"] or self.params["state"] != "present":
+            return None
+        if not self.params["image"]:
+            raise Invalid("with_registry_auth", "needs image, which names the registry")
+        warnings = []
+        found = _logins.find_logins([self.params["image"]], warnings, functools.partial(Invalid, "with_registry_auth"))
+        for warning in warnings:
+            self.module.warn(warning)
+        return next(iter(found.values()), None)
+
     def auth_header(self):
-        auth = self.params["registry_auth"]
-        if not auth:
-            return {}
-        plain = json.dumps({"username": auth["username"], "password": auth["password"]})
-        return {"X-Registry-Auth": base64.urlsafe_b64encode(plain.encode()).decode()}
+        return {"X-Registry-Auth": base64.urlsafe_b64encode(json.dumps(self.login).encode()).decode()} if self.login else {}
 
 
 class _AnyId(dict):
@@ -536,7 +548,8 @@ def build_argument_spec():
     spec.update(_client.ARGUMENTS)
     spec.update(
         name={"type": "str", "required": True},
-        state={"type": "str", "choices": ["present", "absent"], "default": "present"},
+        state={"type": "str", "choices": ["present", "absent", "rolled_back"], "default": "present"},
+        revision={"type": "int"},
         exclusive={"type": "bool", "default": False},
         recreate={"type": "bool", "default": False},
         resolve_image={"type": "raw", "default": "changed"},
@@ -547,6 +560,7 @@ def build_argument_spec():
                 "password": {"type": "str", "required": True, "no_log": True},
             },
         },
+        with_registry_auth={"type": "bool", "default": False},
         force_update={"type": "bool", "default": False},
         show_values={"type": "bool", "default": False},
         wait={"type": "bool", "default": True},
@@ -557,7 +571,7 @@ def build_argument_spec():
 
 
 def main():
-    module = PrivateOptionsModule(PRIVATE_OPTIONS, argument_spec=build_argument_spec(), supports_check_mode=True)
+    module = _community_options.CompatibleModule(PRIVATE_OPTIONS, _community_options.SERVICE, argument_spec=build_argument_spec(), supports_check_mode=True)
     _outcome.finish(module, "swarm_service " + module.params["name"], ServiceModule(module).run, assignments_of(module.params["mode"]))
 
 

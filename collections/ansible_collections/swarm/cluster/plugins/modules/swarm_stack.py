@@ -59,10 +59,10 @@ options:
     version_added: 0.6.0
   compose:
     description:
-      - Compose files on the host, or mappings with the same contents. Later entries override earlier ones.
-      - Relative paths in a file begin at the first file's directory, those in a first mapping at C(/).
-    type: list
-    elements: raw
+      - A list of Compose files, or a single one. Each is a path on the host, a file's text as a lookup returns it, or a mapping. Later entries
+        override earlier ones.
+      - Relative paths in a file begin at the first file's directory, those in a first text or mapping at C(/).
+    type: raw
   env_files:
     description:
       - Files with variables for the Compose files, such as C(.env). Paths are found like those of O(compose), and later files override earlier ones.
@@ -135,8 +135,9 @@ options:
   resolve_image:
     description:
       - Whether to resolve image tags to digests, so that all nodes run the same image.
+      - V(changed) keeps the digest of a service whose image is named as before. It cannot be combined with O(project_dir).
     type: str
-    choices: [always, never]
+    choices: [always, changed, never]
     default: always
   with_registry_auth:
     description:
@@ -153,6 +154,18 @@ options:
       - Do not wait for the result.
     type: bool
     default: false
+  absent_retries:
+    description:
+      - With O(state=absent), wait up to this many times O(absent_retries_interval) for the stack's tasks to stop, and fail if they have not.
+    type: int
+    default: 0
+    version_added: 0.9.0
+  absent_retries_interval:
+    description:
+      - The seconds that each of O(absent_retries) allows.
+    type: int
+    default: 1
+    version_added: 0.9.0
   wait_timeout:
     description:
       - Timeout in seconds.
@@ -258,12 +271,12 @@ import time
 from urllib.parse import quote
 
 from ansible.module_utils.common.parameters import remove_values
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _content_versions, _outcome, _recovery, _stack
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _community_options, _content_versions, _missing, _outcome, _recovery, _stack
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
-from ansible_collections.swarm.cluster.plugins.module_utils._private_options import PrivateOptionsModule
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
 
 ROLLBACK_LEVEL = 8
+MISSING = "the stack can only be deployed if an earlier task creates what is missing: %s"
 REQUIRED_IF = [("state", "present", ("compose",)), ("state", "rolled_back", ("deployment",))]
 
 
@@ -291,7 +304,9 @@ class StackModule:
             raise Invalid("state" if state == "rolled_back" else "rollback_on_failure", "needs feature level 8: upgrade all managers")
         if self.params["resume"]:
             return self.resumed()
-        return self.rolled_back() if state == "rolled_back" else self.present()
+        if state == "rolled_back":
+            return self.rolled_back()
+        return _missing.tolerate_missing_file(self.module, self.present, {"services": [], "files": [], "changed_variables": {}})
 
     def relay(self, request):
         """Send a request of the action plugin, and return the response as it is."""
@@ -307,6 +322,8 @@ class StackModule:
         return self.report(self.client.call("POST", self.path + "/rollback", body=body))
 
     def absent(self):
+        timeout = 0 if self.module.check_mode else self.params["absent_retries"] * self.params["absent_retries_interval"]
+        ids = {one["ID"] for one in self.list_live()} if timeout > 0 else ()
         try:
             answer = self.client.change("DELETE", self.path)
         except ApiError as error:
@@ -315,12 +332,17 @@ class StackModule:
             return {"changed": False, "changes": [], "services": []}
         self.warn(answer["Warnings"])
         gone = answer["Removed"]
+        if ids and (left := _change.wait_until_stopped(self.client, ids, timeout)):
+            self.fail({"changed": True}, "the stack is removed, but after %d s, %d of its tasks are still running" % (timeout, left))
         return {
             "changed": bool(gone),
             "changes": ["remove " + name for name in gone],
             "services": [],
             "diff": {"before": {name: {} for name in gone}, "after": {}},
         }
+
+    def list_live(self):
+        return self.client.get("/services", {"filters": {"label": {"com.docker.stack.namespace=" + self.params["name"]: True}}}) or ()
 
     def resumed(self):
         """An earlier run has made the change, and this one goes on waiting."""
@@ -341,7 +363,7 @@ class StackModule:
             {**os.environ, **text_map(self.params["secret_variables"] or {}, "secret_variables")},
             Name=self.params["name"],
             Profiles=self.params["profiles"],
-            Digests=self.params["resolve_image"] == "always",
+            Digests=self.params["resolve_image"] != "never",
             env_files=self.params["env_files"],
             with_logins=self.params["with_registry_auth"],
         )
@@ -353,14 +375,18 @@ class StackModule:
         self.warn(project.get("Notes", []) + project["Warnings"])
         versions = _content_versions.CurrentVersions(self.client, self.renewed)
         spec = _content_versions.label_stack(project["Spec"], versions) if self.params["follow_external"] else project["Spec"]
+        if self.params["resolve_image"] == "changed":
+            if self.params["project_dir"]:
+                raise Invalid("resolve_image", "must be always or never with project_dir")
+            spec = _stack.keep_digests(spec, self.list_live())
         body = {"Spec": spec, "RegistryAuth": project["RegistryAuth"], "Prune": self.params["prune"]}
         body["RollbackOnFailure"] = self.params["rollback_on_failure"]
         try:
-            answer = self.client.call("POST", self.path + ("/plan" if self.module.check_mode else "/deploy"), body=body)
+            answer = self.plan(body) if self.module.check_mode else self.client.call("POST", self.path + "/deploy", body=body)
         except ApiError as error:
-            if not self.module.check_mode or "not found" not in str(error):
+            if not self.module.check_mode or not ("not found" in str(error) or _missing.parse_refusal(error)):
                 raise
-            self.module.warn("the stack can only be deployed if an earlier task creates what is missing: %s" % error)
+            self.module.warn(MISSING % error)
             return {"changed": True, "changes": [], "services": [], "files": project["Files"]}
         if self.renewed:
             answer["Changes"] = _content_versions.predict_changes(answer["Changes"], spec, versions)
@@ -368,6 +394,14 @@ class StackModule:
         if unchanged:
             self.recovery.start(one for one in self.services() if one["Name"] in unchanged)
         return self.report(answer, answer["Deployment"] if self.params["rollback_on_failure"] else 0, files=project["Files"])
+
+    def plan(self, body):
+        answer, missing = _missing.plan_stack(
+            self.params["name"], body["Spec"], lambda spec: self.client.call("POST", self.path + "/plan", body=dict(body, Spec=spec))
+        )
+        if missing:
+            self.module.warn(MISSING % ", ".join(map(" ".join, missing)))
+        return answer
 
     def report(self, answer, deployment=0, **more):
         """``deployment``: the number of one that the swarm judges by itself."""
@@ -492,7 +526,7 @@ def build_argument_spec():
         state={"type": "str", "choices": ["present", "absent", "rolled_back"], "default": "present"},
         deployment={"type": "int"},
         rollback_on_failure={"type": "bool", "default": False},
-        compose={"type": "list", "elements": "raw"},
+        compose={"type": "raw"},
         secret_variables={"type": "dict", "no_log": True},
         show_values={"type": "bool", "default": False},
         env_files={"type": "list", "elements": "str"},
@@ -504,17 +538,19 @@ def build_argument_spec():
         profiles={"type": "list", "elements": "str", "default": []},
         prune={"type": "bool", "default": False},
         follow_external={"type": "bool", "default": False},
-        resolve_image={"type": "str", "choices": ["always", "never"], "default": "always"},
+        resolve_image={"type": "str", "choices": ["always", "changed", "never"], "default": "always"},
         with_registry_auth={"type": "bool", "default": False},
         strict={"type": "bool", "default": False},
         detach={"type": "bool", "default": False},
+        absent_retries={"type": "int", "default": 0},
+        absent_retries_interval={"type": "int", "default": 1},
         wait_timeout={"type": "int", "default": 600},
         resume={"type": "dict"},
     )
 
 
 def main():
-    module = PrivateOptionsModule(["compose", "request"], argument_spec=build_argument_spec(), supports_check_mode=True, required_if=REQUIRED_IF)
+    module = _community_options.CompatibleModule(["compose", "request"], {}, argument_spec=build_argument_spec(), supports_check_mode=True, required_if=REQUIRED_IF)
     _outcome.finish(module, "swarm_stack " + module.params["name"], StackModule(module).run)
 
 

@@ -1,0 +1,81 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection: predict changes that need what an earlier task only creates in a real run."""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Callable
+from typing import Any
+
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
+
+Json = dict[str, Any]
+Missing = tuple[str, str]  # kind and name
+
+_REFUSALS = (
+    re.compile(r"(secret|config)s? not found: ([\w.-]+(?:, [\w.-]+)*)"),
+    re.compile(r"(network) (\S+) not found"),
+    re.compile(r"there is no (secret) (\S+) that the service may use"),
+    re.compile(r"(backup target) (\S+) is not in swarm_backup_targets"),
+)
+# Valid as the password file of a route, too.
+_STAND_IN = base64.b64encode(b"nobody:$2y$05$" + b"." * 53).decode()
+
+
+class MissingFile(Invalid):
+    """A file that an option names does not exist on this host."""
+
+
+def parse_refusal(error: ApiError) -> list[Missing]:
+    """Return the objects whose absence has caused the error."""
+    found = next(filter(None, (pattern.search(str(error)) for pattern in _REFUSALS)), None)
+    return [(found[1], name) for name in found[2].split(", ")] if found else []
+
+
+def tolerate_missing_file(module: Any, run: Callable[[], Json], empty: Json) -> Json:
+    """Return the result of ``run``. In check mode, a missing file gives a warning and ``empty``."""
+    try:
+        return run()
+    except MissingFile as error:
+        if not module.check_mode:
+            raise
+        module.warn(f"{module.params['name']} needs a file that an earlier task has to create: {error}")
+        return {"changed": True, "changes": [], **empty}
+
+
+def plan_stack(name: str, spec: Json, plan: Callable[[Json], Json]) -> tuple[Json, list[Missing]]:
+    """Return the swarm's plan for a stack, with stand-ins for the missing objects, and those objects."""
+    missing: list[Missing] = []
+    while True:
+        try:
+            answer = plan(spec)
+        except ApiError as error:
+            found = parse_refusal(error)
+            if not found or set(found) <= set(missing):
+                raise
+            missing += found
+            for kind, absent in found:
+                spec = _add_stand_in(spec, name, kind, absent)
+        else:
+            changes = [one for one in answer["Changes"] if (one["Kind"], one["Name"]) not in missing]
+            return {**answer, "Changes": changes}, missing
+
+
+def _add_stand_in(spec: Json, stack: str, kind: str, name: str) -> Json:
+    if kind == "backup target":
+        return {**spec, "Services": [_replace_target(service, name) for service in spec["Services"]]}
+    details = {"Driver": "overlay"} if kind == "network" else {"Data": _STAND_IN}
+    added = {"Name": name, "Labels": {"com.docker.stack.namespace": stack}, **details}
+    key = f"{kind.title()}s"
+    return {**spec, key: [*(spec.get(key) or ()), added]}
+
+
+def _replace_target(service: Json, name: str) -> Json:
+    """A stack cannot contain a target. The label that remains makes the plan show a change."""
+    labels, prefix = service.get("Labels") or {}, "swarm-agent.volume.backup."
+    if labels.get(f"{prefix}target") != name:
+        return service
+    kept = {key: value for key, value in labels.items() if not key.startswith(prefix)}
+    return {**service, "Labels": {**kept, "backup target (not created yet)": name}}

@@ -39,7 +39,8 @@ class Swarm:
                 status, body = error.status, {"message": str(error)}
         if self.is_old and isinstance(body, dict):
             body = {key: value for key, value in body.items() if key not in ("Change", "Iteration")}
-        return SimpleNamespace(status=status, getheader=lambda _name: None), json.dumps(body).encode()
+        data = body if isinstance(body, bytes) else json.dumps(body).encode()
+        return SimpleNamespace(status=status, getheader=lambda _name: None), data
 
     def sleep(self, seconds):
         action, self.meanwhile = self.meanwhile, None

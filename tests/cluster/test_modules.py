@@ -107,6 +107,46 @@ def test_jobs(run: Run) -> None:
     assert "service crash cannot converge: 0 of 2 tasks are complete; " in failed["msg"], failed
 
 
+def test_job_returns_its_output(run):
+    script = "head -c 40000 /dev/zero | tr '\\0' x; echo; echo note >&2; printf end; exit $CODE"
+    job = {**JOB, "name": "report", "replicas": 1, "args": ["sh", "-c", script], "wait": False}
+    job |= {"labels": {"swarm-agent.schedule": "@manual"}, "restart_config": {"condition": "none"}}
+    for code in (0, 3):
+        assert run("swarm_service", **job, env={"CODE": str(code)})["changed"]
+        result = run("swarm_job", name="report", wait_timeout=60)
+        assert (result["rc"], result.get("failed", False)) == (code, bool(code)), result.get("msg")
+        assert (result["stdout"], result["stderr"]) == ("x" * 40000 + "\nend", "note\n")
+        assert (result["truncated"], len(result["tasks"]), result["warnings"]) == (False, 1, [])
+
+    run("swarm_service", **{**job, "args": ["busybox", "seq", "10005"]}, tty=True)
+    result = run("swarm_job", name="report", wait_timeout=60)
+    assert (result["stdout"].split(), result["truncated"]) == ([str(n) for n in range(6, 10006)], True)
+
+    run("swarm_service", **{**job, "args": ["sh", "-c", "echo lost"]}, tty=False, logging={"driver": "none"})
+    result = run("swarm_job", name="report", wait_timeout=60)
+    assert (result["rc"], result["stdout"] + result["stderr"], result["truncated"]) == (0, "", True), result
+    assert "does not support reading" in result["warnings"][0]
+
+
+def test_one_off_task_has_the_spec_of_a_stopped_service(lab, run, web_options):
+    assert run("swarm_service", **web_options, replicas=0, command=["busybox", "env", "ENTRY=kept"])[
+        "changed"
+    ]
+    one_off = functools.partial(run, "swarm_exec", task="web", one_off=True)
+    script = 'cat /run/secrets/password -; echo "$ENTRY $PRICE"; echo note >&2'
+    result = one_off(argv=["sh", "-c", script], env={"PRICE": "$HOME"}, stdin="!")
+    assert (result["rc"], result["stdout"]) == (0, "hush!kept $HOME\n"), result
+    assert result["stderr"].endswith("note\n")
+
+    result = one_off(entrypoint=["sh", "-c"], argv=["echo no entry$ENTRY; exit 7"])
+    assert (result["failed"], result["rc"], result["stdout"]) == (True, 7, "no entry\n")
+    result = one_off(task="unknown", argv=["true"])
+    assert (result["rc"], result["msg"]) == (125, "swarm_exec unknown: service unknown not found")
+
+    assert "did not end within 5 s" in one_off(argv=IDLE, wait_timeout=5)["msg"]
+    assert lab[1].swarm("service", "ls", "--format", "{{.Name}}").split() == ["web"]
+
+
 def test_a_stack(lab: Lab, run: Run) -> None:
     compose = {"services": {"web": {"image": SHELL, "command": IDLE, "stop_grace_period": "0s"}}}
     shop = {"name": "shop", "compose": [compose], "resolve_image": "never"}

@@ -24,7 +24,7 @@ from swarm_agent.ca import ca
 from swarm_agent.config import AgentConfig
 from swarm_agent.daemon import Daemon
 from swarm_agent.environment import Environment
-from swarm_agent.http.server import Request, error_response
+from swarm_agent.http.server import Request, Streamed, error_response
 from swarm_agent.manager.manager import Manager
 from swarm_agent.network.kernel.bound_sockets import BoundSocket
 from swarm_agent.node.membership import load_membership
@@ -250,6 +250,8 @@ class SimHost:
         target = f"{path}?{query}" if query else path
         head = h11.Request(method=method, target=target, headers=[("Host", "swarm")])
         status, answer = await self.process.run(_serve(self.process.daemon, Request(head, None, payload)))
+        if status < 400 and path.endswith("/logs"):
+            return answer
         decoded: Any = msgspec.json.decode(answer) if answer else None
         if status >= 400:
             raise ApiError(status, str(decoded["message"]))
@@ -361,6 +363,8 @@ async def _serve(daemon: Daemon, request: Request) -> tuple[int, bytes]:
         answer = await daemon.api.handle(request)
     except SwarmError as err:
         answer = error_response(err)
+    if isinstance(answer, Streamed):
+        return answer.status, b"".join([piece async for piece in answer.pieces])
     return answer.status, answer.body
 
 

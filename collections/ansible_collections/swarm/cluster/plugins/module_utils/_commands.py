@@ -24,10 +24,12 @@ def run(
     data: str = "",
     env: Mapping[str, str] | None = None,
     name: str = "",
+    grace_s: float = 0,
 ) -> subprocess.CompletedProcess[str]:
     """Run a command in the C locale, or with ``env``. Raises OSError, such as CommandTimeout.
 
     A command that hangs is killed with its children. ``name`` replaces a command line with secrets in errors.
+    With ``grace_s``, it first gets SIGTERM and that long to clean up.
     """
     argv, timeout_s = [str(word) for word in words], timeout_s or TIMEOUT_S
     process = subprocess.Popen(  # pylint: disable=ansible-bad-function
@@ -41,6 +43,10 @@ def run(
     try:
         streams = process.communicate(data.encode(errors="surrogateescape") or None, timeout_s)
     except subprocess.TimeoutExpired:
+        if grace_s:
+            process.terminate()
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                process.communicate(timeout=grace_s)
         _kill(process)
         raise CommandTimeout(f"`{name or shlex.join(argv)}` did not end within {timeout_s:g} s") from None
     except KeyboardInterrupt:

@@ -9,19 +9,21 @@ from ansible_collections.swarm.cluster.plugins.module_utils import _client, _com
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 
 TIMEOUT_S = 3600
+STOP_TIMEOUT_S = 10  # for swarmctl to remove a one-off task
 
 
-def run(module, words, data="", timeout_s=None):
+def run(module, words, data="", timeout_s=None, expand=True):
     """``(exit code, standard output, standard error)``."""
     program = module.get_bin_path("swarmctl", opt_dirs=["/opt/swarm-agent/current/bin", "/usr/local/bin", "/opt/swarm-agent/bin"])
     if program is None:
         raise ApiError("swarmctl is not installed on this host; site.yml installs it with the agent")
     path, context = _client.Client.of(module).path, module.params.get("context")
     where = ["--context", context] if context else ["--socket", path]
-    # Expanded as by ansible.builtin.command.
-    argv = [os.path.expanduser(os.path.expandvars(word)) for word in (program, *where, *words)]
+    argv = [program, *where, *words]
+    if expand:  # as ansible.builtin.command does
+        argv = [os.path.expanduser(os.path.expandvars(word)) for word in argv]
     try:
-        done = _commands.run(argv, timeout_s or TIMEOUT_S, data=data, env=os.environ, name="swarmctl " + words[0])
+        done = _commands.run(argv, timeout_s or TIMEOUT_S, data=data, env=os.environ, name="swarmctl " + words[0], grace_s=STOP_TIMEOUT_S)
     except OSError as error:
         raise ApiError(str(error)) from error
     return done.returncode, done.stdout, done.stderr

@@ -39,6 +39,15 @@ options:
     type: bool
     default: false
     version_added: 0.8.0
+  output:
+    description:
+      - Return the exit codes and the output of the run's tasks, also if it fails. Ignored if O(wait=false).
+      - The output is read from the tasks' logs. It is limited to the last 10,000 lines of each task, and to the last MiB of each stream.
+      - A log that cannot be read, as with the log driver C(none), causes a warning.
+      - If the job prints secrets, set C(no_log) on the task. Even with V(false), the message of a failure has the last lines of a log.
+    type: bool
+    default: true
+    version_added: 0.9.0
   wait:
     description:
       - Wait until it has completed.
@@ -57,6 +66,11 @@ EXAMPLES = r"""
 - name: Migrate the database
   swarm.cluster.swarm_job:
     name: migrate
+  register: migration
+
+- name: Show its output
+  ansible.builtin.debug:
+    var: migration.stdout_lines
 """
 
 RETURN = r"""
@@ -65,10 +79,39 @@ state_text:
   returned: success, when O(wait=true)
   type: str
   sample: 1 of 1 tasks are complete
+rc:
+  description: 0 if the run has completed, or else the exit code of the first of RV(tasks).
+  returned: when O(output=true), if the run has completed or a task has exited with an error
+  type: int
+  version_added: 0.9.0
+stdout:
+  description: Standard output of the first of RV(tasks). With a TTY, it includes the standard error.
+  returned: when O(output=true) and O(wait=true)
+  type: str
+  version_added: 0.9.0
+stderr:
+  description: Standard error of that task.
+  returned: when O(output=true) and O(wait=true)
+  type: str
+  version_added: 0.9.0
+truncated:
+  description: Whether a part of that task's output is over the limit, or could not be read.
+  returned: when O(output=true) and O(wait=true)
+  type: bool
+  version_added: 0.9.0
+tasks:
+  description:
+    - Up to ten tasks of the run, the most recent first. Completed tasks precede the others, or failed tasks if the run has failed.
+    - C(rc) is null for a task without an exit code.
+  returned: when O(output=true) and O(wait=true)
+  type: list
+  elements: dict
+  sample: [{id: k3x9q2a, node: host-2, state: complete, rc: 0, stdout: "3 migrations applied\n", stderr: "", truncated: false}]
+  version_added: 0.9.0
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _converge, _outcome, _service
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client, _converge, _job_output, _outcome, _service
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
@@ -168,9 +211,12 @@ def run(module):
     except ApiError as error:
         cause = "the run was superseded by the removal of the job" if error.status == 404 else str(error)
         verdict = _converge.Verdict("failed", cause)
+    output = {}
+    if module.params["output"]:
+        output = _job_output.collect(client, job_run.id, job_run.iteration, module.warn, succeeded=verdict.state == "done")
     if verdict.state != "done":
-        module.fail_json(msg="swarm_job %s: the job has not completed: %s" % (name, verdict.text), changed=True)
-    return {"changed": True, "state_text": verdict.text}
+        module.fail_json(msg="swarm_job %s: the job has not completed: %s" % (name, verdict.text), changed=True, **output)
+    return {"changed": True, "state_text": verdict.text, **output}
 
 
 def main():
@@ -178,6 +224,7 @@ def main():
         _client.ARGUMENTS,
         name={"type": "str", "required": True},
         force={"type": "bool", "default": False},
+        output={"type": "bool", "default": True},
         wait={"type": "bool", "default": True},
         wait_timeout={"type": "int", "default": 3600},
     )

@@ -72,6 +72,15 @@ class VolumeClient:
         """A scheduled backup, or the operation of an interrupted play, may be running."""
         return self._wait(name, lambda volume: not volume.get("Operation"))
 
+    def wait_for_failover(self, name: str) -> Json:
+        """Other operations are not awaited: they cannot end while the owner is lost."""
+        return self._wait(name, lambda volume: (volume.get("Operation") or {}).get("Kind") != "failover")
+
+    def wait_for_verification(self, name: str) -> Json:
+        """An automatic verification is not awaited, because a requested one replaces it."""
+        self.wait_until_idle(name)
+        return self._wait(name, lambda volume: (volume.get("Verification") or {}).get("Automatic", True))
+
     def _wait_for_lookup(self, volume: Json) -> Json:
         if volume.get("Lookup") != "due":
             return volume
@@ -82,7 +91,8 @@ class VolumeClient:
         body["DryRun"] = self.module.check_mode
         started: Json = self.client.call("POST", f"{build_path(name)}/{verb}", body=body)
         if started["Changed"] and not self.module.check_mode:
-            volume = self._wait(name, lambda now: (now.get("Operation") or {}).get("ID") != started["ID"])
+            key = "Verification" if verb == "verify" else "Operation"
+            volume = self._wait(name, lambda now: (now.get(key) or {}).get("ID") != started["ID"])
             errors = [one["Error"] for one in volume.get("Results", ()) if one["ID"] == started["ID"]]
             if errors != [""]:
                 raise ApiError(errors[0] if errors else f"the result of the {verb} is no longer known")
@@ -110,7 +120,7 @@ class VolumeClient:
             if condition(volume):
                 return volume
             if time.monotonic() >= deadline:
-                operation = volume["Operation"]
+                operation = volume["Operation"] or volume["Verification"]
                 raise ApiError(
                     f"timed out: the {operation['Kind']} continues at step {operation['Step']}. Run the task "
                     f"again to wait for it, or run swarmctl volume cancel {name}"

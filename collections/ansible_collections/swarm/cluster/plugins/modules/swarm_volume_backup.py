@@ -7,7 +7,7 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_volume_backup
-short_description: Back up volumes with restic
+short_description: Back up volumes with restic, verify their backups, or change their repositories' keys
 version_added: 0.3.0
 description:
   - Makes a backup now, as the service's C(swarm-agent.volume.backup.*) labels configure it.
@@ -29,6 +29,28 @@ options:
   name:
     description: Name of the volume. If omitted, all volumes that have backup labels.
     type: str
+  operation:
+    description: What to do with each volume.
+    type: str
+    choices:
+      backup: Make a backup.
+      verify: Read all data of a backup, and fail if it is damaged. The service keeps running, and the task
+        reports no change.
+      rekey: Add the secret's current password to the repository as a key. The task always reports a change.
+    default: backup
+    version_added: 0.9.0
+  backup:
+    description: ID of the backup to verify, by default the latest. Needs O(name) and O(operation=verify).
+    type: str
+    version_added: 0.9.0
+  remove_old:
+    description:
+      - With O(operation=rekey), also remove the keys of the secret's earlier versions.
+      - If a backup target stores the swarm's state, this is refused until that target has the new password,
+        so run M(swarm.cluster.swarm_backup) first. Check mode does not predict that refusal.
+    type: bool
+    default: false
+    version_added: 0.9.0
   wait_timeout:
     description: Seconds to wait for each operation. It continues after a timeout.
     type: int
@@ -41,19 +63,42 @@ EXAMPLES = r"""
 - name: Back up the database before a migration
   swarm.cluster.swarm_volume_backup:
     name: shop_data
+
+- name: Verify the latest backup of every volume
+  swarm.cluster.swarm_volume_backup:
+    operation: verify
+
+- name: Make the previous password useless
+  swarm.cluster.swarm_volume_backup:
+    name: shop_data
+    operation: rekey
+    remove_old: true
 """
 
 RETURN = r"""
 volumes:
-  description: Names of the volumes that were backed up.
+  description: Names of the volumes that were backed up, verified or rekeyed.
   returned: success
   type: list
   elements: str
   sample: [shop_data]
+verified:
+  description: ID of the backup that was read and is intact, by volume. Empty in check mode.
+  returned: when O(operation=verify)
+  type: dict
+  sample: {shop_data: 5cbcea09}
+  version_added: 0.9.0
+removed_keys:
+  description: Number of keys that were removed, by volume; null below feature level 10. Empty in check mode.
+  returned: when O(remove_old=true)
+  type: dict
+  sample: {shop_data: 1}
+  version_added: 0.9.0
 """
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _outcome, _volumes
+from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
 
 
 def has_data(volume: _volumes.Json) -> bool:
@@ -67,15 +112,53 @@ def back_up(volumes: _volumes.VolumeClient, name: str) -> None:
     volumes.operate(name, "backup", {})
 
 
+def verify(volumes: _volumes.VolumeClient, name: str) -> None:
+    volumes.wait_for_verification(name)
+    volumes.operate(name, "verify", {"Backup": volumes.module.params["backup"]})
+    if name in volumes.results:
+        volumes.details["verified"][name] = volumes.results[name]["Backup"]
+    health = volumes.find(name).get("BackupHealth") or {}
+    if health.get("Damage"):
+        volumes.module.warn(f"{name}: {health['Damage']}")
+    if health.get("DamagedBackups"):
+        volumes.module.warn(f"{name}: these backups lack data: {', '.join(health['DamagedBackups'])}")
+
+
+def rekey(volumes: _volumes.VolumeClient, name: str) -> None:
+    remove_old = volumes.module.params["remove_old"]
+    volumes.wait_until_idle(name)
+    volumes.operate(name, "rekey", {"RemoveOld": remove_old})
+    if remove_old and name in volumes.results:
+        volumes.details["removed_keys"][name] = volumes.results[name].get("RemovedKeys")
+
+
+OPERATIONS = {"backup": back_up, "verify": verify, "rekey": rekey}
+
+
+def run(module: AnsibleModule) -> _volumes.Json:
+    params = module.params
+    if params["backup"] is not None and not (params["operation"] == "verify" and params["name"]):
+        raise Invalid("backup", "needs name and operation: verify")
+    if params["remove_old"] and params["operation"] != "rekey":
+        raise Invalid("remove_old", "needs operation: rekey")
+    volumes, operate = _volumes.VolumeClient(module), OPERATIONS[params["operation"]]
+    if params["operation"] == "verify":
+        volumes.details.update(changed=False, verified={})
+    if params["remove_old"]:
+        volumes.details["removed_keys"] = {}
+    return volumes.apply("swarm_volume_backup", lambda name: operate(volumes, name), has_data)
+
+
 def main() -> None:
-    spec = dict(_volumes.ARGUMENTS, name={"type": "str"})
+    spec = dict(
+        _volumes.ARGUMENTS,
+        name={"type": "str"},
+        operation={"type": "str", "choices": list(OPERATIONS), "default": "backup"},
+        backup={"type": "str"},
+        remove_old={"type": "bool", "default": False},
+    )
     module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
-
-    def run() -> _volumes.Json:
-        volumes = _volumes.VolumeClient(module)
-        return volumes.apply("swarm_volume_backup", lambda name: back_up(volumes, name), has_data)
-
-    _outcome.finish(module, "swarm_volume_backup", run)
+    _outcome.finish(module, "swarm_volume_backup", lambda: run(module))
 
 
 if __name__ == "__main__":

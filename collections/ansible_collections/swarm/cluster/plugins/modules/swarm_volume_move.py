@@ -7,7 +7,7 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: swarm_volume_move
-short_description: Move a volume and its task to another node
+short_description: Move a volume and its task to another node, or fail over to a standby
 version_added: 0.3.0
 description:
   - Copies the volume while its task runs, stops the task, copies the rest and schedules the task on O(node).
@@ -31,9 +31,32 @@ options:
     type: str
     required: true
   node:
-    description: ID or host name of the target node.
+    description:
+      - ID or host name of the target node.
+      - Required unless O(failover=true), which by default takes the standby with the most recent snapshot.
     type: str
-    required: true
+  failover:
+    description:
+      - Continue on a standby because the owner is lost. This loses the writes since the standby's snapshot.
+      - Never moves a volume whose owner is available. Nothing changes then, and the task fails if O(node)
+        is another node.
+      - The module does not wait for the service's task to start on the standby.
+    type: bool
+    default: false
+    version_added: 0.9.0
+  accept_loss:
+    description:
+      - The period of writes that a failover may lose, such as V(90s). If it is too short, the task fails
+        and states the period that is needed.
+    type: str
+    version_added: 0.9.0
+  force:
+    description:
+      - Confirms for a failover that the unreachable owner is off. Needed unless the service is a strict
+        singleton.
+    type: bool
+    default: false
+    version_added: 0.9.0
   source:
     description: The node whose copy to move, if several have one and no service uses it.
     type: str
@@ -50,6 +73,13 @@ EXAMPLES = r"""
   swarm.cluster.swarm_volume_move:
     name: shop_data
     node: host-2
+
+- name: Continue on a standby after the database's host was lost
+  swarm.cluster.swarm_volume_move:
+    name: shop_data
+    failover: true
+    accept_loss: 90s
+    force: true
 """
 
 RETURN = r"""
@@ -59,10 +89,22 @@ volumes:
   type: list
   elements: str
   sample: [shop_data]
+node:
+  description: Host name of the volume's owner afterwards.
+  returned: success, when O(failover=true)
+  type: str
+  version_added: 0.9.0
+loss_seconds:
+  description: The longest period of writes that the failover has lost.
+  returned: after a failover, except in check mode
+  type: float
+  version_added: 0.9.0
 """
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible_collections.swarm.cluster.plugins.module_utils import _outcome, _volumes
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, nanoseconds
 
 
 def move(volumes: _volumes.VolumeClient, name: str) -> None:
@@ -71,18 +113,55 @@ def move(volumes: _volumes.VolumeClient, name: str) -> None:
     volumes.operate(name, "move", {"Node": params["node"], "From": params["source"]})
 
 
+def fail_over(volumes: _volumes.VolumeClient, name: str) -> None:
+    params = volumes.module.params
+    loss = nanoseconds(params["accept_loss"] or 0, "accept_loss")
+    volume = volumes.wait_for_failover(name)
+    if volume.get("OwnerAvailable") and params["node"] in (None, volume["Owner"], volume["OwnerID"]):
+        if params["node"] is None:  # a host that has just died is still available
+            volumes.module.warn(f"no failover was made: {name} is available on {volume['Owner']}")
+        volumes.details["node"] = volume["Owner"]
+        return
+    body = {"Node": params["node"], "AcceptLoss": f"{loss}ns", "Force": params["force"]}
+    try:
+        volumes.details["node"] = volumes.operate(name, "failover", body)["Node"]
+    except ApiError as error:
+        text = str(error).replace("--accept-loss", "accept_loss:").replace("pass --force", "set force: true")
+        raise ApiError(text, error.status) from error
+    if name in volumes.results:
+        volumes.details["loss_seconds"] = volumes.results[name]["LossSeconds"]
+
+
+def check_options(params: _volumes.Json) -> None:
+    nanoseconds(params["accept_loss"] or 0, "accept_loss")
+    if params["node"] == "":
+        raise Invalid("node", "must not be empty")
+    if params["failover"] and params["source"]:
+        raise Invalid("source", "cannot be used with failover: true")
+    for name in ("accept_loss", "force"):
+        if params[name] and not params["failover"]:
+            raise Invalid(name, "needs failover: true")
+
+
 def main() -> None:
     spec = dict(
         _volumes.ARGUMENTS,
         name={"type": "str", "required": True},
-        node={"type": "str", "required": True},
+        node={"type": "str"},
+        failover={"type": "bool", "default": False},
+        accept_loss={"type": "str"},
+        force={"type": "bool", "default": False},
         source={"type": "str"},
     )
-    module = AnsibleModule(argument_spec=spec, supports_check_mode=True)
+    module = AnsibleModule(
+        argument_spec=spec, required_if=[("failover", False, ("node",))], supports_check_mode=True
+    )
 
     def run() -> _volumes.Json:
+        check_options(module.params)
         volumes = _volumes.VolumeClient(module)
-        return volumes.apply("swarm_volume_move", lambda name: move(volumes, name))
+        operate = fail_over if module.params["failover"] else move
+        return volumes.apply("swarm_volume_move", lambda name: operate(volumes, name))
 
     _outcome.finish(module, "swarm_volume_move", run)
 

@@ -8,13 +8,18 @@ from typing import Any
 Json = dict[str, Any]
 
 
-def find_problem(nodes: list[Json], services: list[Json], leaving: list[str]) -> str:
-    """Return why the nodes with these IDs must stay proxy hosts, or "" if they need not."""
-    serving = [
+def list_serving(nodes: list[Json]) -> list[Json]:
+    """Return the proxy hosts that are not down."""
+    return [
         node
         for node in nodes
         if _get_labels(node).get("swarm-agent.proxy") == "true" and node["Status"]["State"] != "down"
     ]
+
+
+def find_problem(nodes: list[Json], services: list[Json], leaving: list[str]) -> str:
+    """Return why the nodes with these IDs must stay proxy hosts, or "" if they need not."""
+    serving = list_serving(nodes)
     routed = sorted(
         service["Spec"]["Name"]
         for service in services

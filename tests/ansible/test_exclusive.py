@@ -270,3 +270,22 @@ def test_base64_may_have_line_breaks(swarm):
     store_key(swarm, "first!")
     assert not store_key(swarm, "Zmly\nc3Qh\n", data_is_b64=True)["changed"]
     assert store_key(swarm, "Zmly*", data_is_b64=True)["path"] == "data"
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"mode": "global"},
+        {"mode": "replicated-job", "replicas": 2, "max_concurrent": 2},
+        {"publish": [{"published_port": 81, "target_port": 80, "host_ip": "127.0.0.1"}], "labels": {"a": ""}},
+    ],
+)
+def test_second_run_changes_nothing(swarm, options):
+    cluster = swarm.cluster
+    swarm.sim.run(cluster.until("level 11", lambda: "" if cluster.store.feature_level >= 11 else "lower"))
+    image = "brief:1" if "max_concurrent" in options else "web:1"
+    assert "secret key" in declare(swarm, image, secrets=KEY, check=True, **options)["warnings"][0]
+    store_key(swarm, "first")
+    for stated in (options, {"mode": options.get("mode", "replicated")}, options):
+        results = [declare(swarm, image, secrets=KEY, **stated) for _ in range(2)]
+        assert (results[1]["changed"], results[1]["reset"]) == (False, [])

@@ -8,8 +8,9 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _exclusive,
     _maintenance,
     _service,
+    _service_module,
+    _stack_module,
 )
-from ansible_collections.swarm.cluster.plugins.modules import swarm_service, swarm_stack
 
 from swarm_agent.control.revisions import canonical
 from swarm_agent.objects.labels import handover
@@ -230,10 +231,10 @@ def test_stack_follows_external_secrets_on_request(swarm):
     assert (list_users(swarm), deploy(swarm, follow_external=True)["changed"]) == ({"shop_web": 2}, False)
 
 
-@pytest.mark.parametrize("module", [swarm_service.ServiceModule, swarm_stack.StackModule])
+@pytest.mark.parametrize("module", [_service_module.ServiceModule, _stack_module.StackModule])
 def test_check_mode_predicts_a_renewed_version(swarm, monkeypatch, module):
     def apply(**options):
-        if module is swarm_stack.StackModule:
+        if module is _stack_module.StackModule:
             return deploy(swarm, follow_external=True, **options)
         return declare(swarm, secrets=KEY, **options)
 

@@ -6,9 +6,14 @@ import json
 from types import SimpleNamespace
 
 import pytest
-from ansible_collections.swarm.cluster.plugins.module_utils import _change, _converge, _recovery
+from ansible_collections.swarm.cluster.plugins.module_utils import (
+    _change,
+    _converge,
+    _recovery,
+    _service_module,
+    _stack_module,
+)
 from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
-from ansible_collections.swarm.cluster.plugins.modules import swarm_service, swarm_stack
 
 from tests.lib.ansible_modules import run_module
 from tests.lib.fake_engine import Program
@@ -76,8 +81,8 @@ def swarm(monkeypatch, capsys, tmp_path):
         monkeypatch.setattr(Client, "exchange", lambda _client, *request: found.exchange(*request))
         monkeypatch.setattr(_change, "time", clock)
         monkeypatch.setattr(_recovery, "time", clock)
-        monkeypatch.setattr(swarm_service, "time", clock)
-        monkeypatch.setattr(swarm_stack, "time", clock)
+        monkeypatch.setattr(_service_module, "time", clock)
+        monkeypatch.setattr(_stack_module, "time", clock)
         wait = functools.partial(_converge.wait, clock=sim.loop.time, sleep=found.sleep)
         monkeypatch.setattr(_converge, "wait", wait)
         yield found

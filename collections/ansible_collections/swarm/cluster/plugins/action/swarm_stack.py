@@ -9,7 +9,7 @@ from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.module_utils.common.parameters import remove_values
 from ansible_collections.swarm.cluster.plugins.module_utils._community_options import translate
 from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
-from ansible_collections.swarm.cluster.plugins.modules.swarm_stack import build_argument_spec
+from ansible_collections.swarm.cluster.plugins.module_utils._stack_module import build_argument_spec
 from ansible_collections.swarm.cluster.plugins.plugin_utils.stepwise import Stepwise, switch
 
 

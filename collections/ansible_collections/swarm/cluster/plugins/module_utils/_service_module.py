@@ -1,0 +1,547 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection: the code of ``swarm_service``, which ``swarm_workloads`` runs too."""
+
+from __future__ import annotations
+
+import base64
+import functools
+import json
+import random
+import re
+import time
+from collections.abc import Callable
+from typing import Any
+from urllib.parse import quote
+
+from ansible_collections.swarm.cluster.plugins.module_utils import (
+    _change,
+    _client,
+    _compare,
+    _content_versions,
+    _converge,
+    _deprecated,
+    _exclusive,
+    _hidden_values,
+    _logins,
+    _missing,
+    _port_addresses,
+    _recovery,
+    _revisions,
+    _service,
+    _service_options,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid
+
+Json = dict[str, Any]
+PRIVATE_OPTIONS = (
+    "env",
+    "command",
+    "args",
+    "healthcheck",
+    "labels",
+    "container_labels",
+    "logging",
+    "log_driver",
+    "mounts",
+    "networks",
+)
+
+
+class ServiceModule:
+    """Applies the module's options to the swarm."""
+
+    def __init__(self, module: Any) -> None:
+        self.module = module
+        self.params = module.params
+        self.client = _client.Client.of(module)
+        self.name = module.params["name"]
+        resolve = str(self.params["resolve_image"]).lower()
+        self.params["resolve_image"] = {
+            "true": "always",
+            "yes": "always",
+            "false": "never",
+            "no": "never",
+        }.get(resolve, resolve)
+        # What an earlier task may have created, had this not been check mode.
+        self.missing: list[str] = []
+        self.recovery = _recovery.Recovery(self.client, self.params["resume"])
+        # In check mode: the kind and name of each secret and config that would have a new version by now.
+        self.renewed: set[tuple[str, str]] = set()
+
+    @functools.cached_property
+    def versions(self) -> _content_versions.CurrentVersions:
+        return _content_versions.CurrentVersions(self.client, self.renewed)
+
+    def run(self) -> Json:
+        return _missing.tolerate_missing_file(
+            self.module, self.apply, {"service": {}, "changed_variables": [], "reset": [], "rebuilt": False}
+        )
+
+    def apply(self) -> Json:
+        for warning in _deprecated.migrate_service_options(self.params):
+            self.module.warn(warning)
+        _service.check_name(self.name)
+        if self.params["resolve_image"] not in ("always", "changed", "never"):
+            raise Invalid("resolve_image", "must be always, changed or never")
+        if self.params["exclusive"] and self.params["state"] == "present":
+            if self.params["image"] is None:
+                raise Invalid(
+                    "image", "is required with exclusive, because the task is the whole specification"
+                )
+            self.params.update(
+                mode=self.params["mode"] or "replicated",
+                labels=self.params["labels"] or {},
+                publish=self.params["publish"] or [],
+            )
+        _service.assignments(self.params, _ANY_IDS)  # refuse invalid values before calling the API
+        _client.require_manager(self.client)
+        if self.params["revision"] is not None and self.params["state"] != "rolled_back":
+            raise Invalid("revision", "needs state: rolled_back")
+        step = (
+            self.rolled_back
+            if self.params["state"] == "rolled_back" and not self.params["resume"]
+            else self.present
+        )
+        result = {
+            "rebuilt": False,
+            **_client.undisturbed(self.absent if self.params["state"] == "absent" else step),
+        }
+        return (
+            result
+            if self.params["show_values"]
+            else dict(result, service=_hidden_values.hide_values(result["service"]))
+        )
+
+    def describe_change(self, before: Json, after: Json) -> Json:
+        """The result's keys for two specifications, or for their changed parts."""
+        variables = [
+            ((one.get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Env") for one in (before, after)
+        ]
+        if not self.params["show_values"]:
+            before, after = _hidden_values.hide_change("", before, after)
+        names = [name for name, _old, _new in _hidden_values.compare_variables(*variables)]
+        return {"diff": {"before": before, "after": after}, "changed_variables": names}
+
+    # -- absent
+
+    def absent(self) -> Json:
+        service = self.find()
+        result = {"changed": service is not None, "service": {}, "changes": []}
+        if service is None:
+            return result
+        result["diff"] = {"before": {"service": self.name}, "after": {}}
+        try:
+            self.client.change("DELETE", "/services/" + service["ID"])
+        except ApiError as error:
+            if error.status != 404:
+                raise
+        if self.params["wait"] and not self.module.check_mode:
+            self.wait_gone(service["ID"])
+        return result
+
+    def wait_gone(self, service_id: str) -> None:
+        if left := _change.wait_until_stopped(self.client, {service_id}, self.params["wait_timeout"]):
+            raise ApiError(
+                f"service {self.name} is removed, but after {self.params['wait_timeout']} s, "
+                f"{left} of its tasks are still running"
+            )
+
+    # -- rolled back
+
+    def rolled_back(self) -> Json:
+        for option in (
+            *_service_options.SPEC,
+            "exclusive",
+            "recreate",
+            "force_update",
+            "registry_auth",
+            "with_registry_auth",
+        ):
+            if self.params[option] is not None and self.params[option] is not False:
+                raise Invalid(option, "cannot be combined with state: rolled_back")
+        service = self.find()
+        if service is None:
+            raise Invalid("name", f"there is no service {self.name} to roll back")
+        result, warnings = _revisions.roll_back(self.client, service, self.params["revision"])
+        for warning in warnings:
+            self.module.warn(warning)
+        return self.settle(service["ID"], result, None)
+
+    # -- present
+
+    def present(self) -> Json:
+        if self.params["resume"]:  # an earlier run has changed it, and this one goes on waiting
+            if set(self.params["resume"]) - {"changes", "revision", "log", "retry"} != {"id", "stale"}:
+                raise Invalid("resume", "is not what an earlier run has returned")
+            return self.wait(
+                self.params["resume"],
+                {
+                    "changed": False,
+                    "changes": [],
+                    "changed_variables": [],
+                    "reset": [],
+                    "revision": self.params["resume"].get("revision"),
+                },
+            )
+        service = self.find()
+        if service is None:
+            return self.create()
+        before = service["Spec"]
+        mode = _service.mode_of(before)
+        if self.params["mode"] not in (None, mode):
+            if not self.params["recreate"]:
+                raise Invalid(
+                    "mode",
+                    f"service {self.name} is {mode}, and a service's mode cannot be changed. "
+                    "Set recreate to remove the service and create it again",
+                )
+            return self.create(replaces=before)
+        self.params["mode"] = mode  # which tells what replicas means
+        return self.update(service)
+
+    def update(self, service: Json) -> Json:
+        before = service["Spec"]
+        wanted, reset = self.add_omitted(self.wanted(before), before)
+        changed = _service.without_live_count(before, _compare.difference(before, wanted))
+        if self.params["exclusive"] and not changed:
+            changed = [
+                _compare.Assignment(("Labels", label), before["Labels"][label])
+                for label in self.versions.list_outdated(before)
+            ]
+        after = _service.complete(before, _compare.apply(before, changed))
+        if self.params["force_update"]:
+            template = after.setdefault("TaskTemplate", {})
+            template["ForceUpdate"] = (template.get("ForceUpdate") or 0) + 1
+            path = ("TaskTemplate", "ForceUpdate")
+            changed.append(_compare.Assignment(path, template["ForceUpdate"]))
+        stale = None
+        if changed:
+            stale = service.get("UpdateStatus") or {}
+            query = {"version": service["Version"]["Index"], "registryAuthFrom": "spec"}
+            self.send("/services/{}/update".format(service["ID"]), query, after)
+        # The swarm would refuse versions that do not exist yet.
+        if predicted := self.versions.predict_labels(after):
+            after = dict(after, Labels=dict(after["Labels"], **predicted))
+            changed = [one for one in changed if one.path[0] != "Labels"] + [
+                _compare.Assignment(("Labels",), after["Labels"])
+            ]
+        result = {
+            "changed": bool(changed),
+            "changes": [".".join(a.path) for a in changed],
+            "reset": reset,
+            **self.describe_change(**_compare.diff(before, after, changed)),
+            "service": dict(service, Spec=after),
+        }
+        if not changed and self.auth_header() and self.replace_credentials(service["ID"]):
+            result.update(changed=True, changes=["RegistryAuth"])
+        if not changed and self.recovery.start([_change.find_progress(self.client, service["ID"])]):
+            result.update(changed=True, changes=[*result["changes"], "Retry"])
+        return self.settle(service["ID"], result, stale)
+
+    def replace_credentials(self, service_id: str) -> bool:
+        """Return whether the stored registry credentials differed."""
+        path = f"/swarm-agent/services/{service_id}/registry-auth"
+        try:
+            return bool(self.client.change("POST", path, headers=self.auth_header())["Changed"])
+        except ApiError as error:
+            if error.status not in (404, 501):
+                raise
+        self.module.warn(
+            "until all managers are upgraded, a change of registry_auth alone needs force_update"
+        )
+        return False
+
+    def create(self, replaces: Json | None = None) -> Json:
+        if self.params["image"] is None:
+            raise Invalid("image", f"service {self.name} does not exist yet, and creating it needs an image")
+        base = _service.new_spec(self.name, self.params)
+        wanted = self.add_omitted(self.wanted(base), base)[0]
+        spec = _service.complete(base, _compare.apply(base, wanted))
+        result = {
+            "changed": True,
+            "changes": sorted({".".join(a.path) for a in wanted}),
+            "reset": self.add_omitted(wanted, replaces)[1] if replaces else [],
+            "rebuilt": bool(replaces),
+            **self.describe_change(_compare.readable("", replaces or {}), _compare.readable("", spec)),
+            "service": {"Spec": spec},
+        }
+        if replaces:
+            self.make_room(spec)
+            if self.module.check_mode:
+                return result
+        answer = self.send("/services/create", None, spec)
+        return self.settle(answer.get("ID", ""), result, {})
+
+    def make_room(self, spec: Json) -> None:
+        """Remove the service that ``spec`` replaces, unless the swarm would refuse this one.
+
+        Its name and ports are still taken during the dry run.
+        """
+        alone = dict(_port_addresses.release_ports(spec), Name=f"check-{random.getrandbits(128):032x}")
+        self.request(_client.DRY_RUN + "/services/create", None, alone, self.client.call)
+        self.absent()
+
+    def request(self, path: str, query: Json | None, spec: Json, call: Callable[..., Any]) -> Json:
+        """The swarm's response; {} in check mode if it lacks an object that the service needs."""
+        try:
+            return {} if self.missing else call("POST", path, query, spec, self.auth_header())
+        except ApiError as error:
+            if not self.module.check_mode or not _missing.parse_refusal(error):
+                raise
+            self.missing += map(" ".join, _missing.parse_refusal(error))
+            return {}
+
+    def send(self, path: str, query: Json | None, spec: Json) -> Json:
+        answer = self.request(path, query, spec, self.client.change)
+        if self.missing:  # in check mode
+            self.module.warn(
+                "the swarm has no {} yet, so whether service {} would be accepted is not known".format(
+                    ", ".join(self.missing), self.name
+                )
+            )
+        for warning in answer.get("Warnings") or ():
+            self.module.warn(warning)
+        return answer
+
+    def settle(self, service_id: str, result: Json, stale: Json | None) -> Json:
+        """Wait if requested. ``stale``: the update status before the change, or None without a change."""
+        if self.module.check_mode:
+            return result
+        resume = {"id": service_id, "stale": stale, "changes": result["changes"], **self.recovery.save()}
+        revision = _change.find_revision(self.client, service_id)
+        if revision:
+            resume["revision"] = result["revision"] = revision
+        if not self.params["wait"]:
+            return dict(result, service=self.client.get("/services/" + service_id), resume=resume)
+        return self.wait(resume, result)
+
+    def wait(self, resume: Json, result: Json) -> Json:
+        """Wait for the change that ``resume`` describes, and fail unless it succeeds."""
+        try:
+            verdict, log = self.wait_for_outcome(resume)
+            verdict = verdict or self.wait_without_outcome(resume)
+            service = self.client.get("/services/" + resume["id"])
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            verdict, log = (
+                _converge.Verdict("failed", "the change was superseded by the removal of the service"),
+                "",
+            )
+        else:
+            if verdict.state != "failed" and (cause := self.find_reversal(service, resume)):
+                verdict, log = _converge.Verdict("failed", cause), ""
+        if verdict.state == "done":
+            return dict(result, service=service, state_text=verdict.text)
+        result.pop("service", None)  # it would bury the reason
+        result["msg"] = f"service {self.name} cannot converge: {verdict.text}{log}"
+        if verdict.state == "waiting":
+            result["awaited"] = f"service {self.name} has converged: {verdict.text}"
+            result["msg"] = "timed out (wait_timeout) waiting until " + result["awaited"] + log
+            result["resume"] = dict(resume, log=log, **self.recovery.save())
+        self.module.fail_json(**result)
+        raise AssertionError("fail_json does not return")
+
+    def wait_for_outcome(self, resume: Json) -> tuple[Any, str]:
+        """The manager's verdict, or None with an older agent, and the log of the cause."""
+        if "revision" not in resume:
+            return None, ""
+        deadline = time.monotonic() + self.params["wait_timeout"]
+        if pending := self.recovery.wait(self.params["wait_timeout"]):
+            return _converge.Verdict("waiting", pending), ""
+        fetch = functools.partial(
+            _change.fetch_progress, self.client, resume["id"], revision=resume["revision"]
+        )
+        progress, log = _change.wait(
+            lambda query: fetch(**query), deadline - time.monotonic(), resume.get("log", "")
+        )
+        if progress is None:
+            return None, ""
+        for warning in progress.get("Warnings", ()) if progress["Outcome"]["State"] != "pending" else ():
+            self.module.warn(warning)
+        return _converge.Verdict(_change.to_verdict_state(progress), _change.format_state(progress)), log
+
+    def wait_without_outcome(self, resume: Json) -> Any:
+        hold = _converge.monitor_seconds(self.client.get("/services/" + resume["id"])["Spec"])
+        resumed = bool(self.params["resume"])
+        return _converge.wait(
+            self.client, resume["id"], self.params["wait_timeout"], resume["stale"], hold, resumed=resumed
+        )[0]
+
+    def find_reversal(self, service: Json, resume: Json) -> str:
+        """What has undone the change unnoticed, or "".
+
+        A new count or label makes no revision, and the revision is read only after the write.
+        """
+        status, stale = service.get("UpdateStatus") or {}, resume["stale"]
+        if (
+            stale is not None
+            and status.get("State") == "rollback_completed"
+            and status.get("StartedAt") != stale.get("StartedAt")
+        ):
+            return "rolled back: {}".format(status.get("Message"))
+        previous = service.get("PreviousSpec")
+        if not previous or not resume.get("changes"):
+            return ""
+        wanted = _service.assignments(dict(self.params, mode=_service.mode_of(previous)), self.ids())
+        wanted = self.add_omitted(
+            _port_addresses.assign_label(wanted, self.params["publish"], service["Spec"]), service["Spec"]
+        )[0]
+        differing = _service.without_live_count(service["Spec"], _compare.difference(service["Spec"], wanted))
+        # The previous spec shows that a value was applied, but stays as it is if a service is scaled
+        # during an update.
+        lost = sorted(
+            {".".join(a.path) for a in differing if a.holds(previous) or a.path[0] == "Mode"}.intersection(
+                resume["changes"]
+            )
+        )
+        return "the change was superseded by another update of " + ", ".join(lost) if lost else ""
+
+    # -- looking things up
+
+    def find(self) -> Json | None:
+        """Find the service by its exact name; in a path, an id would match, too."""
+        for service in self.client.get("/services", {"filters": {"name": {self.name: True}}}) or ():
+            if service["Spec"]["Name"] == self.name:
+                return dict(service)
+        return None
+
+    def wanted(self, before: Json) -> list[Any]:
+        found = _port_addresses.assign_label(
+            _service.assignments(self.params, self.ids()), self.params["publish"], before
+        )
+        image, resolve = self.params["image"], self.params["resolve_image"]
+        if image is None or "@" in image or resolve == "never":
+            return found
+        now = ((before.get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Image")
+        same = _service.image_name(now) == _service.image_name(image)
+        if same and resolve == "changed":
+            return found
+        resolved = self.resolve(image)
+        if resolved is None:
+            return found
+        path = ("TaskTemplate", "ContainerSpec", "Image")
+        return [_compare.Assignment(path, resolved, None) if a.path == path else a for a in found]
+
+    def add_omitted(self, wanted: list[Any], before: Json) -> tuple[list[Any], list[str]]:
+        """With exclusive, the assignments for the whole specification, and the paths that they reset."""
+        if not self.params["exclusive"]:
+            return wanted, []
+        labels = self.versions.build_labels(_compare.apply({}, wanted))
+        return _exclusive.complete(wanted, before, labels, keeps_count=self.params["replicas"] == -1)
+
+    def resolve(self, image: str) -> str | None:
+        """The image with the digest from its registry; None, with a warning, if there is none."""
+        try:
+            answer = self.client.get(f"/distribution/{image}/json", headers=self.auth_header())
+        except ApiError as error:
+            self.module.warn(
+                f"could not get the digest of image {image} from its registry, "
+                f"so each node will resolve the tag itself: {error}"
+            )
+            if not self.auth_header() and re.search("unauthorized|denied|auth", str(error), re.IGNORECASE):
+                self.module.warn(
+                    f"to use this host's docker login for image {image}, set with_registry_auth: true"
+                )
+            return None
+        digest = ((answer or {}).get("Descriptor") or {}).get("digest")
+        return f"{_service.image_name(image)}@{digest}" if digest else None
+
+    def ids(self) -> Json:
+        """The ids of the networks, secrets and configs that the options name, by name."""
+        names = [
+            parts.network(option, f"networks[{i}]")[0]
+            for i, option in enumerate(self.params["networks"] or ())
+        ]
+        found = {
+            "networks": {
+                name: self.id_of("networks", name, "/networks/" + quote(name, safe="")) for name in names
+            }
+        }
+        for option, kind in (("secrets", "secret"), ("configs", "config")):
+            names = [ref[kind + "_name"] for ref in self.params[option] or () if not ref[kind + "_id"]]
+            found[option] = {
+                name: self.id_of(option, name, "/{}/{}".format(option, quote(name, safe="")))
+                for name in names
+            }
+        return found
+
+    def id_of(self, option: str, name: str, path: str) -> str:
+        try:
+            found = self.client.get(path, {"scope": "swarm"} if option == "networks" else None)
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            if not self.module.check_mode:
+                raise Invalid(
+                    option,
+                    f"the swarm has no {option[:-1]} {name}; create it first (swarm_{option[:-1]})",
+                ) from error
+            self.missing.append(f"{option[:-1]} {name}")
+            return name
+        return str(found.get("ID") or found["Id"])
+
+    @functools.cached_property
+    def login(self) -> Json | None:
+        if auth := self.params["registry_auth"]:
+            return {"username": auth["username"], "password": auth["password"]}
+        if not self.params["with_registry_auth"] or self.params["state"] != "present":
+            return None
+        if not self.params["image"]:
+            raise Invalid("with_registry_auth", "needs image, which names the registry")
+        warnings: list[str] = []
+        found = _logins.find_logins(
+            [self.params["image"]], warnings, functools.partial(Invalid, "with_registry_auth")
+        )
+        for warning in warnings:
+            self.module.warn(warning)
+        return next(iter(found.values()), None)
+
+    def auth_header(self) -> Json:
+        return (
+            {"X-Registry-Auth": base64.urlsafe_b64encode(json.dumps(self.login).encode()).decode()}
+            if self.login
+            else {}
+        )
+
+
+class _AnyId(dict[str, str]):
+    def __missing__(self, key: str) -> str:
+        return key
+
+
+_ANY_IDS = dict.fromkeys(("networks", "secrets", "configs"), _AnyId())
+
+
+def assignments_of(mode: str | None) -> Callable[[Json], Any]:
+    """For refusals: what an option is in the specification may depend on the mode."""
+    return lambda given: _service.assignments(dict(given, mode=mode), _ANY_IDS)
+
+
+def build_argument_spec() -> Json:
+    spec = dict(_service_options.SPEC, **_deprecated.SERVICE_SPEC)
+    spec.update(_client.ARGUMENTS)
+    spec.update(
+        name={"type": "str", "required": True},
+        state={"type": "str", "choices": ["present", "absent", "rolled_back"], "default": "present"},
+        revision={"type": "int"},
+        exclusive={"type": "bool", "default": False},
+        recreate={"type": "bool", "default": False},
+        resolve_image={"type": "raw", "default": "changed"},
+        registry_auth={
+            "type": "dict",
+            "options": {
+                "username": {"type": "str", "required": True},
+                "password": {"type": "str", "required": True, "no_log": True},
+            },
+        },
+        with_registry_auth={"type": "bool", "default": False},
+        force_update={"type": "bool", "default": False},
+        show_values={"type": "bool", "default": False},
+        wait={"type": "bool", "default": True},
+        wait_timeout={"type": "int", "default": 300},
+        resume={"type": "dict"},
+    )
+    return spec

@@ -1,0 +1,368 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection: the code of ``swarm_stack``, which ``swarm_workloads`` runs too."""
+
+from __future__ import annotations
+
+import base64
+import json
+import os
+import time
+from collections.abc import Collection, Iterable
+from typing import Any
+from urllib.parse import quote
+
+from ansible.module_utils.common.parameters import remove_values
+from ansible_collections.swarm.cluster.plugins.module_utils import (
+    _change,
+    _client,
+    _content_versions,
+    _missing,
+    _recovery,
+    _stack,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
+from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map
+
+Json = dict[str, Any]
+ROLLBACK_LEVEL = 8
+MISSING = "the stack can only be deployed if an earlier task creates what is missing: %s"
+REQUIRED_IF = [("state", "present", ("compose",)), ("state", "rolled_back", ("deployment",))]
+
+
+class StackModule:
+    """Applies the module's options to one stack."""
+
+    def __init__(self, module: Any) -> None:
+        self.module = module
+        self.params = module.params
+        self.client = _client.Client.of(module)
+        self.path = "/swarm-agent/stacks/" + quote(module.params["name"], safe="")
+        self.recovery = _recovery.Recovery(self.client, self.params["resume"])
+        # In check mode: the kind and name of each secret and config that would have a new version by now.
+        self.renewed: set[tuple[str, str]] = set()
+
+    def run(self) -> Json:
+        if self.params["request"]:
+            return self.relay(self.params["request"])
+        level = _client.require_manager(self.client)["Swarm"].get("FeatureLevel", 1)
+        state = self.params["state"]
+        if self.params["deployment"] is not None and (
+            state != "rolled_back" or self.params["deployment"] < 1
+        ):
+            raise Invalid("deployment", "must be at least 1, and needs state: rolled_back")
+        if state == "absent":
+            return self.absent()
+        if level < ROLLBACK_LEVEL and (state == "rolled_back" or self.params["rollback_on_failure"]):
+            raise Invalid(
+                "state" if state == "rolled_back" else "rollback_on_failure",
+                "needs feature level 8: upgrade all managers",
+            )
+        if self.params["resume"]:
+            return self.resumed()
+        if state == "rolled_back":
+            return self.rolled_back()
+        return _missing.tolerate_missing_file(
+            self.module, self.present, {"services": [], "files": [], "changed_variables": {}}
+        )
+
+    def relay(self, request: Json) -> Json:
+        """Send a request of the action plugin, and return the response as it is."""
+        data = request["body"].encode() if "body" in request else None
+        if "file" in request:
+            with open(request["file"], "rb") as file:
+                data = file.read()
+        response, content = self.client.exchange(
+            request["method"], request["target"], data, request["headers"]
+        )
+        return {"changed": False, "status": response.status, "content": base64.b64encode(content).decode()}
+
+    def rolled_back(self) -> Json:
+        body = {"To": self.params["deployment"], "DryRun": self.module.check_mode}
+        return self.report(self.client.call("POST", self.path + "/rollback", body=body))
+
+    def absent(self) -> Json:
+        timeout = (
+            0
+            if self.module.check_mode
+            else self.params["absent_retries"] * self.params["absent_retries_interval"]
+        )
+        ids = {one["ID"] for one in self.list_live()} if timeout > 0 else ()
+        try:
+            answer = self.client.change("DELETE", self.path)
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            return {"changed": False, "changes": [], "services": []}
+        self.warn(answer["Warnings"])
+        gone = answer["Removed"]
+        if ids and (left := _change.wait_until_stopped(self.client, ids, timeout)):
+            self.fail(
+                {"changed": True},
+                f"the stack is removed, but after {timeout} s, {left} of its tasks are still running",
+            )
+        return {
+            "changed": bool(gone),
+            "changes": ["remove " + name for name in gone],
+            "services": [],
+            "diff": {"before": {name: {} for name in gone}, "after": {}},
+        }
+
+    def list_live(self) -> list[Json]:
+        return list(
+            self.client.get(
+                "/services",
+                {"filters": {"label": {"com.docker.stack.namespace=" + self.params["name"]: True}}},
+            )
+            or ()
+        )
+
+    def resumed(self) -> Json:
+        """An earlier run has made the change, and this one goes on waiting."""
+        if set(self.params["resume"]) - {"deployment", "change", "log", "retry"} != {"changed"}:
+            raise Invalid("resume", "is not what an earlier run has returned")
+        result = {"changed": False, "changes": []}
+        # Ansible has masked the parts of these names that equal a secret.
+        masked, secrets = self.params["resume"]["changed"], self.module.no_log_values
+        changed = {s["Name"] for s in self.services() if remove_values(s["Name"], secrets) in masked}
+        change = next(iter(self.params["resume"].get("change") or ()), "")
+        return dict(
+            result, services=self.settle(changed, result, self.params["resume"].get("deployment", 0), change)
+        )
+
+    def read_project(self) -> Json:
+        """The stack's specs, with the warnings about them and the files that they come from."""
+        return self.read_prepared() or _stack.read(
+            self.client,
+            self.params["compose"],
+            {**os.environ, **text_map(self.params["secret_variables"] or {}, "secret_variables")},
+            Name=self.params["name"],
+            Profiles=self.params["profiles"],
+            Digests=self.params["resolve_image"] != "never",
+            env_files=self.params["env_files"],
+            with_logins=self.params["with_registry_auth"],
+        )
+
+    def present(self) -> Json:
+        project = self.read_project()
+        if self.params["strict"] and project["Warnings"]:
+            raise Invalid("compose", "; ".join(project["Warnings"]))
+        self.warn(project.get("Notes", []) + project["Warnings"])
+        versions = _content_versions.CurrentVersions(self.client, self.renewed)
+        spec = (
+            _content_versions.label_stack(project["Spec"], versions)
+            if self.params["follow_external"]
+            else project["Spec"]
+        )
+        if self.params["resolve_image"] == "changed":
+            if self.params["project_dir"]:
+                raise Invalid("resolve_image", "must be always or never with project_dir")
+            spec = _stack.keep_digests(spec, self.list_live())
+        body = {"Spec": spec, "RegistryAuth": project["RegistryAuth"], "Prune": self.params["prune"]}
+        body["RollbackOnFailure"] = self.params["rollback_on_failure"]
+        try:
+            answer = (
+                self.plan(body)
+                if self.module.check_mode
+                else self.client.call("POST", self.path + "/deploy", body=body)
+            )
+        except ApiError as error:
+            if not self.module.check_mode or not ("not found" in str(error) or _missing.parse_refusal(error)):
+                raise
+            self.module.warn(MISSING % error)
+            return {"changed": True, "changes": [], "services": [], "files": project["Files"]}
+        if self.renewed:
+            answer["Changes"] = _content_versions.predict_changes(answer["Changes"], spec, versions)
+        unchanged = {one["Name"] for one in spec.get("Services") or ()} - {
+            one["Name"] for one in answer["Changes"] if one["Kind"] == "service"
+        }
+        if unchanged:
+            self.recovery.start(one for one in self.services() if one["Name"] in unchanged)
+        return self.report(
+            answer, answer["Deployment"] if self.params["rollback_on_failure"] else 0, files=project["Files"]
+        )
+
+    def plan(self, body: Json) -> Json:
+        answer, missing = _missing.plan_stack(
+            self.params["name"],
+            body["Spec"],
+            lambda spec: self.client.call("POST", self.path + "/plan", body=dict(body, Spec=spec)),
+        )
+        if missing:
+            self.module.warn(MISSING % ", ".join(map(" ".join, missing)))
+        return answer
+
+    def report(self, answer: Json, deployment: int = 0, **more: Any) -> Json:
+        """``deployment``: the number of one that the swarm judges by itself."""
+        self.warn(answer["Warnings"])
+        result = {
+            "changed": bool(answer["Changes"] or self.recovery.names),
+            "changes": ["{} {} {}".format(c["Action"], c["Kind"], c["Name"]) for c in answer["Changes"]]
+            + ["retry service " + name for name in self.recovery.names],
+            "services": [],
+            "diff": _stack.halves(
+                answer["Changes"],
+                self.params["show_values"],
+                has_secrets=bool(self.params["secret_variables"]),
+            ),
+            "changed_variables": _stack.list_variables(answer["Changes"]),
+            **more,
+        }
+        if not self.module.check_mode:
+            changed = {change["Name"] for change in answer["Changes"] if change["Kind"] == "service"}
+            change = answer.get("Change", "")
+            if self.params["detach"]:
+                return dict(
+                    result,
+                    services=self.services(),
+                    resume=dict(build_resume(changed, deployment, change), **self.recovery.save()),
+                )
+            result["services"] = self.settle(changed, result, deployment, change)
+        return result
+
+    def read_prepared(self) -> Json | None:
+        """The project as the action plugin has prepared it on the controller; None if it is on this host."""
+        if not self.params["prepared"]:
+            for option in ("build", "engine"):
+                if self.params[option]:
+                    raise Invalid(option, "needs project_dir, because images are built on the controller")
+            if self.params["project_dir"]:
+                raise Invalid("project_dir", "needs at least one entry in compose")
+            return None
+        with open(self.params["prepared"], "rb") as file:
+            return dict(json.load(file))
+
+    def warn(self, warnings: Iterable[str]) -> None:
+        for text in warnings:
+            self.module.warn(text)
+
+    def services(self) -> list[Json]:
+        return list(self.fetch()["Services"])
+
+    def fetch(self, query: Json | None = None) -> Json:
+        """The stack, which this module has deployed."""
+        try:
+            return dict(self.client.get(self.path, query))
+        except ApiError as error:
+            if error.status != 404:
+                raise
+            raise ApiError("the deployment was superseded by the removal of the stack", 404) from error
+
+    def fail(self, result: Json, cause: str) -> None:
+        self.module.fail_json(**dict(result, msg="swarm_stack {}: {}".format(self.params["name"], cause)))
+
+    def time_out(self, result: Json, progress: str, resume: Json, log: str = "") -> None:
+        awaited = "stack {} has converged: {}".format(self.params["name"], progress)
+        self.fail(
+            dict(result, awaited=awaited, resume=dict(resume, **self.recovery.save())),
+            "timed out (wait_timeout) waiting until " + awaited + log,
+        )
+
+    def settle(self, changed: Collection[str], result: Json, deployment: int, change: str) -> list[Json]:
+        """Wait for the outcome, and return the services. ``change`` identifies it, except on older agents."""
+        stack, log = None, (self.params["resume"] or {}).get("log", "")
+        deadline = time.monotonic() + self.params["wait_timeout"]
+        pending, failures = self.recovery.wait_for_outcomes(self.params["wait_timeout"])
+        if pending:
+            self.time_out(result, pending, build_resume(changed, deployment, change))
+        if change:
+            stack, log = _change.wait(
+                lambda query: self.fetch(dict(query, change=change)), deadline - time.monotonic(), log
+            )
+        if not stack:
+            return self.settle_without_outcome(changed, result, deployment, build_resume(changed, deployment))
+        outcome = stack["Outcome"]
+        if outcome["State"] == "pending":
+            own = [service for service in stack["Services"] if service["Name"] in outcome["Services"]]
+            progress = _stack.format_progress([service for service in own if service["State"] != "converged"])
+            resume = dict(build_resume(changed, deployment, change), log=log)
+            self.time_out(result, progress or "its new tasks are being monitored", resume, log)
+        self.warn(
+            [
+                text
+                for s in stack["Services"]
+                if s["Name"] in outcome["Services"]
+                for text in s.get("Warnings", ())
+            ]
+        )
+        if outcome["State"] != "succeeded":
+            self.fail(dict(result, reason=outcome["Reason"]), outcome["Message"] + log)
+        for name in sorted(
+            failures.keys() & set(outcome["Services"])
+        ):  # the outcome does not cover a later run of a job
+            self.fail(dict(result, reason=failures[name]["Reason"]), failures[name]["Message"])
+        others = [
+            s
+            for s in stack["Services"]
+            if s["Name"] not in outcome["Services"] and s["State"] not in ("converged", "rolled back")
+        ]
+        if others:
+            self.module.warn("not part of this change: " + _stack.format_progress(others))
+        return list(stack["Services"])
+
+    def settle_without_outcome(
+        self, changed: Collection[str], result: Json, deployment: int, resume: Json
+    ) -> list[Json]:
+        """Wait until all services have stayed as declared for a while."""
+        began = time.monotonic()
+        steady_since = None
+        while True:
+            stack = self.fetch()
+            services = stack["Services"]
+            if deployment:
+                state, text = _stack.judge_deployment(stack, deployment)
+            elif self.params["state"] == "rolled_back":  # a failed job may remain
+                state, text = _stack.judge([s for s in services if s["Name"] in changed], ())
+            else:
+                state, text = _stack.judge(services, changed)
+            now = time.monotonic()
+            steady_since = (steady_since or now) if state == "done" else None
+            # What was as declared all along need not show that it stays so.
+            if state == "done" and (
+                deployment or not changed or now - (steady_since or now) >= _stack.SETTLED_S
+            ):
+                return list(services)
+            if state == "failed":
+                self.fail(result, "the stack cannot converge: " + text)
+            if now - began > self.params["wait_timeout"]:
+                self.time_out(result, text, resume)
+            time.sleep(0.5)
+
+
+def build_resume(changed: Collection[str], deployment: int, change: str = "") -> Json:
+    """The value with which a later run waits for this change."""
+    resume: Json = {"changed": sorted(changed)}
+    if deployment:
+        resume["deployment"] = deployment
+    if change:  # as a key, because Ansible masks the parts of values that equal a secret
+        resume["change"] = {change: ""}
+    return resume
+
+
+def build_argument_spec() -> Json:
+    return dict(
+        _client.ARGUMENTS,
+        name={"type": "str", "required": True},
+        state={"type": "str", "choices": ["present", "absent", "rolled_back"], "default": "present"},
+        deployment={"type": "int"},
+        rollback_on_failure={"type": "bool", "default": False},
+        compose={"type": "raw"},
+        secret_variables={"type": "dict", "no_log": True},
+        show_values={"type": "bool", "default": False},
+        env_files={"type": "list", "elements": "str"},
+        project_dir={"type": "str"},
+        build={"type": "bool", "default": False},
+        engine={"type": "str"},
+        prepared={"type": "path"},
+        request={"type": "dict"},
+        profiles={"type": "list", "elements": "str", "default": []},
+        prune={"type": "bool", "default": False},
+        follow_external={"type": "bool", "default": False},
+        resolve_image={"type": "str", "choices": ["always", "changed", "never"], "default": "always"},
+        with_registry_auth={"type": "bool", "default": False},
+        strict={"type": "bool", "default": False},
+        detach={"type": "bool", "default": False},
+        absent_retries={"type": "int", "default": 0},
+        absent_retries_interval={"type": "int", "default": 1},
+        wait_timeout={"type": "int", "default": 600},
+        resume={"type": "dict"},
+    )

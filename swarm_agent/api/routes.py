@@ -469,7 +469,7 @@ ROUTES = add_dry_runs(
     route(MANAGER, ADMIN, "GET /swarm-agent/nodes/{id}/engine/info", node_engine.get_info,
           "Migration: get the system information of a node's engine", Json),
     route(MANAGER, ADMIN, "GET /swarm-agent/nodes/{id}/engine/containers", node_engine.list_containers,
-          "Migration: list a node's running containers", [Json]),
+          "List a node's running containers, or all of them", [Json], query=("all",)),
     route(MANAGER, ADMIN, "GET /swarm-agent/nodes/{id}/engine/networks", node_engine.list_networks,
           "Migration: list the networks of a node's engine", [Json]),
     route(MANAGER, ADMIN, "POST /swarm-agent/nodes/{id}/engine/leave", node_engine.leave,

@@ -1,4 +1,4 @@
-"""The few calls to any node's engine that a migration from Docker Swarm needs."""
+"""Calls to any node's engine, for a migration from Docker Swarm and for pruning workloads."""
 
 from __future__ import annotations
 
@@ -22,7 +22,8 @@ async def get_info(backend: Backend, request: Request, wanted: str) -> object:
 
 
 async def list_containers(backend: Backend, request: Request, wanted: str) -> object:
-    return await _forward(backend, request, wanted, "/containers/json")
+    query = "?all=1" if request.query.get("all") in ("1", "true") else ""
+    return await _forward(backend, request, wanted, "/containers/json" + query)
 
 
 async def list_networks(backend: Backend, request: Request, wanted: str) -> object:

@@ -12,7 +12,11 @@ from ansible.template import Templar, trust_as_template
 from ansible_collections.swarm.cluster.plugins.action.swarm_inventory import load_role_options
 from ansible_collections.swarm.cluster.plugins.module_utils import _platforms, _repository
 from ansible_collections.swarm.cluster.plugins.modules import swarm_firewall, swarm_installed_info
-from ansible_collections.swarm.cluster.plugins.plugin_utils import installed_settings, shared_variables
+from ansible_collections.swarm.cluster.plugins.plugin_utils import (
+    installed_settings,
+    shared_variables,
+    workload_variables,
+)
 
 from devtools.hosts.swarm import play
 from tests.ansible.test_playbooks import COLLECTION
@@ -111,6 +115,8 @@ def test_every_variable_is_kept_or_needs_no_keeping():
         *others,
         *shared_variables.OF_SWARM,
         *shared_variables.OF_NEW_SWARM,
+        *workload_variables.VARIABLES,
+        *("swarm_prune_workloads", "swarm_workloads_owner"),
     }
 
 

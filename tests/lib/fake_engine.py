@@ -301,6 +301,8 @@ class FakeEngine:
             return self._list(query)
         if method == "POST" and path == "/containers/create":
             return await self._create(query.get("name", ""), body)
+        if method == "GET" and path == "/networks":
+            return _json(200, [])
         if path == "/images/json":
             return _json(200, [{"Id": name} for name in self.images])
         if match := re.fullmatch(r"/images/(.+)/json", path):

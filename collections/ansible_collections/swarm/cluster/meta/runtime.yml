@@ -34,3 +34,4 @@ action_groups:
     - swarm_volume_info
     - swarm_volume_move
     - swarm_volume_restore
+    - swarm_workloads

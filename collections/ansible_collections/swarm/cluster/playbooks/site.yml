@@ -229,3 +229,20 @@
       when:
         - cluster_others | length > 0
         - cluster_playbook | default('') != 'restore'
+
+# Last, so that new workers and proxy hosts take part. restore.yml and scale.yml must not wait for services.
+- name: Converge the workloads
+  tags: [workloads]
+  hosts: "{{ lookup('swarm.cluster.swarm_group', 'managers') }}"
+  gather_facts: false
+  tasks:
+    - name: Skip the role without lists of workloads
+      ansible.builtin.meta: end_play
+      when: >-
+        cluster_playbook | default('site') != 'site'
+        or not q('ansible.builtin.varnames', '^swarm_(registry_logins|networks|secrets|configs|stacks|services)$')
+
+    - name: Converge the workloads
+      ansible.builtin.import_role:
+        name: swarm.cluster.swarm_workloads
+        rolespec_validate: false  # it would evaluate variables of the user's own

@@ -17,7 +17,7 @@ from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.plugins.action import ActionBase
 from ansible.template import trust_as_template
 from ansible.utils.vars import load_extra_vars
-from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups, own_variables, run_facts, shared_variables
+from ansible_collections.swarm.cluster.plugins.plugin_utils import inventory_groups, own_variables, run_facts, shared_variables, workload_variables
 
 ROLES = Path(__file__).resolve().parents[2] / "roles"
 PLAYBOOKS = ROLES.parent / "meta" / "options.yml"
@@ -42,7 +42,7 @@ def check_variables(templar, hostvars, hosts, labelled=()):
     invalid, names, unquoted = {}, {}, {}
     for host in hosts:
         variables, values = hostvars[host], {}
-        for name in options.keys() & set(variables):
+        for name in options.keys() & set(variables) - workload_variables.VARIABLES.keys():
             # A value may depend on facts or role defaults. Its role validates it later.
             with contextlib.suppress(AnsibleError):
                 values[name] = templar.evaluate_expression(LOOKUP, local_variables={"host": host, "name": name})
@@ -343,6 +343,12 @@ class ActionModule(ActionBase):
         found = found or inventory_groups.list_source_problems(names, groups, variables, play)
         if not found and playbook in shared_variables.PLAYBOOKS:
             found = self._compare_managers(groups.get(names.managers, ()), hostvars)
+        if not found and playbook == "site" and groups.get(names.managers):
+            managers, workers = (
+                {host: {**hostvars.raw_get(host), **play, "hostvars": hostvars} for host in groups.get(group, ())}
+                for group in (names.managers, names.workers)
+            )
+            found = workload_variables.list_problems(self._templar, self._loader, managers, workers)
         if found:
             found[0] = "invalid inventory: " + found[0]
         found = found or find_host_problems(playbook, groups, selected, removes, step, names)

@@ -14,6 +14,7 @@ import os
 import sys
 import tempfile
 import time
+import uuid
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -65,7 +66,8 @@ class HostTransport:
         self._action = action
         self._task_vars = task_vars
         given = action._task.args  # unlike in params, a path is not expanded on the controller
-        self._options = {key: given[key] for key in ("name", *_client.ARGUMENTS) if key in given}
+        self._options = {key: given[key] for key in _client.ARGUMENTS if key in given}
+        self._options["name"] = params["name"]
         self._min_timeout_s = params["timeout"]
         # Each request costs a module run. Through a context, it must also cross a network before its timeout.
         self.piece_bytes = (8 if params["context"] else 64) << 20
@@ -159,7 +161,7 @@ def prepare_project(action: Any, params: Json, task_vars: Json) -> str:
     except ImageError as error:
         raise Invalid("compose", str(error)) from error
     project.pop("Builds", None)
-    return transport.transfer("project.json", json.dumps(project).encode())
+    return transport.transfer(f"project-{uuid.uuid4().hex}.json", json.dumps(project).encode())
 
 
 def _build(

@@ -1,0 +1,280 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection: validate the lists of ``swarm_workloads``, and run one entry.
+
+An entry takes the options of its module, and is run by that module's code.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
+
+from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
+from ansible.module_utils.common.parameters import remove_values
+from ansible.module_utils.errors import UnsupportedError
+from ansible_collections.swarm.cluster.plugins.module_utils import (
+    _client,
+    _community_options,
+    _compare,
+    _contents,
+    _missing,
+    _network_module,
+    _registry_login,
+    _service,
+    _service_module,
+    _stack_module,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils._units import Invalid, text_map, warn_if_unquoted
+
+Json = dict[str, Any]
+Key = tuple[str, str]  # a kind, and a name in lower case
+
+# The kind of each list, in the order of creation.
+LISTS = {
+    "registry_logins": "login",
+    "networks": "network",
+    "secrets": "secret",
+    "configs": "config",
+    "stacks": "stack",
+    "services": "service",
+}
+# Options that an entry cannot have, with their values. Changed contents need no numbered objects here.
+_FIXED: dict[str, Json] = {
+    "secret": {"rolling_versions": False, "versions_to_keep": 0},
+    "config": {"rolling_versions": False, "versions_to_keep": 0},
+    "service": {"exclusive": True, "wait": False, "resume": None, "revision": None},
+    "stack": {
+        "detach": True,
+        "resume": None,
+        "request": None,
+        "follow_external": True,
+        "deployment": None,
+        "absent_retries": 0,
+        "absent_retries_interval": 0,
+    },
+}
+_FOREIGN: Json = {"service": _community_options.SERVICE, "network": _community_options.NETWORK}
+
+
+class EntryFailed(Exception):
+    """An entry's module has failed. ``result`` is what the module would have returned."""
+
+    def __init__(self, message: str, result: Json | None = None) -> None:
+        super().__init__(message)
+        self.result = result or {}
+
+
+class Entry(NamedTuple):
+    kind: str
+    name: str
+    params: Json
+    secrets: frozenset[str]  # values that must not be printed
+
+    @property
+    def key(self) -> Key:
+        return self.kind, self.name.lower()
+
+    @property
+    def label(self) -> str:
+        return f"{self.kind} {self.name}"
+
+    @property
+    def is_absent(self) -> bool:
+        return bool(self.params["state"] == "absent")
+
+    @property
+    def has_tasks(self) -> bool:
+        return self.kind in ("service", "stack")
+
+
+def build_validator(kind: str) -> ArgumentSpecValidator:
+    constraints: Json = {}
+    if kind == "login":
+        spec, constraints = (
+            _registry_login.build_argument_spec(),
+            {"required_if": _registry_login.REQUIRED_IF},
+        )
+    elif kind == "network":
+        spec = _network_module.build_argument_spec()
+    elif kind == "service":
+        spec = _service_module.build_argument_spec()
+    elif kind == "stack":
+        spec = {**_stack_module.build_argument_spec(), "environment": {"type": "dict", "default": {}}}
+        constraints = {"required_if": _stack_module.REQUIRED_IF}
+    else:
+        spec = _contents.build_argument_spec(kind)
+        constraints = {"mutually_exclusive": _contents.MUTUALLY_EXCLUSIVE}
+    own = {name: one for name, one in spec.items() if name not in {*_client.ARGUMENTS, *_FIXED.get(kind, ())}}
+    own["state"] = {"type": "str", "choices": ["present", "absent"], "default": "present"}
+    own["adopt"] = {"type": "bool", "default": False}
+    return ArgumentSpecValidator(own, **constraints)
+
+
+def parse_lists(lists: Mapping[str, Any], prefix: str = "") -> tuple[list[Entry], list[str]]:
+    """Return the entries in the order of creation, and the problems of invalid ones.
+
+    ``prefix`` precedes the name of a list in a problem.
+    """
+    entries: dict[Key, Entry] = {}
+    problems = []
+    for option, kind in LISTS.items():
+        given = lists.get(option)
+        if given is not None and not isinstance(given, list):
+            problems.append(f"{prefix}{option} must be a list, not of type {type(given).__name__}")
+            continue
+        validator = build_validator(kind) if given else None
+        for index, item in enumerate(given or ()):
+            try:
+                entry = _parse_entry(kind, validator, item, f"{prefix}{option}[{index}]")
+            except Invalid as error:
+                problems.append(str(error))
+                continue
+            if entries.setdefault(entry.key, entry) is not entry:
+                problems.append(f"{prefix}{option}[{index}]: {entry.label} is declared twice")
+    return list(entries.values()), problems
+
+
+def _parse_entry(kind: str, validator: Any, item: Any, path: str) -> Entry:
+    if not isinstance(item, dict):
+        raise Invalid(path, f"must be a mapping of options, not of type {type(item).__name__}")
+    name = item.get("registry" if kind == "login" else "name")
+    if isinstance(name, str) and "@" not in name:
+        path += f" ({name})"
+    item, errors = _community_options.translate(item, _FOREIGN.get(kind, {}))
+    checked = validator.validate(item)
+    secrets = frozenset(checked._no_log_values)
+    errors += map(_describe_error, checked.errors.errors)
+    if errors:
+        raise Invalid(path, remove_values("; ".join(errors), secrets))
+    for option in ("args", "data"):
+        warn_if_unquoted(item.get(option), f"{path}.{option}", (bool, float))
+    params = {**checked.validated_parameters, **_FIXED.get(kind, {})}
+    try:
+        _check_values(kind, params)
+        name = _registry_login.normalize_registry(params["registry"]) if kind == "login" else params["name"]
+    except Invalid as error:
+        raise Invalid(path, remove_values(str(error), secrets)) from error
+    return Entry(kind, name, params, secrets)
+
+
+def _describe_error(error: Any) -> str:
+    return f"unsupported option {error.msg}" if isinstance(error, UnsupportedError) else str(error.msg)
+
+
+def _check_values(kind: str, params: Json) -> None:
+    if not params["registry" if kind == "login" else "name"]:
+        raise Invalid("registry" if kind == "login" else "name", "must not be empty")
+    if kind == "stack":
+        text_map(params["environment"], "environment")
+    if kind == "service" and params["state"] == "present" and not params["image"]:
+        raise Invalid("image", "is required, because an entry is the whole specification")
+
+
+def _build_spec(params: Json) -> Json:
+    assignments = _service_module.assignments_of(params["mode"])(params)
+    return dict(_compare.apply(_service.new_spec(params["name"], params), assignments))
+
+
+class _EntryModule:
+    """Stands in for the ``AnsibleModule`` of one entry."""
+
+    def __init__(self, params: Json, check_mode: bool, warn: Callable[[str], None]) -> None:
+        self.params = params
+        self.check_mode = check_mode
+        self.warn = warn
+        self.no_log_values: set[str] = set()
+
+    def fail_json(self, msg: str, **result: Any) -> None:
+        raise EntryFailed(msg, result)
+
+
+class _ListedStack(_stack_module.StackModule):
+    """Keeps the project that it has read."""
+
+    project: Json | None = None
+    needs_files = False
+
+    def read_project(self) -> Json:
+        secret = self.params["secret_variables"]
+        self.params["secret_variables"] = {**self.params["environment"], **(secret or {})}
+        try:
+            self.project = super().read_project()
+        except _missing.MissingFile as error:
+            if self.needs_files:
+                raise EntryFailed(str(error)) from error
+            raise
+        finally:
+            self.params["secret_variables"] = secret
+        return self.project
+
+
+class EntryRun:
+    """One run of an entry's module. ``options`` override the entry's, and include the connection."""
+
+    def __init__(self, entry: Entry, options: Json, check_mode: bool) -> None:
+        self.entry = entry
+        self.result: Json = {}
+        self.warnings: list[str] = []
+        self.error = ""
+        self.is_refused = False  # by the swarm, and so possibly because of another object
+        self.project: Json | None = None
+        self.missing: set[Key] = set()
+        self.specs: list[Json] = []  # of the services that the entry declares, with names for ids
+        params = {**copy.deepcopy(entry.params), **options}
+        if entry.kind == "stack":
+            params["prune"] = False  # the module would delete anonymous volumes
+        self._module = _EntryModule(params, check_mode, self.warnings.append)
+
+    def run(
+        self, renewed: frozenset[tuple[str, str]] = frozenset(), *, needs_files: bool = False
+    ) -> EntryRun:
+        """``renewed``: the secrets and configs that would have a new version outside check mode.
+
+        ``needs_files``: a missing file is an error also in check mode.
+        """
+        runner = None
+        try:
+            runner = self._build_runner()
+            runner.renewed, runner.needs_files = set(renewed), needs_files
+            is_content = isinstance(runner, _contents.ContentModule)
+            self.result = runner.apply() if is_content and needs_files else runner.run()
+        except EntryFailed as error:
+            self.result, self.error = error.result, self._strip_name(str(error))
+        except Invalid as error:
+            self.error = str(error)
+        except _client.ApiError as error:
+            self.error, self.is_refused = self._name_option(error), bool(error.status)
+        for text in getattr(runner, "missing", ()):
+            kind, _, name = text.rpartition(" ")
+            self.missing.add((kind, name.lower()))
+        self.project = getattr(runner, "project", None)
+        if self.project:
+            self.specs = self.project["Spec"].get("Services") or []
+        elif (
+            self.entry.kind == "service" and not self.entry.is_absent and (self.is_refused or not self.error)
+        ):
+            self.specs = [_build_spec(self._module.params)]
+        return self
+
+    def _build_runner(self) -> Any:
+        if self.entry.kind in ("secret", "config"):
+            return _contents.ContentModule(self._module, self.entry.kind)
+        classes = {
+            "login": _registry_login.RegistryLogin,
+            "network": _network_module.NetworkModule,
+            "service": _service_module.ServiceModule,
+            "stack": _ListedStack,
+        }
+        return classes[self.entry.kind](self._module)
+
+    def _strip_name(self, message: str) -> str:
+        return message.removeprefix(f"swarm_{self.entry.label}: ").removeprefix(f"{self.entry.label} ")
+
+    def _name_option(self, error: _client.ApiError) -> str:
+        params, option = self._module.params, ""
+        if error.path and self.entry.kind == "service":
+            option = _compare.option_of(error.path, params, _service_module.assignments_of(params["mode"]))
+        elif error.path and self.entry.kind == "network":
+            option = _compare.option_of(error.path, params, _network_module.assignments)
+        return f"{option}: {error}" if option else str(error)

@@ -1,0 +1,114 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection: a dry run of all entries, which finds refusals before anything changes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from ansible_collections.swarm.cluster.plugins.module_utils import _workload_rules as rules
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import Entry, EntryRun
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import (
+    RECORD_PREFIX,
+    Key,
+    Objects,
+    Record,
+    SwarmObject,
+)
+
+Json = dict[str, Any]
+
+
+class Plan:
+    """``runs`` has the dry run of each entry, and ``declared`` all objects that the entries name."""
+
+    def __init__(self, entries: list[Entry], connection: Json, objects: Objects, *, is_final: bool) -> None:
+        """``is_final``: no earlier task can still create a missing file or backup target."""
+        self._is_final = is_final
+        self.objects = objects
+        self.runs: list[EntryRun] = []
+        self.members: dict[Key, set[Key]] = {}
+        renewed: frozenset[Key] = frozenset()
+        for entry in entries:
+            run = EntryRun(entry, connection, check_mode=True).run(renewed, needs_files=is_final)
+            if "Data" in run.result.get("changes", ()):
+                renewed |= {(entry.kind, entry.name)}
+            self.runs.append(run)
+            self.members[entry.key] = self._list_members(run)
+        self.declared = set().union(*self.members.values())
+        self.removed = set().union(*(self.members[entry.key] for entry in entries if entry.is_absent))
+
+    def _list_members(self, run: EntryRun) -> set[Key]:
+        if run.entry.kind != "stack":
+            return {run.entry.key}
+        if run.project is not None:
+            return rules.list_members(run.project["Spec"])
+        return {key for key, one in self.objects.items() if one.stack == run.entry.name}
+
+    def list_specs(self) -> list[Json]:
+        """Return the specifications of the declared services."""
+        return [spec for run in self.runs for spec in run.specs]
+
+    def list_owned(self, run: EntryRun) -> set[Key]:
+        """Return the objects that the lists own once this entry is applied."""
+        members = self.members[run.entry.key]
+        if run.entry.has_tasks or run.entry.params["adopt"]:
+            return members
+        return members.difference(self.objects)
+
+    def is_deferred(self, run: EntryRun, pruned: set[Key]) -> bool:
+        """Whether an entry was refused while another service still has a port or host name that it needs."""
+        if not run.is_refused:
+            return False
+        wanted = {claim for spec in run.specs for claim in rules.list_claims(spec) if claim[0] != "data"}
+        after = {("service", spec["Name"].lower()): rules.list_claims(spec) for spec in self.list_specs()}
+        after.update({key: set() for key in pruned | self.removed})
+        others = after.keys() & self.objects.keys() - self.members[run.entry.key]
+        return any(wanted & rules.list_claims(self.objects[key].spec) - after[key] for key in others)
+
+    def list_problems(self, record: Record, pruned: set[Key]) -> Iterator[str]:
+        """``pruned``: the services that are removed before the entries are applied."""
+        seen: dict[str, Entry] = {}
+        for run in self.runs:
+            # A dry run compares an entry only with what the swarm has now.
+            claims = [f"declares the {kind} {name}" for kind, name in sorted(self.members[run.entry.key])]
+            claims += [
+                f"publishes port {port}" for spec in run.specs for port in rules.list_ingress_ports(spec)
+            ]
+            for claim in claims:
+                if (first := seen.setdefault(claim, run.entry)) is not run.entry:
+                    yield f"{run.entry.label}: {first.label} also {claim}"
+            if problem := self._find_problem(run, record, pruned):
+                yield f"{run.entry.label}: {problem}"
+
+    def list_second_writers(self, staying: list[SwarmObject]) -> Iterator[str]:
+        """Refuse a new service on the data of an undeclared one, as a rename would create it."""
+        new = [spec for spec in self.list_specs() if ("service", spec["Name"].lower()) not in self.objects]
+        for old in (one for one in staying if one.kind == "service"):
+            for spec in new:
+                shared = rules.list_claims(spec) & rules.list_claims(old.spec)
+                if data := sorted(name for kind, name in shared if kind == "data"):
+                    yield (
+                        f"service {spec['Name']}: would write to {', '.join(data)} beside the undeclared "
+                        f"{old.label}. Remove that first, by pruning or with state: absent, "
+                        "or declare it again"
+                    )
+
+    def _find_problem(self, run: EntryRun, record: Record, pruned: set[Key]) -> str:
+        if run.entry.kind == "config" and run.entry.name.lower().startswith(RECORD_PREFIX):
+            return f"names that begin with {RECORD_PREFIX} are reserved"
+        available = (self.declared | self.objects.keys()) - self.removed
+        used = {key for spec in run.specs for key in rules.list_references(spec, self.objects)}
+        used |= {key for key in run.missing if self._is_final or key[0] != "backup target"}
+        if missing := sorted(used - available):
+            return f"needs the {' and the '.join(map(' '.join, missing))}, which is not declared"
+        if run.error and not self.is_deferred(run, pruned):
+            return run.error
+        existing = {key for key in self.members[run.entry.key] if key[0] == "service" and key in self.objects}
+        if run.entry.is_absent or run.entry.params["adopt"] or not existing - record.owned:
+            return ""
+        if run.error:
+            return "exists, but was not created from this list: set adopt: true to replace its specification"
+        return rules.find_adoption_problem(
+            run.entry.kind, run.result, {name for _, name in existing - record.owned}
+        )

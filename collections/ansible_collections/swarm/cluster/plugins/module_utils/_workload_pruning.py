@@ -1,0 +1,71 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection: remove the objects that the lists of workloads no longer declare."""
+
+from __future__ import annotations
+
+from typing import Any
+from urllib.parse import quote
+
+from ansible_collections.swarm.cluster.plugins.module_utils import _workload_rules as rules
+from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError, Client
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import Objects, SwarmObject
+
+Json = dict[str, Any]
+
+
+class Pruner:
+    """``client.check_mode`` decides whether anything is removed."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._containers: dict[str, list[Json]] = {}
+
+    def find_data_problem(self, service: SwarmObject) -> str:
+        """Return why removing a service could delete data, or "". Its anonymous volumes go with it."""
+        tasks = self._client.get("/tasks", {"filters": {"service": {service.id: True}}}) or ()
+        started = [task for task in tasks if (task["Status"].get("ContainerStatus") or {}).get("ContainerID")]
+        nodes = {node["ID"]: node["Description"]["Hostname"] for node in self._client.get("/nodes")}
+        advice = f"To remove it anyway, declare {'its stack' if service.stack else 'it'} with state: absent"
+        for node in sorted({task["NodeID"] for task in started}.intersection(nodes)):
+            try:
+                containers = self._list_containers(node)
+            except ApiError as error:
+                return f"its volumes on {nodes[node]} cannot be checked ({error}). {advice}"
+            if paths := rules.list_anonymous_volumes(
+                containers, service.spec, {one["ID"] for one in started}
+            ):
+                return (
+                    f"its anonymous volume at {', '.join(paths)} on {nodes[node]} would be deleted. {advice}"
+                )
+        return ""
+
+    def _list_containers(self, node: str) -> list[Json]:
+        if node not in self._containers:
+            found = self._client.get(f"/swarm-agent/nodes/{node}/engine/containers", {"all": "1"})
+            self._containers[node] = found or []
+        return self._containers[node]
+
+    def remove(self, undeclared: SwarmObject) -> str:
+        """Return why the swarm refuses to remove an object, or "" on success."""
+        if self._client.check_mode:
+            return ""
+        path = f"/{undeclared.kind}s/{undeclared.id}"
+        if undeclared.kind == "login":
+            path = "/swarm-agent/logins/" + quote(undeclared.name, safe="")
+        try:
+            self._client.call("DELETE", path)
+        except ApiError as error:
+            if error.status in (400, 403, 409):
+                return str(error)
+            if error.status != 404:
+                raise
+        return ""
+
+    def forget_empty_stacks(self, stacks: set[str], objects: Objects) -> None:
+        """Remove the history of those ``stacks`` that have no object left."""
+        for name in sorted(stacks - {one.stack for one in objects.values()}):
+            try:
+                self._client.call("DELETE", "/swarm-agent/stacks/" + quote(name, safe=""))
+            except ApiError as error:
+                if error.status != 404:
+                    raise

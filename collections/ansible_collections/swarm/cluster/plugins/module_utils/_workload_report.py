@@ -1,0 +1,78 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection: collect the result of ``swarm_workloads``."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Any
+
+from ansible.module_utils.common.parameters import remove_values
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import EntryRun
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import SwarmObject
+
+Json = dict[str, Any]
+
+
+class Report:
+    def __init__(self) -> None:
+        self.changes: list[str] = []
+        self.errors: list[str] = []
+        self.awaited: list[str] = []
+        self.resume: Json | None = None
+        self._diffs: list[Json] = []
+        self._warnings: list[str] = []
+        self._undeclared: list[str] = []
+        self._unpruned: list[str] = []
+
+    def add_warnings(self, run: EntryRun) -> None:
+        label = run.entry.label
+        self._warnings += [text if label in text else f"{label}: {text}" for text in run.warnings]
+
+    def add_run(self, run: EntryRun, *, is_new: bool) -> None:
+        """Add an entry's change. One that was refused in check mode depends on another entry's change."""
+        self.add_warnings(run)
+        label = run.entry.label
+        if run.error:
+            self._warnings.append(f"{label} can only be checked after another change: {run.error}")
+        elif not run.result["changed"]:
+            return
+        details = ", ".join(run.result.get("changes", ()))
+        if run.entry.is_absent or is_new:
+            self.changes.append(f"{'remove' if run.entry.is_absent else 'create'} {label}")
+        else:
+            self.changes.append(f"update {label}: {details}" if details else f"update {label}")
+        if run.result.get("diff"):
+            self._diffs.append({**run.result["diff"], "before_header": label, "after_header": label})
+
+    def add_removal(self, one: SwarmObject) -> None:
+        self.changes.append(f"remove {one.label}")
+        headers = {"before_header": one.label, "after_header": one.label}
+        self._diffs.append({"before": {one.kind: one.name}, "after": {}, **headers})
+
+    def add_undeclared(self, one: SwarmObject, reason: str) -> None:
+        """``reason``: why it stays although pruning is on; "" if pruning is off."""
+        self._undeclared.append(one.label)
+        if reason:
+            self._warnings.append(f"{one.label} is no longer declared, but stays: {reason}")
+        else:
+            self._unpruned.append(one.label)
+
+    def build_result(self, secrets: Collection[str], prune_option: str) -> Json:
+        """Return the module's result, with ``secrets`` masked. ``resume`` is meant only for the next run."""
+        warnings = list(dict.fromkeys(self._warnings))
+        if self._unpruned:
+            names = ", ".join(self._unpruned)
+            warnings.append(
+                f"no longer declared, but still in the swarm: {names}. "
+                f"Set {prune_option}: true to remove them"
+            )
+        result = {
+            "changes": self.changes,
+            "undeclared": self._undeclared,
+            "diff": self._diffs,
+            "warnings": warnings,
+            "awaited": self.awaited,
+            **({"msg": "\n".join(self.errors)} if self.errors else {}),
+        }
+        resume = {"resume": self.resume} if self.resume else {}
+        return {**remove_values(result, secrets), **resume, "changed": bool(self.changes)}

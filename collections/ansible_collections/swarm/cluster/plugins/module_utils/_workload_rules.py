@@ -1,0 +1,149 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection: what the lists of workloads may adopt and prune. Pure.
+
+1. An owned object is undeclared if its list is defined and does not have it. The list of a stack's objects is
+   that of the stacks.
+2. A secret, config or network stays while a service, a route or a backup target uses it.
+3. A service stays while its removal would, or might, delete an anonymous volume.
+4. An undeclared service goes before the others change if a declared one needs its port, host name or data.
+   Otherwise it goes last, when nothing calls it any more.
+5. An existing service is adopted if that resets nothing, and a stack if none of its services changes.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any
+
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import (
+    STACK_LABEL,
+    Key,
+    Objects,
+    SwarmObject,
+)
+
+Json = dict[str, Any]
+_REMOVAL_ORDER = ("service", "config", "secret", "network", "login")
+_BUILT_IN_NETWORKS = ("host", "bridge", "none")
+_HOSTS_LABEL = re.compile(r"swarm-agent\.http\.(?:[^.]+\.)?hosts")
+_TARGET_LABEL = re.compile(r"swarm-agent\.backup-target\.(.+)\.[a-z-]*secret")
+_TASK_LABEL = "com.docker.swarm.task.id"
+
+
+def list_members(stack: Json) -> set[Key]:
+    """Return the objects of a stack's specification."""
+    kinds = ("service", "network", "secret", "config")
+    return {(kind, one["Name"].lower()) for kind in kinds for one in stack.get(f"{kind.title()}s") or ()}
+
+
+def list_undeclared(
+    objects: Objects, owned: Iterable[Key], declared: Collection[Key], kinds: Collection[str]
+) -> list[SwarmObject]:
+    """Return them in the order of removal. ``kinds`` are those whose list is defined."""
+    found = [objects[key] for key in owned if key in objects and key not in declared]
+    listed = [one for one in found if ("stack" if one.stack else one.kind) in kinds]
+    return sorted(listed, key=lambda one: (_REMOVAL_ORDER.index(one.kind), one.name))
+
+
+def _get_container(service: Json) -> Json:
+    return (service.get("TaskTemplate") or {}).get("ContainerSpec") or {}
+
+
+def list_references(service: Json, objects: Objects) -> set[Key]:
+    """Return the networks that a service joins, and the secrets and configs that it mounts."""
+    names = {one.id: one.name for one in objects.values() if one.kind == "network"}
+    attached = [
+        *((service.get("TaskTemplate") or {}).get("Networks") or ()),
+        *(service.get("Networks") or ()),
+    ]
+    networks = (names.get(one["Target"], one["Target"]) for one in attached)
+    found = {("network", name.lower()) for name in networks if name not in _BUILT_IN_NETWORKS}
+    for kind in ("Secret", "Config"):
+        found |= {
+            (kind.lower(), one[f"{kind}Name"].lower())
+            for one in _get_container(service).get(f"{kind}s") or ()
+        }
+    return found
+
+
+def _list_label_secrets(service: Json) -> set[Key]:
+    """Return the secrets that the labels of routes and backups may refer to."""
+    labels = service.get("Labels") or {}
+    names = {
+        value.strip().removeprefix("secret:").strip()
+        for label, value in labels.items()
+        if label.startswith("swarm-agent.")
+        and (label.endswith("secret") or value.strip().startswith("secret:"))
+    }
+    if stack := labels.get(STACK_LABEL):
+        names |= {f"{stack}_{name}" for name in names}
+    return {("secret", name.lower()) for name in names}
+
+
+def map_users(services: Iterable[Json], swarm_labels: Mapping[str, str], objects: Objects) -> dict[Key, str]:
+    """Return a user of each network, secret and config that has one."""
+    users = {
+        key: f"service {service['Name']}"
+        for service in services
+        for key in list_references(service, objects) | _list_label_secrets(service)
+    }
+    for label, value in swarm_labels.items():
+        if match := _TARGET_LABEL.fullmatch(label):
+            users["secret", value.strip().lower()] = f"the backup target {match[1]}"
+    return users
+
+
+def list_ingress_ports(service: Json) -> list[str]:
+    """Return the ports that no other service can publish, such as 8080/tcp."""
+    return [
+        f"{port['PublishedPort']}/{port.get('Protocol') or 'tcp'}"
+        for port in (service.get("EndpointSpec") or {}).get("Ports") or ()
+        if port.get("PublishedPort") and port.get("PublishMode") != "host"
+    ]
+
+
+def list_claims(service: Json) -> set[tuple[str, str]]:
+    """Return the published ports, host names and writable data of a service's specification."""
+    ports = (service.get("EndpointSpec") or {}).get("Ports") or ()
+    claims = {("port", str(port["PublishedPort"])) for port in ports if port.get("PublishedPort")}
+    for label, value in (service.get("Labels") or {}).items():
+        if _HOSTS_LABEL.fullmatch(label):
+            claims |= {("host", host.lower()) for host in re.findall(r"[^,\s]+", value)}
+    mounts = _get_container(service).get("Mounts") or ()
+    return claims | {
+        ("data", one["Source"]) for one in mounts if one.get("Source") and not one.get("ReadOnly")
+    }
+
+
+def list_anonymous_volumes(containers: Iterable[Json], service: Json, task_ids: Collection[str]) -> list[str]:
+    """Return the paths at which the tasks' containers have a volume that the service does not name."""
+    named = {one.get("Source") for one in _get_container(service).get("Mounts") or ()}
+    return sorted(
+        {
+            mount["Destination"]
+            for container in containers
+            if (container.get("Labels") or {}).get(_TASK_LABEL) in task_ids
+            for mount in container.get("Mounts") or ()
+            if mount.get("Type") == "volume"
+            and mount.get("Name") not in named
+            and re.fullmatch(r"[0-9a-f]{64}", mount.get("Name") or "")
+        }
+    )
+
+
+def find_adoption_problem(kind: str, plan: Json, foreign: Collection[str]) -> str:
+    """Return why the existing services ``foreign`` cannot be adopted, given their entry's dry run; or ""."""
+    if kind == "service" and plan.get("reset"):
+        return (
+            f"exists, but was not created from this list. The entry would reset {', '.join(plan['reset'])}: "
+            "add these settings to the entry, or set adopt: true to reset them"
+        )
+    changes = {change.lower() for change in plan.get("changes", ())}
+    updated = [name for name in sorted(foreign) if f"update service {name}" in changes]
+    if kind == "stack" and updated:
+        return (
+            f"exists, but was not deployed from this list. The entry would change {', '.join(updated)}: "
+            "set adopt: true to deploy it"
+        )
+    return ""

@@ -1,0 +1,204 @@
+# SPDX-License-Identifier: Apache-2.0
+"""PRIVATE to this collection: converge the lists of ``swarm_workloads``.
+
+1. A dry run of all entries finds what the swarm would refuse. Nothing changes unless all pass.
+2. Services that are declared absent are removed, and undeclared ones that are in the way.
+3. All other entries are applied without waiting, and recorded as owned.
+4. The services and stacks are awaited. A long wait is divided between several runs of the module.
+5. If all have succeeded, the remaining objects that are absent or undeclared are removed.
+"""
+
+from __future__ import annotations
+
+import time
+from typing import Any
+
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _client
+from ansible_collections.swarm.cluster.plugins.module_utils import _workload_rules as rules
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries import LISTS, Entry, EntryRun
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_plan import Plan
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_pruning import Pruner
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import (
+    Key,
+    Objects,
+    Record,
+    SwarmObject,
+    fetch_objects,
+)
+from ansible_collections.swarm.cluster.plugins.module_utils._workload_report import Report
+
+Json = dict[str, Any]
+STOP_TIMEOUT_S = 600
+
+
+class Workloads:
+    """One run of the module. ``report`` has its result, also if an exception ends it."""
+
+    def __init__(self, module: Any, entries: list[Entry]) -> None:
+        self.report = Report()
+        self._params = module.params
+        self._check_mode = module.check_mode
+        self._entries = entries
+        self._connection = {name: module.params[name] for name in _client.ARGUMENTS}
+        self._client = _client.Client.of(module)
+        self._pruner = Pruner(self._client)
+        self._kinds = {kind for option, kind in LISTS.items() if module.params[option] is not None}
+
+    def run(self) -> None:
+        _client.require_manager(self._client)
+        state = self._params["resume"] or self._start()
+        if state is None:
+            return
+        self._wait(state)
+        if state["pending"]:
+            self.report.resume = state
+        elif state["errors"]:
+            self.report.errors += state["errors"]
+        else:
+            objects = fetch_objects(self._client)
+            services = [one.spec for one in objects.values() if one.kind == "service"]
+            self._clean_up(objects, {(kind, name) for kind, name in state["declared"]}, services)
+
+    def _start(self) -> Json | None:
+        """Apply the entries, and return the state of the wait. Returns None if the run has ended."""
+        objects = fetch_objects(self._client)
+        record = Record(self._params["owner"], objects)
+        plan = Plan(self._entries, self._connection, objects, is_final=not self._check_mode)
+        undeclared = rules.list_undeclared(objects, record.owned, plan.declared, self._kinds)
+        obstacles = self._list_obstacles(plan, undeclared)
+        pruned = {one.key for one in obstacles}
+        problems = list(plan.list_problems(record, pruned))
+        problems += plan.list_second_writers([one for one in undeclared if one.key not in pruned])
+        if problems:
+            self.report.errors += [*problems, "nothing was changed"]
+            return None
+        removals = [run for run in plan.runs if run.entry.is_absent and run.entry.has_tasks]
+        # An entry that was refused needs a port or host name that another one releases.
+        updates = sorted(
+            (run for run in plan.runs if not run.entry.is_absent), key=lambda run: run.is_refused
+        )
+        for one in obstacles:
+            self._prune(one)
+        if self._check_mode:
+            self._predict(plan, [*removals, *updates], pruned)
+            return None
+        state: Json = {"declared": sorted(plan.declared), "pending": {}, "errors": []}
+        for planned in removals:
+            self._apply(planned, plan, state)
+        if not state["errors"]:
+            self._wait_until_stopped([objects[key] for key in pruned | plan.removed if key in objects])
+            self._apply_all(updates, plan, record, state)
+        return {**state, "started": time.monotonic()}
+
+    def _wait_until_stopped(self, removed: list[SwarmObject]) -> None:
+        """A successor may write to the same data."""
+        ids = {one.id for one in removed if one.kind == "service"}
+        if ids and (left := _change.wait_until_stopped(self._client, ids, STOP_TIMEOUT_S)):
+            raise _client.ApiError(f"{left} tasks of removed services still run after {STOP_TIMEOUT_S} s")
+
+    def _apply_all(self, runs: list[EntryRun], plan: Plan, record: Record, state: Json) -> None:
+        owned: set[Key] = set()
+        try:
+            for planned in runs:
+                owned |= self._apply(planned, plan, state)
+                if state["errors"] and not planned.entry.has_tasks:
+                    break  # services would start without it
+        finally:
+            record.store(self._client, fetch_objects(self._client), owned)
+
+    def _list_obstacles(self, plan: Plan, undeclared: list[SwarmObject]) -> list[SwarmObject]:
+        claims = {claim for spec in plan.list_specs() for claim in rules.list_claims(spec)}
+        return [
+            one
+            for one in undeclared
+            if one.kind == "service"
+            and self._is_pruned(one)
+            and claims & rules.list_claims(one.spec)
+            and not self._pruner.find_data_problem(one)
+        ]
+
+    def _predict(self, plan: Plan, runs: list[EntryRun], pruned: set[Key]) -> None:
+        for run in runs:
+            self.report.add_run(run, is_new=plan.members[run.entry.key].isdisjoint(plan.objects))
+        gone = pruned.union(*(plan.members[run.entry.key] for run in runs if run.entry.is_absent))
+        objects = {key: one for key, one in plan.objects.items() if key not in gone}
+        others = [
+            one.spec for key, one in objects.items() if one.kind == "service" and key not in plan.declared
+        ]
+        self._clean_up(objects, plan.declared, [*others, *plan.list_specs()])
+
+    def _apply(self, planned: EntryRun, plan: Plan, state: Json) -> set[Key]:
+        """Return the objects that the entry has made or adopted."""
+        entry, run = planned.entry, planned
+        if entry.has_tasks or planned.result["changed"]:
+            run = EntryRun(entry, self._connection, check_mode=False).run()
+        if run.error:
+            state["errors"].append(f"{entry.label}: {run.error}")
+            return plan.members[entry.key].difference(plan.objects)  # it may have failed after its effect
+        self.report.add_run(run, is_new=plan.members[entry.key].isdisjoint(plan.objects))
+        if "resume" in run.result:
+            state["pending"][entry.label] = run.result["resume"]
+        return plan.list_owned(planned)
+
+    def _wait(self, state: Json) -> None:
+        step = self._params["step"]
+        step_end = time.monotonic() + step if step else float("inf")
+        for entry in self._entries:
+            if entry.label not in state["pending"]:
+                continue
+            deadline = state["started"] + entry.params["wait_timeout"]
+            seconds = max(0.0, min(deadline, step_end) - time.monotonic())
+            options = {"resume": state["pending"].pop(entry.label), "wait_timeout": seconds}
+            run = EntryRun(entry, {**self._connection, **options}, check_mode=False).run()
+            self.report.add_warnings(run)
+            if "awaited" in run.result and time.monotonic() < deadline:
+                state["pending"][entry.label] = run.result["resume"]
+                self.report.awaited.append(run.result["awaited"])
+            elif run.error:
+                state["errors"].append(f"{entry.label}: {run.error}")
+
+    def _is_pruned(self, one: SwarmObject) -> bool:
+        stacks = (entry for entry in self._entries if entry.kind == "stack" and entry.name == one.stack)
+        return bool(self._params["prune"]) or any(entry.params["prune"] for entry in stacks)
+
+    def _prune(self, one: SwarmObject) -> bool:
+        if refusal := self._pruner.remove(one):
+            self.report.add_undeclared(one, refusal)
+            return False
+        self.report.add_removal(one)
+        return True
+
+    def _clean_up(self, objects: Objects, declared: set[Key], services: list[Json]) -> None:
+        """``services``: the specifications of all services, once the entries are applied."""
+        record = Record(self._params["owner"], objects)
+        undeclared = rules.list_undeclared(objects, record.owned, declared, self._kinds)
+        for one in (one for one in undeclared if one.kind == "service"):
+            if self._prune_unless(one, self._is_pruned(one) and self._pruner.find_data_problem(one)):
+                services = [spec for spec in services if spec["Name"] != one.name]
+        users = rules.map_users(services, self._client.get("/swarm")["Spec"].get("Labels") or {}, objects)
+        for one in (one for one in undeclared if one.kind != "service"):
+            self._prune_unless(one, one.key in users and f"{users[one.key]} uses it")
+        for entry in self._entries:
+            if entry.is_absent and not entry.has_tasks:
+                self._remove_absent(entry, users.get(entry.key, ""))
+        if not self._check_mode and self.report.changes:
+            remaining = fetch_objects(self._client)
+            self._pruner.forget_empty_stacks({one.stack for one in undeclared if one.stack}, remaining)
+            record.store(self._client, remaining)
+
+    def _prune_unless(self, one: SwarmObject, reason: str | bool) -> bool:
+        if self._is_pruned(one) and not reason:
+            return self._prune(one)
+        self.report.add_undeclared(one, str(reason) if self._is_pruned(one) else "")
+        return False
+
+    def _remove_absent(self, entry: Entry, user: str) -> None:
+        run = EntryRun(entry, self._connection, check_mode=True).run()
+        if user and run.result.get("changed"):
+            run.error = f"cannot be removed, because {user} uses it"
+        elif not self._check_mode:
+            run = EntryRun(entry, self._connection, check_mode=False).run()
+        if run.error:
+            self.report.errors.append(f"{entry.label}: {run.error}")
+        else:
+            self.report.add_run(run, is_new=False)

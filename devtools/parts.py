@@ -72,7 +72,7 @@ _BACKUPS = _daemon("manager/state_backup.py manager/backup.py cli/backups.py api
 _BACKUPS += _collection("playbooks/backup.yml playbooks/restore.yml plugins/modules/swarm_volume_")
 _IMAGES = "tests/cluster/builds/ " + _daemon("images/ cli/images/")
 _IMAGES += _collection(
-    "plugins/modules/swarm_stack.py plugins/action/swarm_stack.py plugins/modules/swarm_image_"
+    "plugins/module_utils/_stack plugins/action/swarm_stack.py plugins/modules/swarm_image_"
 )
 _FINDINGS = _daemon("notifications/ control/diagnostics/") + _collection(
     "roles/swarm_agent/tasks/silence.yml"
@@ -304,6 +304,13 @@ _MOLECULE = (
         setup=f"{PREPARE} trixie",
         env="SWARM_RUNS=0",
         covers="molecule/default/ molecule/inventory/ " + _ROLES + _collection("plugins/"),
+    ),
+    _molecule(
+        "workloads",
+        15,
+        covers="molecule/workloads/ "
+        + _collection("roles/swarm_workloads/ playbooks/site.yml plugins/module_utils/_workload")
+        + _collection("plugins/action/swarm_workloads.py plugins/module_utils/_service"),
     ),
     _molecule("edges", 30, setup=PACKAGES, covers="molecule/edges/ " + _ROLES),
     _molecule(

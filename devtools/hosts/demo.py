@@ -7,6 +7,7 @@ import http.client
 import ipaddress
 import json
 import os
+import shutil
 import socket
 import ssl
 import subprocess
@@ -16,8 +17,7 @@ from functools import partial
 from pathlib import Path
 
 from devtools.hosts import engine
-from devtools.hosts.hosts import REGISTRY_NAME, ROOT, HostSet
-from devtools.hosts.registry import OPEN_PORT
+from devtools.hosts.hosts import ROOT, HostSet
 from devtools.hosts.shell import Failure, run, say, wait_for
 
 # What inventories/local names; with other names the demo writes an inventory of its own.
@@ -25,6 +25,8 @@ DEFAULT_PREFIX, DEFAULT_SUBNET = "swarm-demo", "172.30.77.0/24"
 PREFIX = os.environ.get("SWARM_DEMO_PREFIX", DEFAULT_PREFIX)
 SUBNET = os.environ.get("SWARM_DEMO_SUBNET", DEFAULT_SUBNET)
 COUNT = 3
+# Declares the sample service, with the following port and names.
+WORKLOADS = ROOT / "inventories/local/group_vars/all.yml"
 PUBLISHED = 8080
 SERVICE = "hello"
 HOST_NAME = "hello.internal"
@@ -55,6 +57,8 @@ def up() -> None:
         written = hosts.write_inventory(numbers, [])
         proxies = {"swarm_proxies": {"hosts": dict.fromkeys(map(hosts.name, numbers))}}
         written.write_text(json.dumps(json.loads(written.read_text()) | proxies))
+        (written.parent / "group_vars").mkdir(exist_ok=True)
+        shutil.copy(WORKLOADS, written.parent / "group_vars")
         inventory = str(written)
     argv = ["ansible-playbook", "site.yml", "--inventory", inventory]
     say(f"$ {' '.join(argv)}")
@@ -71,16 +75,6 @@ def up() -> None:
     def docker(*words: str) -> str:
         return run(["docker", *words], env=swarm, timeout=120).stdout.rstrip()
 
-    route = [f"swarm-agent.http.hosts={HOST_NAME}", "swarm-agent.http.port=8080"]
-    if SERVICE not in docker("service", "ls", "--format", "{{.Name}}").split():
-        say(f"creating the service {SERVICE}")
-        docker(
-            "service", "create", "--quiet", "--name", SERVICE, "--replicas", "6",
-            *(f"--label={label}" for label in route),
-            "--publish", f"{PUBLISHED}:8080", f"{REGISTRY_NAME}:{OPEN_PORT}/echo:latest",
-        )  # fmt: skip
-    else:  # an earlier version of the demo may have created it
-        docker("service", "update", "--quiet", *(f"--label-add={label}" for label in route), SERVICE)
     urls = [f"http://{hosts.address(number)}:{PUBLISHED}/" for number in numbers]
     for number, url in zip(numbers, urls, strict=True):
         wait_for(f"an answer at {url}", partial(_fetch, hosts.address(number)), timeout=60)
@@ -88,6 +82,7 @@ def up() -> None:
         print(f"\n$ docker {' '.join(words)}\n{docker(*words)}")
     print(f"\nThe service answers through every host: curl {urls[0]}\n  {_fetch(hosts.address(1))}")
     print(f"\nIt also answers over HTTPS, with the swarm's private CA: {_wait_for_https(hosts)}")
+    print(f"\nThe service is declared in {WORKLOADS.relative_to(ROOT)}. Change it, and run ./run demo again.")
     print(
         f"\nPaste this to point the docker command at the swarm:\n  export DOCKER_HOST=ssh://root@{hosts.name(1)} PATH={tools}:$PATH"
     )

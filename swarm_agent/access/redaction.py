@@ -27,7 +27,7 @@ from swarm_agent.objects.spec.specs import (
     TaskTemplate,
 )
 from swarm_agent.objects.stored.deployment_records import Deployment, DeploymentAuthor
-from swarm_agent.objects.stored.records import Revision, Service, Stack, Task
+from swarm_agent.objects.stored.records import Revision, Service, Stack, Task, UpdateStatus
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 
 HIDDEN: Final = "***"
@@ -52,8 +52,15 @@ def hide_in_service(service: Service) -> Service:
         service,
         spec=hide_in_spec(service.spec),
         previous_spec=service.previous_spec and hide_in_spec(service.previous_spec),
-        update_status=status and replace(status, message=hide_in_text(status.message)),
+        update_status=status and _hide_in_update(status),
     )
+
+
+def _hide_in_update(status: UpdateStatus) -> UpdateStatus:
+    cause = status.stored_cause and replace(
+        status.stored_cause, detail=hide_in_text(status.stored_cause.detail)
+    )
+    return replace(status, message=hide_in_text(status.message), stored_cause=cause)
 
 
 def hide_in_spec(spec: ServiceSpec) -> ServiceSpec:

@@ -15,6 +15,7 @@ import msgspec
 from swarm_agent.api.template_view import render_template
 from swarm_agent.ca.ca import Issuer, as_issuer
 from swarm_agent.objects import features
+from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels import encryption
@@ -176,7 +177,7 @@ def node(record: Node, roots: Mapping[str, bytes], health: ManagerHealth | None)
         failed = record.get_condition(conditions.MANAGER_FAILED)
         if failed is not None and record.status.state == NodeState.READY:
             # short enough for ``node ls``
-            reachability = f"unreachable ({failed.message.partition(':')[0]})"
+            reachability = f"unreachable ({decoder.summarize_manager_failure(failed.message)})"
         status: Json = {"Reachability": reachability, "Addr": record.manager_addr}
         if health is not None and health.leader:
             status["Leader"] = True

@@ -8,6 +8,8 @@ from collections.abc import Iterable
 import msgspec
 
 from swarm_agent.control.transaction import Transaction
+from swarm_agent.objects import features
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.labels import handover
 from swarm_agent.objects.labels.options import options
@@ -15,6 +17,11 @@ from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import Node, Service, Task, TaskStatus
 from swarm_agent.policy.admission import may_start
 from swarm_agent.store import Change, View
+
+
+def stores_causes(view: View) -> bool:
+    """Whether the feature level allows cause codes and the time of a slot's recovery."""
+    return view.cluster is not None and view.cluster.feature_level >= features.LEVEL_11
 
 
 def goal(service: Service) -> TaskState:
@@ -32,6 +39,7 @@ def make(
     start_after: int = 0,
     attempt: int = 0,
     failures: int = 0,
+    recovered_at: int = 0,
     replaces: str = "",
     revision_id: str = "",
 ) -> Task:
@@ -53,6 +61,7 @@ def make(
         start_after=start_after,
         attempt=attempt,
         failures=failures,
+        recovered_at=recovered_at if failures else 0,
         replaces=replaces,
         iteration=service.job.iteration if service.job is not None else 0,
         cause=cause,
@@ -80,13 +89,17 @@ def aim(p: Transaction, task: Task, desired: TaskState) -> Task:
     return changed
 
 
-def observe(p: Transaction, task: Task, state: TaskState, message: str, err: str = "") -> Task:
+def observe(
+    p: Transaction, task: Task, state: TaskState, message: str, err: str = "", *, cause: str = ""
+) -> Task:
     """Set the observed state of a task on which no node will report."""
     status = msgspec.structs.replace(
         task.status,
         state=state,
         message=message,
+        message_code=cause if stores_causes(p.view) else "",
         err=err,
+        err_code="",
         timestamp=p.now,
         finished_at=p.now if state.terminal else 0,
     )
@@ -109,6 +122,11 @@ def live(task: Task) -> bool:
 def at_work(task: Task) -> bool:
     """Whether the task is live and has not ended."""
     return live(task) and not task.status.state.terminal
+
+
+def is_ended_by_node(task: Task) -> bool:
+    """Whether a task ended because its node changed or failed, which is no failure of its revision."""
+    return task.status.cause in (Cause.CONSTRAINT, Cause.NODE_FAULT)
 
 
 def moved_on(change: Change) -> bool:

@@ -19,7 +19,6 @@ from swarm_agent.objects.stored.records import Revision, Service, Task
 from swarm_agent.rpc.messages import Assignment, Piece
 from swarm_agent.store import Change, Store, slot_index_key
 
-SILENT = "heartbeat failure"  # status message of a node that is down because its heartbeats stopped
 NODE_DOWN = "node down"  # cause of a task whose predecessor lost its node
 
 
@@ -31,7 +30,7 @@ def kept(store: Store, task: Task) -> bool:
     if held(store, task):
         return True
     node = store.nodes.get(task.node_id)
-    if node is None or node.status.state != NodeState.DOWN or node.status.message != SILENT:
+    if node is None or not node.status.is_silent:
         return False
     if node.status.fenced and _singleton(store, task):
         return False

@@ -42,6 +42,7 @@ from swarm_agent.rpc.messages import (
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")  # a terminal would obey some of them
 _MOST: dict[str, int] = dict.fromkeys(("addresses", "subnets", "held_ports"), ADDRESSES)
 _MAX_CONDITIONS = 16
+_MAX_CODE = 64  # characters of a cause code
 _MAX_PARTS = 2000  # of a network view that is resumed
 _MOST_NUMBER = 1 << 62
 _KEY_BYTES = 32  # of WireGuard
@@ -114,10 +115,15 @@ def is_address(said: str) -> bool:
 
 def status(said: TaskStatus) -> TaskStatus:
     """A task's status with bounded texts."""
-    message, err = text(said.message), text(said.err)
-    if (message, err) == (said.message, said.err) and len(said.ports) <= ADDRESSES:
-        return said
-    return msgspec.structs.replace(said, message=message, err=err, ports=said.ports[:ADDRESSES])
+    bounded = msgspec.structs.replace(
+        said,
+        message=text(said.message),
+        message_code=line(said.message_code[:_MAX_CODE]),
+        err=text(said.err),
+        err_code=line(said.err_code[:_MAX_CODE]),
+        ports=said.ports[:ADDRESSES],
+    )
+    return said if bounded == said else bounded
 
 
 def examination(said: Examination, *, by_manager: bool) -> Examination:

@@ -264,7 +264,7 @@ class Dispatcher:
         node = self._store.nodes.get(session.node_id)
         # A deposed leader can learn that a connected node is down. Its assignments would then stop
         # tasks that must serve until their replacements do.
-        if node is None or (node.status.state, node.status.message) == (NodeState.DOWN, assignments.SILENT):
+        if node is None or node.status.is_silent:
             session.closed = True
             session.touch()
             return out
@@ -322,6 +322,8 @@ class Dispatcher:
                 task.status,
                 state=TaskState.REJECTED,
                 message="rejected",
+                message_code="",
+                err_code="",
                 err=f"the task needs feature level {needed}, but this node's swarm-agent knows only level {session.level}: upgrade it",
                 timestamp=self._store.now,
                 finished_at=self._store.now,

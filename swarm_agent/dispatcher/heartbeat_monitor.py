@@ -12,10 +12,9 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 
-from swarm_agent.dispatcher import assignments
 from swarm_agent.dispatcher.liveness import Liveness
 from swarm_agent.dispatcher.node_session import NodeSession
-from swarm_agent.dispatcher.node_status import with_state
+from swarm_agent.dispatcher.node_status import mark_silent, with_state
 from swarm_agent.dispatcher.node_writer import NodeWriter
 from swarm_agent.dispatcher.session_timing import compute_timing
 from swarm_agent.objects.enums import NodeState
@@ -168,7 +167,7 @@ class HeartbeatMonitor:
                 lambda n: (
                     n
                     if n.id in self._liveness or n.status.state == NodeState.DOWN  # it may have left properly
-                    else with_state(n, NodeState.DOWN, assignments.SILENT)
+                    else mark_silent(self._store, n)
                 ),
             )
         except NotFound:

@@ -6,6 +6,8 @@ import msgspec
 
 from swarm_agent.dispatcher import claims
 from swarm_agent.objects import features
+from swarm_agent.objects.causes.codes import Cause
+from swarm_agent.objects.causes.sentences import HEARTBEAT_FAILURE
 from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored import conditions
@@ -14,11 +16,13 @@ from swarm_agent.objects.stored.records import Node, NodeDescription
 from swarm_agent.store import Store
 
 
-def with_state(node: Node, state: NodeState, message: str) -> Node:
+def with_state(node: Node, state: NodeState, message: str, code: str = "") -> Node:
     since, pause = 0, node.status.pause
     if state == NodeState.DOWN:
         since, pause = node.status.since, 0  # the control loop dates it
-    status = msgspec.structs.replace(node.status, state=state, message=message, since=since, pause=pause)
+    status = msgspec.structs.replace(
+        node.status, state=state, message=message, message_code=code, since=since, pause=pause
+    )
     return msgspec.structs.replace(node, status=status)
 
 
@@ -28,6 +32,12 @@ def with_pause(store: Store, seconds: float, node: Node) -> Node:
         return node
     status = msgspec.structs.replace(node.status, pause=int(claims.pause(seconds) * defaults.SECOND))
     return msgspec.structs.replace(node, status=status)
+
+
+def mark_silent(store: Store, node: Node) -> Node:
+    """Mark a node as down because its heartbeats stopped."""
+    code = Cause.HEARTBEAT_FAILURE if store.feature_level >= features.LEVEL_11 else ""
+    return with_state(node, NodeState.DOWN, HEARTBEAT_FAILURE, code)
 
 
 def mark_left(node: Node) -> Node:

@@ -9,6 +9,9 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 
+from msgspec.structs import replace
+
+from swarm_agent.objects import features
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.stored.records import TaskStatus
@@ -76,6 +79,8 @@ class StatusWriter:
         task = self._store.tasks.get(task_id)
         if task is None or task.node_id != node_id or status.state < task.status.state:
             return None
+        if self._store.feature_level < features.LEVEL_11:
+            status = replace(status, message_code="", err_code="")
         if (
             task.status.state.terminal
             or status == task.status

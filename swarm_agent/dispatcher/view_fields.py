@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from swarm_agent.dispatcher.assignments import SILENT, holds_addresses, may_be_placed
+from swarm_agent.dispatcher.assignments import holds_addresses, may_be_placed
 from swarm_agent.dispatcher.published_ports import published
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.labels.options import options
@@ -69,7 +69,7 @@ def select_for_tasks(service: Service) -> tuple[object, ...]:
 def select_of_node(node: Node) -> tuple[object, ...]:
     """The fields of a node that appear in entries, or decide whether its replaced tasks stay backends."""
     away = node.status.state == NodeState.DOWN
-    kept_ = (away, away and node.status.fenced, away and node.status.message == SILENT)
+    kept_ = (away, away and node.status.fenced, node.status.is_silent)
     about = node.description
     reached = (node.data_addr, addresses((node,)), about.mtu, about.ipv6, about.tunnel_key, about.tunnel_port)
     return (

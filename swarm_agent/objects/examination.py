@@ -11,7 +11,6 @@ from swarm_agent.objects.base import Part
 REMEMBERED_S = 3600.0
 MOST_REMEMBERED = 100
 MOST_TOLD = 100  # of one code
-PULL_STALLED = "the pull makes no progress"  # in the status message of a task
 
 
 PROXY_ERRORS = "the tasks give the proxy no valid response"

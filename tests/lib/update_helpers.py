@@ -8,9 +8,10 @@ from msgspec.structs import replace
 
 from swarm_agent.control.diagnostics.explain import standing
 from swarm_agent.objects import features
+from swarm_agent.objects.causes.sentences import NODE_FAULT
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.stored.conditions import ENGINE_DISK, NodeCondition
-from swarm_agent.objects.stored.records import NODE_FAULT, Task, UpdateStatus
+from swarm_agent.objects.stored.records import Task, UpdateStatus
 from tests.lib.model_cluster import ModelCluster
 
 

@@ -9,9 +9,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from swarm_agent.dispatcher.assignments import NODE_DOWN, SILENT
+from swarm_agent.dispatcher.assignments import NODE_DOWN
 from swarm_agent.dispatcher.network_feed import NetworkFeeds
 from swarm_agent.objects.base import Record
+from swarm_agent.objects.causes.sentences import HEARTBEAT_FAILURE
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.spec.specs import (
     STACK_LABEL,
@@ -98,7 +99,9 @@ def a_node(rng: random.Random, id_: str) -> Node:
             tunnel_key=rng.choice((b"", b"k" * 32)),
         ),
         status=NodeStatus(
-            state=state, message=rng.choice((SILENT, SILENT, "left")), fenced=rng.random() < 0.3
+            state=state,
+            message=rng.choice((HEARTBEAT_FAILURE, HEARTBEAT_FAILURE, "left")),
+            fenced=rng.random() < 0.3,
         ),
     )
 

@@ -6,9 +6,9 @@ import base64
 import pytest
 from msgspec.structs import replace
 
-from swarm_agent.dispatcher.assignments import SILENT
 from swarm_agent.network.kernel.bound_sockets import BoundSocket
 from swarm_agent.network.model import view_parts
+from swarm_agent.objects.causes.sentences import HEARTBEAT_FAILURE
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.examination import PROXY_ERRORS, TASK_ERRORS, Trouble
 from swarm_agent.objects.stored.records import NodeStatus
@@ -137,7 +137,7 @@ def test_session_that_outlives_the_loss_of_its_node_stops_no_task():
     async def story(c):
         await create(c, image="late:1", patience_s=60)
         (old,) = c.running("web")
-        down = NodeStatus(state=NodeState.DOWN, message=SILENT)
+        down = NodeStatus(state=NodeState.DOWN, message=HEARTBEAT_FAILURE)
         dispatcher = c.leader().manager.replica.leadership.dispatcher
         await dispatcher.change_node(old.node_id, lambda node: replace(node, status=down))
         await asyncio.sleep(15)

@@ -19,13 +19,13 @@ from swarm_agent.agent.engine.engine_client import OWN_CONNECTION, Engine, Engin
 from swarm_agent.agent.engine.engine_disks import DiskStatistics
 from swarm_agent.agent.engine.probe_schedule import ProbeSchedule
 from swarm_agent.http.client import EngineUnreachable
+from swarm_agent.objects.causes.sentences import NODE_FAULT, UNFIT
 from swarm_agent.objects.stored.conditions import (
     ENGINE_DISK,
     ENGINE_FAILING,
     ENGINE_UNAVAILABLE,
     NETWORK_UNAVAILABLE,
 )
-from swarm_agent.objects.stored.records import NODE_FAULT, UNFIT
 from swarm_agent.system import slowness, ticks
 from swarm_agent.system.waiting import wait_for_event
 

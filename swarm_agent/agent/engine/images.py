@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, Protocol
 
 from swarm_agent.agent.engine.engine_client import Engine, EngineError, json_lines
 from swarm_agent.agent.engine.pulled_images import PulledImages
-from swarm_agent.objects.examination import PULL_STALLED
+from swarm_agent.objects.causes.sentences import PULL_STALLED
 from swarm_agent.objects.images import is_image_id, is_uploaded, parse_image, to_local_name, to_pinned_name
 from swarm_agent.objects.labels.handover import MIGRATION
 from swarm_agent.objects.stored.records import Task

@@ -19,7 +19,8 @@ from swarm_agent.agent.checks.port_report import Connect, connect
 from swarm_agent.network.dns.resolvconf import ENGINE_RESOLVER
 from swarm_agent.network.kernel.bound_sockets import BoundSocket, ReadSockets, read_sockets
 from swarm_agent.network.kernel.port_forward import ForwardPort, forward_port
-from swarm_agent.objects.stored.records import NOT_LISTENING, Task
+from swarm_agent.objects.causes.sentences import NOT_LISTENING
+from swarm_agent.objects.stored.records import Task
 from swarm_agent.system import slowness
 from swarm_agent.system.backoff import generate_backoff
 from swarm_agent.system.waiting import wait_for_event

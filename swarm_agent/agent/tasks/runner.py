@@ -13,11 +13,12 @@ from swarm_agent.agent.tasks.container_controller import ContainerController, In
 from swarm_agent.agent.tasks.fsm import Do, after_error, next_step
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.network.host.engine_networks import CannotMake
+from swarm_agent.objects.causes.sentences import NODE_FAULT, UNFIT
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import SwarmError, Unavailable
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.spec.hidden_values import hide_in_error
-from swarm_agent.objects.stored.records import NODE_FAULT, UNFIT, Task, TaskStatus
+from swarm_agent.objects.stored.records import Task, TaskStatus
 
 log = logging.getLogger(__name__)
 

@@ -139,6 +139,7 @@ def _removal(backend: Leader, node: Node) -> list[Put | Delete]:
                 task.status,
                 state=TaskState.ORPHANED,
                 message="Task belonged to a node that has been deleted",
+                message_code="",
                 timestamp=now,
                 finished_at=now,
             )

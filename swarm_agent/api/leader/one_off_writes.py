@@ -17,6 +17,7 @@ from swarm_agent.control.one_off_jobs import derive_job, describe_wait
 from swarm_agent.control.tasks import invalid_node, live
 from swarm_agent.control.volumes.claims import sketch_task
 from swarm_agent.http.server import Response, json_response
+from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.commands import CreateOneOff, RenewOneOff
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import FailedPrecondition, NotFound
@@ -93,7 +94,7 @@ def _describe(view: View, task: Task) -> OneOffView:
     if state == TaskState.COMPLETE:
         return OneOffView(state.word, ended=True, exit_code=0)
     if state == TaskState.FAILED and status.container and (code := status.container.exit_code):
-        error = status.err.removeprefix(f"task: non-zero exit ({code})").removeprefix(": ")
+        error = decoder.strip_exit_code(status.err, code)
         return OneOffView(state.word, ended=True, exit_code=code, error=error)
     if live(task) and not state.terminal:
         return OneOffView(state.word, error=describe_wait(view, task) or status.err)

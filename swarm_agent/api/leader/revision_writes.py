@@ -15,15 +15,17 @@ from swarm_agent.control.deployments import private_ports
 from swarm_agent.control.orchestrator import jobs
 from swarm_agent.control.orchestrator.rebalance import movable, suggest
 from swarm_agent.control.orchestrator.update import going
-from swarm_agent.control.tasks import live
+from swarm_agent.control.tasks import live, stores_causes
 from swarm_agent.http.server import HttpError, Response, json_response
 from swarm_agent.objects import features
+from swarm_agent.objects.causes.codes import Cause, UpdateCause
+from swarm_agent.objects.causes.sentences import PAUSED_ON_REQUEST
 from swarm_agent.objects.commands import PauseUpdate, Rebalance, RollBackToRevision, RunJob
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec
 from swarm_agent.objects.labels.http_routes import list_listeners
 from swarm_agent.objects.labels.options import PREFIX, SOCKET_LABEL, options, wants_discovery
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.stored.records import PAUSED_ON_REQUEST, Revision, Service
+from swarm_agent.objects.stored.records import Revision, Service
 from swarm_agent.store import Delete, Put, Store
 
 
@@ -85,7 +87,8 @@ async def pause(backend: Leader, command: PauseUpdate) -> Response:
         if status is None or not going(now):
             raise FailedPrecondition(f"service {now.spec.name} is not being updated")
         state = "rollback_paused" if status.state.startswith("rollback") else "paused"
-        status = msgspec.structs.replace(status, state=state, message=PAUSED_ON_REQUEST)
+        cause = UpdateCause(code=Cause.REQUESTED) if stores_causes(backend.store) else None
+        status = msgspec.structs.replace(status, state=state, message=PAUSED_ON_REQUEST, stored_cause=cause)
         return [Put(msgspec.structs.replace(now, update_status=status), now.version)]
 
     await write_spec(backend, Service, service.id, service.version, service.id, change)

@@ -23,8 +23,8 @@ from swarm_agent.control.diagnostics.service_state import (
     has_rolled_itself_back,
     is_slot_settled,
 )
-from swarm_agent.control.diagnostics.slots import StateReason, describe_exit, has_failed
-from swarm_agent.control.orchestrator.restart import ended_at, ran_long
+from swarm_agent.control.diagnostics.slots import StateReason, describe_exit
+from swarm_agent.control.orchestrator.restart import ended_at, has_failed, ran_long
 from swarm_agent.objects import features
 from swarm_agent.objects.stored.records import Service, Stack
 from swarm_agent.store import View

@@ -21,7 +21,6 @@ from swarm_agent.control.deployments.texts import (
     format_failure,
     has_change,
     list_changed,
-    parse_failed_service,
 )
 from swarm_agent.control.deployments.verdict import (
     MIN_MONITOR,
@@ -37,10 +36,11 @@ from swarm_agent.control.diagnostics.service_state import (
     classify_update,
     has_rolled_itself_back,
 )
-from swarm_agent.control.diagnostics.slots import StateReason, has_exited
+from swarm_agent.control.diagnostics.slots import StateReason
 from swarm_agent.control.names import meant
-from swarm_agent.control.orchestrator.restart import ended_at
+from swarm_agent.control.orchestrator.restart import ended_at, has_exited
 from swarm_agent.control.orchestrator.update import going
+from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec.specs import STACK_LABEL
 from swarm_agent.objects.stored.deployment_records import Deployment
@@ -231,7 +231,7 @@ def _report_failure(
 
 def _recall_cause(view: View, deployment: Deployment, present: dict[str, Service]) -> DeploymentVerdict:
     """Only the message of a failure is stored, which names the service. Its tasks may be gone."""
-    name = parse_failed_service(deployment.message)
+    name = decoder.decode_failed_service(deployment.message)
     tasks = view.tasks.by("service", present[name].id) if name in present else ()
     own = [task for task in tasks if deployment.at <= task.created_at <= deployment.ended_at]
     reason, task = StateReason.TASK_FAILED, max(filter(has_exited, own), key=ended_at, default=None)

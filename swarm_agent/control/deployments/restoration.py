@@ -22,7 +22,7 @@ from msgspec import to_builtins
 from msgspec.structs import replace
 
 from swarm_agent.control.deployments import history, private_ports
-from swarm_agent.control.deployments.texts import has_change, list_changed, parse_failed_service
+from swarm_agent.control.deployments.texts import has_change, list_changed
 from swarm_agent.control.diagnostics.service_state import has_rolled_itself_back
 from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.references import Reference, references, versions
@@ -30,6 +30,7 @@ from swarm_agent.control.replica_count import keep_live_count
 from swarm_agent.control.revisions import canonical
 from swarm_agent.control.route_secrets import find_secret
 from swarm_agent.control.tasks import at_work
+from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import FailedPrecondition, NotFound
 from swarm_agent.objects.labels import volume_options
@@ -108,7 +109,7 @@ def _find_defect(stack: Stack, deployment: Deployment) -> str:
     # A service that is still the same does not count, because the rollback would not change it.
     replaced = {n for one in stack.deployments if one.number > deployment.number for n in list_changed(one)}
     for one in reversed([one for one in stack.deployments if one.number <= deployment.number]):
-        name = parse_failed_service(one.failure or (one.message if one.state == "failed" else ""))
+        name = decoder.decode_failed_service(one.failure or (one.message if one.state == "failed" else ""))
         if name in replaced:
             return f"has the {name} that failed in deployment {one.number}"
         replaced.difference_update(list_changed(one))

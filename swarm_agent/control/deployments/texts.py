@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.stored.deployment_records import Deployment
 
 _DONE = {"create": "created", "update": "updated", "remove": "removed"}
@@ -15,18 +16,12 @@ def format_change(kind: str, name: str, action: str) -> str:
 
 def list_changed(deployment: Deployment) -> list[str]:
     """Return the names of the services that a deployment created, updated, removed or gave credentials."""
-    changes = (change.split() for change in deployment.changes)
-    return [words[1] for words in changes if words[0] in _OF_SERVICES]
+    return [name for kind, name, _ in map(decoder.decode_change, deployment.changes) if kind in _OF_SERVICES]
 
 
 def has_change(deployment: Deployment, service: str, action: str) -> bool:
-    return format_change("service", service, action) in deployment.changes
+    return ("service", service, _DONE[action]) in map(decoder.decode_change, deployment.changes)
 
 
 def format_failure(service: str, cause: str, *, is_job: bool = False) -> str:
     return f"{'job' if is_job else 'service'} {service}: {cause}"
-
-
-def parse_failed_service(failure: str) -> str:
-    """Return the name in a result of ``format_failure``, whose cause may name other services; "" for ""."""
-    return failure.partition(": ")[0].partition(" ")[2]

@@ -28,24 +28,20 @@ from swarm_agent.control.diagnostics.service_state import (
     find_culprit,
     has_rolled_itself_back,
 )
-from swarm_agent.control.diagnostics.slots import (
-    SlotState,
-    StateReason,
-    classify_slot,
-    describe_exit,
-    has_failed,
-)
+from swarm_agent.control.diagnostics.slots import SlotState, StateReason, classify_slot, describe_exit
 from swarm_agent.control.orchestrator import global_
-from swarm_agent.control.orchestrator.restart import ended_at
-from swarm_agent.control.orchestrator.update import ROLLED_BACK_BECAUSE, is_unfinished
+from swarm_agent.control.orchestrator.restart import ended_at, has_failed
+from swarm_agent.control.orchestrator.update import get_rollback_reason, is_unfinished
 from swarm_agent.control.orchestrator.update_budget import get_start_deadline
 from swarm_agent.control.orchestrator.update_placement import UNPLACED
 from swarm_agent.control.revisions import up_to_date
+from swarm_agent.objects.causes.codes import Cause
+from swarm_agent.objects.causes.sentences import PAUSED_ON_REQUEST
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.stored.records import PAUSED_ON_REQUEST, TASK_ENDED, Service, Stack, Task
+from swarm_agent.objects.stored.records import Service, Stack, Task, UpdateStatus
 from swarm_agent.store import View, slot_index_key
 
 MAX_FAILURES = 3  # unless the restart policy has a limit
@@ -132,13 +128,13 @@ def was_undone(service: Service, since: int) -> bool:
 
 def explain_stopped_update(view: View, service: Service, state: ServiceState) -> DeploymentVerdict:
     """Name the cause of an update that was paused by failures, or has rolled itself back."""
-    message = service.update_status.message if service.update_status is not None else ""
+    status = service.update_status or UpdateStatus(state="", message="")
     task = find_culprit(view, service, state)
-    # The message of a completed rollback keeps only causes other than an exit.
-    is_forgotten = state.update == StateReason.ROLLED_BACK and ROLLED_BACK_BECAUSE not in message
-    if task is not None and has_failed(task) and (TASK_ENDED in message or is_forgotten):
+    # A completed rollback keeps only causes other than an exit.
+    is_forgotten = state.update == StateReason.ROLLED_BACK and not get_rollback_reason(status)
+    if task is not None and has_failed(task) and (status.cause.code == Cause.TASK_ENDED or is_forgotten):
         return DeploymentVerdict(StateReason.TASK_FAILED, failure=describe_exit(view, task), task=task)
-    return DeploymentVerdict(classify_stalled(view, task), failure=message, task=task)
+    return DeploymentVerdict(classify_stalled(view, task), failure=status.message, task=task)
 
 
 def classify_stalled(view: View, task: Task | None) -> StateReason:

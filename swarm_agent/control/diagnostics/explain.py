@@ -17,12 +17,12 @@ from swarm_agent.control.diagnostics.service_state import (
     find_culprit,
     list_current_run,
 )
-from swarm_agent.control.diagnostics.slots import StateReason, count_failures, has_exited, has_failed
+from swarm_agent.control.diagnostics.slots import StateReason, count_failures
 from swarm_agent.control.diagnostics.update_forecast import describe_obstacle
 from swarm_agent.control.orchestrator import dependencies, global_, jobs
-from swarm_agent.control.orchestrator.restart import ended_at
+from swarm_agent.control.orchestrator.restart import ended_at, has_exited, has_failed
 from swarm_agent.control.orchestrator.retry import is_backing_off
-from swarm_agent.control.orchestrator.update import ROLLED_BACK_BECAUSE, is_unfinished
+from swarm_agent.control.orchestrator.update import get_rollback_reason, is_unfinished
 from swarm_agent.control.scheduler.feasibility import demand_of, options_of, preferences_of
 from swarm_agent.control.scheduler.rejections import ADDRESS, Explanation, explain, refusal_of
 from swarm_agent.control.scheduler.usage import ClusterUsage
@@ -30,6 +30,7 @@ from swarm_agent.control.scheduler.volume_affinity import choose_node, list_bind
 from swarm_agent.control.tasks import at_work, draining, live, lost_node, moved_from
 from swarm_agent.control.volumes import claims
 from swarm_agent.control.work_queue import Quarantine
+from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.findings import Finding
@@ -76,7 +77,7 @@ def standing(
     for task in tasks:
         status = task.status
         settled = status.state == TaskState.RUNNING and not count_failures(view, task, now)
-        if not live(task) or (settled and not task.reasons and not status.err and "; " not in status.message):
+        if not live(task) or (settled and not (task.reasons or status.err or _get_detail(task))):
             continue
         if task.status.state == TaskState.COMPLETE:
             continue
@@ -154,23 +155,25 @@ def _explained(
     return seen[key]
 
 
-def _service(view: View, service: Service, state: ServiceState, tasks: list[Task], now: int) -> list[str]:
-    out = []
-    failed = [t for t in list_current_run(service, tasks) if has_failed(t)]
-    last: Task | None = None  # whose failure explains what follows
+def _describe_update(
+    service: Service, state: ServiceState, failed: list[Task]
+) -> tuple[list[str], Task | None]:
+    """Return the notes about the last update, and the task whose failure explains them."""
     status = service.update_status
-    if status is not None and state.update == StateReason.ROLLED_BACK:
-        last = _newest([t for t in failed if t.revision_id != service.revision_id])
-        if ROLLED_BACK_BECAUSE in status.message:
-            out.append(
-                f"the last update was rolled back because {status.message.partition(ROLLED_BACK_BECAUSE)[2]}"
-            )
-            last = None
-        elif last is not None:
-            out.append("the last update was rolled back")
-    elif status is not None and state.update is not None:
-        out.append(f"{status.state}: {status.message}")
+    if status is None or state.update is None:
+        return [], None
+    if state.update != StateReason.ROLLED_BACK:
         last = _newest(failed) if state.update != StateReason.UPDATING else None
+        return [f"{status.state}: {status.message}"], last
+    if reason := get_rollback_reason(status):
+        return [f"the last update was rolled back because {reason}"], None
+    last = _newest([t for t in failed if t.revision_id != service.revision_id])
+    return (["the last update was rolled back"] if last is not None else []), last
+
+
+def _service(view: View, service: Service, state: ServiceState, tasks: list[Task], now: int) -> list[str]:
+    failed = [t for t in list_current_run(service, tasks) if has_failed(t)]
+    out, last = _describe_update(service, state, failed)
     waits = dependencies.unmet(view, service)
     if waits:
         out.append(waits)
@@ -244,9 +247,13 @@ def _job(service: Service, state: ServiceState, now: int) -> list[str]:
     return out
 
 
+def _get_detail(task: Task) -> str:
+    return decoder.split_task_message(task.status.message)[1]
+
+
 def _task(view: View, task: Task, now: int) -> list[str]:
     out = []
-    if task.status.state == TaskState.RUNNING and (detail := task.status.message.partition("; ")[2]):
+    if task.status.state == TaskState.RUNNING and (detail := _get_detail(task)):
         out.append(detail)
     if is_backing_off(task, now):
         rest = (task.start_after - now) // defaults.SECOND * defaults.SECOND

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.tasks import lost_node
@@ -17,6 +18,7 @@ from swarm_agent.control.volumes import (
     verification,
 )
 from swarm_agent.objects import backup_choice
+from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.findings import INFO
@@ -26,6 +28,13 @@ from swarm_agent.objects.stored.records import Service
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import has_copy, list_mounts
 from swarm_agent.store import View
+
+
+class _Gap(NamedTuple):
+    """What a volume's replication lacks."""
+
+    text: str
+    is_first: bool = False  # a standby awaits its first snapshot
 
 
 def list_written(view: View, service: Service) -> list[ManagedVolume]:
@@ -43,16 +52,19 @@ def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
                 volume.hostname,
                 f"volume {volume.id}",
                 text,
-                severity=INFO if _is_first_replication(text) else None,
+                severity=INFO if _is_first_replication(view, volume, code, now) else None,
                 hosts=_list_hosts(view, volume, code),
                 service=service.spec.name or "",
                 name=volume.id,
             )
 
 
-def _is_first_replication(text: str) -> bool:
+def _is_first_replication(view: View, volume: ManagedVolume, code: str, now: int) -> bool:
     """Whether new standbys are all that is missing, which is part of an ordinary deployment."""
-    return all("has no snapshot" in gap for gap in text.split("; "))
+    if code != "VOLUME_REPLICATION_DEGRADED":
+        return False
+    policy = managed.find_policy(view, volume.id) or VolumePolicy()
+    return all(gap.is_first for gap in _list_replication_gaps(view, volume, policy, now))
 
 
 def _list_hosts(view: View, volume: ManagedVolume, code: str) -> list[str]:
@@ -121,7 +133,7 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
         and move.error
     ):
         yield "VOLUME_DRAIN_BLOCKED", f"{name} cannot leave drained node {volume.hostname}: {move.error}"
-    if policy.standbys and (gaps := list(_list_replication_gaps(view, volume, policy, now))):
+    if policy.standbys and (gaps := [gap.text for gap in _list_replication_gaps(view, volume, policy, now)]):
         yield "VOLUME_REPLICATION_DEGRADED", f"{name} is not fully replicated: {'; '.join(gaps)}"
     if managed.is_pinned(view, volume) and (tasks := managed.list_misplaced(view, volume)):
         where = ", ".join(
@@ -166,7 +178,7 @@ def _list_backup_problems(view: View, volume: ManagedVolume, now: int) -> Iterat
     health = verification.get_health(volume, backup)
     if health.damage:
         yield "VOLUME_BACKUP_DAMAGED", f'the backups of volume "{volume.id}" have damage: {health.damage}'
-    elif backups.DAMAGED in error and not health.attempted_at:  # from an earlier release
+    elif decoder.reports_damage(error) and not health.attempted_at:  # from an earlier release
         yield "VOLUME_BACKUP_DAMAGED", f'the repository of volume "{volume.id}" did not pass its check'
     elif health.error and backup.verify:
         yield (
@@ -200,24 +212,29 @@ def _list_backup_problems(view: View, volume: ManagedVolume, now: int) -> Iterat
 
 def _list_replication_gaps(
     view: View, volume: ManagedVolume, policy: VolumePolicy, now: int
-) -> Iterator[str]:
+) -> Iterator[_Gap]:
     if not volume.replicated:
         if (adoption := volume.results.get("adopt")) and adoption.error:
-            yield adoption.error
+            yield _Gap(adoption.error)
         return
     if len(volume.standbys) < policy.standbys:
         count = f"{len(volume.standbys)} of {policy.standbys}"
-        yield f"it has {count} standbys, as no other suitable node has a btrfs pool"
+        yield _Gap(f"it has {count} standbys, as no other suitable node has a btrfs pool")
     limit = min(2 * policy.interval + MINUTE, policy.max_loss or now)
     for standby in volume.standbys:
         host = managed.get_hostname(view, standby.node_id)
         if lost_node(view.nodes.get(standby.node_id)):
-            yield f"standby {host} is down"
+            yield _Gap(f"standby {host} is down")
         elif standby.error:
-            yield standby.error
+            yield _Gap(standby.error)
         elif standby.epoch != volume.epoch:
-            yield f"standby {host} has no snapshot yet"
+            yield _Gap(f"standby {host} has no snapshot yet", is_first=True)
         elif standby not in managed.list_current_standbys(view, volume):
-            yield f"standby {host} has no snapshots of all the task's volumes from one instant yet"
+            yield _Gap(
+                f"standby {host} has no snapshots of all the task's volumes from one instant yet",
+                is_first=True,
+            )
         elif now - standby.snapshot > limit:
-            yield f"standby {host} is {duration_text((now - standby.snapshot) // SECOND * SECOND)} behind"
+            yield _Gap(
+                f"standby {host} is {duration_text((now - standby.snapshot) // SECOND * SECOND)} behind"
+            )

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.orchestrator.restart import ended_at
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.samples import OOM_WINDOW_S, NodeSample, UsageSample
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.spec.specs import Limits
@@ -15,7 +15,6 @@ from swarm_agent.objects.units import format_bytes
 from swarm_agent.store import View
 
 HEAVY_THROTTLING = 50  # percent
-_OOM_ERROR = re.compile(r"task: non-zero exit \(\d+\): out of memory")
 
 
 def get_sample(samples: Mapping[str, NodeSample], task: Task) -> UsageSample | None:
@@ -28,7 +27,7 @@ def count_oom_kills(task: Task, sample: UsageSample | None, now: int) -> int:
     """Within the last hour. A container that exits takes its cgroup along: then its error is the record."""
     if sample is not None:
         return sample.oom_kills
-    return int(bool(_OOM_ERROR.match(task.status.err)) and now - ended_at(task) < OOM_WINDOW_S * SECOND)
+    return int(task.status.err_cause == Cause.OUT_OF_MEMORY and now - ended_at(task) < OOM_WINDOW_S * SECOND)
 
 
 def list_suspects(view: View, samples: Mapping[str, NodeSample]) -> set[str]:

@@ -15,22 +15,17 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from swarm_agent.control.diagnostics import volume_data
-from swarm_agent.control.diagnostics.slots import (
-    SlotState,
-    StateReason,
-    classify_slot,
-    count_failures,
-    has_failed,
-)
+from swarm_agent.control.diagnostics.slots import SlotState, StateReason, classify_slot, count_failures
 from swarm_agent.control.orchestrator import dependencies, jobs
-from swarm_agent.control.orchestrator.restart import ended_at
-from swarm_agent.control.orchestrator.update import ROLLED_BACK_BECAUSE
+from swarm_agent.control.orchestrator.restart import ended_at, has_failed
+from swarm_agent.control.orchestrator.update import get_rollback_reason
 from swarm_agent.control.orchestrator.update_progress import PAUSED
 from swarm_agent.control.revisions import up_to_date
 from swarm_agent.control.tasks import group_by_slot
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.stored.records import PAUSED_ON_REQUEST, Service, Task
+from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.store import View
 
 STEADY = 10 * defaults.SECOND
@@ -101,7 +96,7 @@ def classify_update(service: Service) -> StateReason | None:
     """Return None if there was no update, or if it has completed."""
     status = service.update_status
     if status is not None and status.state in PAUSED:
-        return StateReason.PAUSED if status.message == PAUSED_ON_REQUEST else StateReason.UPDATE_FAILED
+        return StateReason.PAUSED if status.cause.code == Cause.REQUESTED else StateReason.UPDATE_FAILED
     return None if status is None else _UPDATES.get(status.state)
 
 
@@ -137,10 +132,10 @@ def find_culprit(view: View, service: Service, state: ServiceState) -> Task | No
     status = service.update_status
     if status is not None and (state.update == StateReason.UPDATE_FAILED or has_rolled_itself_back(service)):
         tasks = list(view.tasks.by("service", service.id))
-        suspects += (task for task in tasks if task.id in status.message)
+        suspects += filter(None, [view.tasks.get(status.cause.task_id)])
         if state.update == StateReason.UPDATE_FAILED:
             suspects += (t for t in tasks if has_failed(t) and t.revision_id == service.revision_id)
-        elif ROLLED_BACK_BECAUSE not in status.message:  # else the cause was no exit
+        elif not get_rollback_reason(status):  # else the cause was no exit
             suspects += (t for t in tasks if has_failed(t) and t.revision_id != service.revision_id)
     waiting = (slot.task for slot in state.slots if slot.task.awaits_port)
     return max(suspects, key=ended_at, default=None) or next(waiting, None)

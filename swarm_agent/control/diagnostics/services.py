@@ -12,13 +12,14 @@ from swarm_agent.control.diagnostics.service_state import (
     has_rolled_itself_back,
 )
 from swarm_agent.control.diagnostics.slots import GRACE, SlotFault, SlotState, StateReason
-from swarm_agent.control.orchestrator.restart import ended_at
-from swarm_agent.control.orchestrator.update import ROLLED_BACK_BECAUSE, going
+from swarm_agent.control.orchestrator.restart import ended_at, has_exited
+from swarm_agent.control.orchestrator.update import get_rollback_reason, going
 from swarm_agent.control.orchestrator.update_placement import UNPLACED
 from swarm_agent.control.tasks import live
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.findings import CRITICAL, INFO
 from swarm_agent.objects.spec.defaults import MINUTE
-from swarm_agent.objects.stored.records import TASK_ENDED, Service
+from swarm_agent.objects.stored.records import Service
 from swarm_agent.store import View
 
 ROLLBACK_REMEMBERED = 60 * MINUTE
@@ -100,13 +101,13 @@ def _find_stopped_update(view: View, service: Service, state: ServiceState, now:
         return
     if state.update in (StateReason.PAUSED, StateReason.UPDATE_FAILED):
         requested = state.update == StateReason.PAUSED
-        cause = _describe_last_failure(view, service) if TASK_ENDED in status.message else ""
+        cause = _describe_last_failure(view, service) if status.cause.code == Cause.TASK_ENDED else ""
         what = f"the update of service {name} is paused: {status.message}{cause and '; '}{cause}"
         yield finding(
             "UPDATE_PAUSED", "", f"service {name}", what, severity=INFO if requested else None, service=name
         )
     elif has_rolled_itself_back(service) and now - status.started_at < ROLLBACK_REMEMBERED:
-        cause = status.message.partition(ROLLED_BACK_BECAUSE)[2]
+        cause = get_rollback_reason(status)
         cause = cause or _describe_last_failure(view, service, besides=service.revision_id)
         what = f"the update of service {name} was rolled back{cause and ': '}{cause}"
         yield finding(
@@ -119,7 +120,7 @@ def _describe_last_failure(view: View, service: Service, besides: str = "") -> s
     ended = (
         task
         for task in view.tasks.by("service", service.id)
-        if task.revision_id != besides and slots.has_exited(task)
+        if task.revision_id != besides and has_exited(task)
     )
     last = max(ended, key=ended_at, default=None)
     return "" if last is None else slots.describe_exit(view, last)

@@ -8,8 +8,8 @@ The first rule that applies to the slot's newest live task decides:
 4. Its node is lost, no node accepts it, it has an error, or its predecessor failed: a fault after ``GRACE``.
 5. It is pulled or started, or waits for its port or another task: a fault after ``START_GRACE``.
 
-A slot is in a *crash loop* after ``CRASH_LOOP`` early exits in a row, until a task has run for twice as
-long as the last one plus ``_RECOVERY``, or for a minute.
+A slot is in a *crash loop* after ``CRASH_LOOP`` early exits in a row, until it has recovered
+(``orchestrator.recovery``) or a task has run for a minute.
 
 All times come from the tasks, so an unchanged deployment or a new leader hides nothing.
 """
@@ -20,23 +20,23 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from swarm_agent.control.diagnostics.redaction import redact
-from swarm_agent.control.orchestrator import dependencies
-from swarm_agent.control.orchestrator.restart import carry_failures, ended_at
+from swarm_agent.control.orchestrator import dependencies, recovery
+from swarm_agent.control.orchestrator.restart import carry_failures, ended_at, has_exited, has_failed
 from swarm_agent.control.orchestrator.retry import has_given_up
 from swarm_agent.control.orchestrator.slot import completed, decisive, newest
 from swarm_agent.control.tasks import live, lost_node
+from swarm_agent.objects.causes import decoder
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.enums import TaskState
-from swarm_agent.objects.examination import PULL_STALLED
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.defaults import MINUTE
-from swarm_agent.objects.stored.records import CHECK_FAILS, ENFORCED, NODE_FAULT, VOLUME_HELD, Service, Task
+from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.store import View, slot_index_key
 
 GRACE = 30 * defaults.SECOND
 START_GRACE = 5 * MINUTE
 CRASH_LOOP = 2  # early exits in a row
 TIMER_DELAY = 30 * defaults.SECOND  # a restart delay from which a successful exit counts as intended
-_RECOVERY = 10 * defaults.SECOND
 
 
 class StateReason(StrEnum):
@@ -133,55 +133,8 @@ def count_failures(view: View, task: Task, now: int) -> int:
         return 0
     slot = list(view.tasks.by("slot", slot_index_key(task.service_id, task.slot_key)))
     exits = _list_exits(task, slot)
-    if not exits:
-        return task.failures
-    last = exits[-1]
-    if _is_periodic(view, last) or _was_interrupted_after_recovery(task, slot, now):
-        return 0
-    if task.status.state != TaskState.RUNNING:
-        return task.failures
-    needed = _compute_recovery_time(last)
-    return task.failures if needed and now - task.status.started_at < needed else 0
-
-
-def _compute_recovery_time(last: Task) -> int:
-    """Return how long a task must run after the exit of ``last`` to end a crash loop."""
-    lived = ended_at(last) - last.status.started_at if last.status.started_at else 0
-    return 2 * lived + _RECOVERY if lived else 0
-
-
-def _was_interrupted_after_recovery(task: Task, slot: list[Task], now: int) -> bool:
-    """Whether a task since the last crash recovered, and then was moved or lost its node or engine."""
-    crashes = (t for t in slot if t.id != task.id and _has_crashed(t))
-    if (last := max(crashes, key=ended_at, default=None)) is None:
-        return False
-    return any(
-        _measure_run(one, slot, now) > _compute_recovery_time(last)
-        for one in slot
-        if one.created_at >= last.created_at and one.revision_id == last.revision_id
-        if one.status.started_at
-        and not _has_crashed(one)
-        and (one.id != task.id or one.status.state.terminal)
-    )
-
-
-def _measure_run(task: Task, slot: list[Task], now: int) -> int:
-    """Count up to the creation of its successor, because a lost task's end is reported late or never."""
-    ends = [ended_at(task) if task.status.state.terminal else now]
-    ends += (t.created_at for t in slot if t.created_at > task.created_at and t.replaces != task.id)
-    return min(ends) - task.status.started_at
-
-
-def _has_crashed(task: Task) -> bool:
-    return has_exited(task) and task.status.message != NODE_FAULT
-
-
-def has_failed(task: Task) -> bool:
-    return task.status.state in (TaskState.FAILED, TaskState.REJECTED) and task.status.message != ENFORCED
-
-
-def has_exited(task: Task) -> bool:
-    return has_failed(task) or task.status.state == TaskState.COMPLETE
+    is_intended = bool(exits) and _is_periodic(view, exits[-1])
+    return 0 if is_intended or recovery.find_recovery(view, task, slot, now) else task.failures
 
 
 def _classify_ended(view: View, service: Service, slot: list[Task]) -> SlotState:
@@ -199,7 +152,7 @@ def _classify_ended(view: View, service: Service, slot: list[Task]) -> SlotState
 def _find_fault(
     view: View, service: Service, task: Task, slot: list[Task], exits: list[Task], failures: int, now: int
 ) -> tuple[StateReason, SlotFault | None]:
-    if any(VOLUME_HELD in reason.text for reason in task.reasons):
+    if any(reason.cause == Cause.VOLUME_HELD for reason in task.reasons):
         return StateReason.VOLUME_HELD, None
     if now < task.start_after and any(_is_periodic(view, last) for last in _list_exits(task, slot)[-1:]):
         return StateReason.IDLE, None
@@ -230,10 +183,10 @@ def _find_delay(
     if node is not None and (condition := node.blocking_condition):
         return StateReason.NODE_IMPAIRED, SlotFault(began, f"on {host}, {condition.message}", host)
     # A failing check is normal while a program starts; the engine ends it in time.
-    if status.err and not status.err.startswith(CHECK_FAILS):
+    if status.err and status.err_cause != Cause.CHECK_FAILED:
         return StateReason.TASK_FAILED, SlotFault(began, describe_exit(view, task), host)
-    detail = status.err or status.message.partition("; ")[2]
-    if PULL_STALLED in status.message:
+    detail = status.err or decoder.split_task_message(status.message)[1]
+    if status.cause == Cause.PULL_STALLED:
         return StateReason.PULL_STALLED, SlotFault(began, f"on {get_host(view, task)}, {detail}")
     if task.desired_state == TaskState.READY and (waits := dependencies.unmet(view, service)):
         if failure := dependencies.describe_failure(view, service):

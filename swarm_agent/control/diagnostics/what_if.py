@@ -382,7 +382,9 @@ def _is_global(store: Store, task: Task) -> bool:
 
 def _down(node: Node) -> Node:
     """As the leader sees it once its leases are over."""
-    status = msgspec.structs.replace(node.status, state=NodeState.DOWN, message="lost", fenced=True)
+    status = msgspec.structs.replace(
+        node.status, state=NodeState.DOWN, message="lost", message_code="", fenced=True
+    )
     return msgspec.structs.replace(node, status=status)
 
 

@@ -13,11 +13,11 @@ from msgspec.structs import replace
 
 from swarm_agent.control.names import meant, named_service
 from swarm_agent.control.orchestrator.restart import ended_at, restart
-from swarm_agent.control.orchestrator.update_messages import is_paused_without_node
 from swarm_agent.control.revisions import same_but_placement
 from swarm_agent.control.tasks import at_work, live
 from swarm_agent.control.transaction import Transaction
 from swarm_agent.objects import features
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.declarations import Dependency
 from swarm_agent.objects.labels.options import options
@@ -186,7 +186,7 @@ def apply_fallback(p: Transaction, service: Service) -> Service:
 def is_unplaceable(service: Service) -> bool:
     """Return whether an update is paused because its task found no node."""
     status = service.update_status
-    return status is not None and is_paused_without_node(status)
+    return status is not None and status.state == "paused" and status.cause.code == Cause.NO_NODE
 
 
 def has_older_task(view: View, service: Service) -> bool:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from swarm_agent.control import impairment
 from swarm_agent.control.controller import Controller, Wanted
 from swarm_agent.control.memory import Memory
+from swarm_agent.control.orchestrator.recovery import carry_recovery
 from swarm_agent.control.orchestrator.restart import carry_failures, delay, ended_at
 from swarm_agent.control.orchestrator.slot import is_current, moves_start_first, newest
 from swarm_agent.control.scheduler.usage import takes_tasks
@@ -181,6 +182,7 @@ def _reassign(p: Transaction, service: Service, task: Task) -> None:
         start_after=task.start_after,
         attempt=task.attempt,
         failures=carry_failures(task, p.now),
+        recovered_at=carry_recovery(p, task),
         replaces=task.replaces if others else "",
         revision_id=_revision(p, service, task),
     )
@@ -237,6 +239,7 @@ def _go_on_elsewhere(p: Transaction, service: Service, task: Task) -> None:
         start_after=task.start_after,
         attempt=task.attempt,
         failures=task.failures,
+        recovered_at=carry_recovery(p, task),
         revision_id=_revision(p, service, task),
     )
 

@@ -9,10 +9,12 @@ from __future__ import annotations
 import zlib
 from typing import NamedTuple
 
+from swarm_agent.control.tasks import is_ended_by_node
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.options import RESTART_MAX_DELAY, options
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.stored.records import ENFORCED, NODE_FAULT, Service, Task
+from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.system.backoff import compute_backoff
 
 STABLE = 60 * defaults.SECOND  # a task that ran this long is not in a crash loop
@@ -35,18 +37,28 @@ def restart(service: Service, task: Task, tasks: list[Task], now: int) -> Planne
         return None
     if not _is_of_this_run(service, task):
         failures = 0  # what changed may have been the reason
-    elif task.status.message in (ENFORCED, NODE_FAULT):
+    elif is_ended_by_node(task):
         failures = carry_failures(task, now)  # its node changed, which is not a failure of the task
     else:
         failures = 1 if ran_long(task, ended_at(task)) else task.failures + 1
     ended = min(max(ended_at(task), task.start_after), now)
-    if task.status.message == NODE_FAULT:
+    if task.status.cause == Cause.NODE_FAULT:
         crashed = task.status.started_at and task.status.state != TaskState.SHUTDOWN
         rest = delay(service, task.slot_key, 0) if crashed else 0
         return PlannedRestart(ended + max(rest, NODE_FAULT_DELAY), attempt_of(service, task, 0), failures)
     return PlannedRestart(
         ended + delay(service, task.slot_key, failures), attempt_of(service, task, 1), failures
     )
+
+
+def has_failed(task: Task) -> bool:
+    return (
+        task.status.state in (TaskState.FAILED, TaskState.REJECTED) and task.status.cause != Cause.CONSTRAINT
+    )
+
+
+def has_exited(task: Task) -> bool:
+    return has_failed(task) or task.status.state == TaskState.COMPLETE
 
 
 def ran_long(task: Task, until: int) -> bool:
@@ -93,7 +105,7 @@ def _is_of_this_run(service: Service, task: Task) -> bool:
 
 def _may(service: Service, task: Task, tasks: list[Task]) -> bool:
     policy = defaults.restart(service.spec.task_template)
-    node_fault = task.status.message == NODE_FAULT
+    node_fault = task.status.cause == Cause.NODE_FAULT
     if node_fault and not task.status.started_at:
         return service.one_off is None  # it never ran, so the next task is no restart
     on_failure = policy.condition == "on-failure" or defaults.is_job(service.spec)

@@ -13,6 +13,7 @@ from swarm_agent.control import impairment
 from swarm_agent.control.names import names_itself
 from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.orchestrator.constraint_enforcer import misplaced
+from swarm_agent.control.orchestrator.recovery import carry_recovery, pass_to_replacement
 from swarm_agent.control.orchestrator.restart import attempt_of, carry_failures, ended_at, restart
 from swarm_agent.control.orchestrator.update_budget import choose_settings, claim_turn
 from swarm_agent.control.revisions import same_but_placement
@@ -32,12 +33,14 @@ from swarm_agent.control.tasks import (
 )
 from swarm_agent.control.transaction import PLACING, Health, Key, KeyKind, Transaction
 from swarm_agent.objects import features
+from swarm_agent.objects.causes.codes import Cause
+from swarm_agent.objects.causes.sentences import ENFORCED
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.spec.defaults import MINUTE
-from swarm_agent.objects.stored.records import ENFORCED, Node, Reason, Service, Task
+from swarm_agent.objects.stored.records import Node, Reason, Service, Task
 
 KILL_MARGIN = 30 * defaults.SECOND  # after a grace period, for the kill and its report
 FREED_BY_THE_OLD = frozenset({"resources", "ports", "addresses", "max-replicas", ADDRESS})
@@ -173,6 +176,7 @@ def _reject(p: Transaction, task: Task) -> None:
         TaskState.REJECTED,
         ENFORCED,
         "assigned node no longer meets constraints",
+        cause=Cause.CONSTRAINT,
     )
 
 
@@ -182,7 +186,7 @@ def _lost(p: Transaction, service: Service, task: Task, cause: str) -> None:
     if cause == "node down" and cluster is not None and cluster.feature_level >= features.LEVEL_4:
         exclusive = task.preset or defaults.is_job(service.spec) or options(service.spec.labels).singleton
         task = msgspec.structs.replace(task, displaced=not exclusive)
-    aim(p, task, TaskState.SHUTDOWN)
+    _retire(p, task)
     if task.preset or service.one_off is not None or _stood_in_for(p, service, task):
         return
     make(
@@ -193,7 +197,14 @@ def _lost(p: Transaction, service: Service, task: Task, cause: str) -> None:
         cause=cause,
         attempt=attempt_of(service, task, 0),
         failures=carry_failures(task, p.now) if task.revision_id == service.revision_id else 0,
+        recovered_at=carry_recovery(p, task),
     )
+
+
+def _retire(p: Transaction, task: Task) -> None:
+    """Shut down a task whose replacement may already be prepared."""
+    pass_to_replacement(p, task)
+    aim(p, task, TaskState.SHUTDOWN)
 
 
 def _ended(p: Transaction, service: Service, task: Task) -> None:
@@ -204,7 +215,7 @@ def _ended(p: Transaction, service: Service, task: Task) -> None:
     if p.now < (held := impairment.find_hold_time(p.view, p.view.nodes.get(task.node_id), task, p.now)):
         p.wake(Key(KeyKind.SLOT, task.service_id, task.slot_key), held)
         return
-    aim(p, task, TaskState.SHUTDOWN)
+    _retire(p, task)
     following = restart(service, task, p.at(service.id, task.slot_key), p.now)
     if _stood_in_for(p, service, task):
         replacement = next(
@@ -213,7 +224,11 @@ def _ended(p: Transaction, service: Service, task: Task) -> None:
         if replacement is not None and replacement.desired_state == TaskState.READY and following is not None:
             # the replacement has not started yet: it becomes the restart of the ended task
             changed = msgspec.structs.replace(
-                replacement, start_after=following.at, attempt=following.attempt, failures=following.failures
+                replacement,
+                start_after=following.at,
+                attempt=following.attempt,
+                failures=following.failures,
+                recovered_at=carry_recovery(p, task),
             )
             p.put(changed)
         return
@@ -234,6 +249,7 @@ def _ended(p: Transaction, service: Service, task: Task) -> None:
             start_after=following.at,
             attempt=following.attempt,
             failures=following.failures,
+            recovered_at=carry_recovery(p, task),
         )
 
 
@@ -357,7 +373,7 @@ def _move(p: Transaction, service: Service, replacement: Task, old: Task) -> Non
         aim(p, replacement, TaskState.REMOVE)
         return
     if replacement.status.state >= TaskState.RUNNING:
-        aim(p, old, TaskState.SHUTDOWN)
+        _retire(p, old)
         return
     floor = options(service.spec.labels).min_healthy
     ready = _may_take_over(p, service, replacement, [old]) or (stuck and floor is None)
@@ -369,7 +385,7 @@ def _move(p: Transaction, service: Service, replacement: Task, old: Task) -> Non
     else:  # one at a time; a task that no other node accepts is stopped anyway, as in Docker
         may = stuck or not health.between
     if may or old.status.state != TaskState.RUNNING:
-        aim(p, old, TaskState.SHUTDOWN)
+        _retire(p, old)
         fewer = int(old.status.state == TaskState.RUNNING)
         p.health[service.id] = Health(health.healthy - fewer, health.between + (not stuck))
     else:
@@ -380,7 +396,7 @@ def _evacuate(p: Transaction, replacement: Task, old: Task, node: Node | None) -
     """Stop a task of an impaired node once its replacement runs. If the node recovers first, it stays."""
     stuck = replacement.status.state == TaskState.PENDING
     if replacement.status.state >= TaskState.RUNNING or (stuck and impairment.is_shutting_down(node)):
-        aim(p, old, TaskState.SHUTDOWN)
+        _retire(p, old)
     elif impairment.find_move_time(p.view, node, old) is None:
         aim(p, replacement, TaskState.REMOVE)
 

@@ -14,7 +14,6 @@ from swarm_agent.control.admission import must_be_free
 from swarm_agent.control.orchestrator import dependencies, global_, update_volumes
 from swarm_agent.control.orchestrator.slot import decisive, given_up, keeps_apart_from_itself
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
-from swarm_agent.control.orchestrator.update_messages import format_cause, format_pause
 from swarm_agent.control.orchestrator.update_placement import (
     GRACE,
     UNPLACED,
@@ -33,18 +32,19 @@ from swarm_agent.control.references import dealt_with, must_be_kept
 from swarm_agent.control.replica_count import keep_live_count
 from swarm_agent.control.revisions import previous_of
 from swarm_agent.control.service_logins import assign_logins
-from swarm_agent.control.tasks import live, make
+from swarm_agent.control.tasks import live, make, stores_causes
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
+from swarm_agent.objects.causes.codes import Cause, UpdateCause
+from swarm_agent.objects.causes.sentences import format_update_stop
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.stored.records import TASK_ENDED, Revision, Service, Task, UpdateStatus
+from swarm_agent.objects.stored.records import Revision, Service, Task, UpdateStatus
 from swarm_agent.policy import quota
 
 GOING = ("updating", "rollback_started")
-ROLLED_BACK_BECAUSE = "update rolled back because "
 
 
 def going(service: Service) -> bool:
@@ -55,6 +55,11 @@ def going(service: Service) -> bool:
 def is_unfinished(service: Service) -> bool:
     """Whether an update or rollback is in progress or paused."""
     return going(service) or (service.update_status is not None and service.update_status.state in PAUSED)
+
+
+def get_rollback_reason(status: UpdateStatus) -> str:
+    """Return why an update rolled itself back; "" if it did not, or if a task's end was the cause."""
+    return status.cause.detail if status.state in ("rollback_started", "rollback_completed") else ""
 
 
 def advance(p: Transaction, service: Service, seen: SlotIndex) -> list[int | str]:
@@ -125,14 +130,13 @@ def await_jobs(p: Transaction, service: Service) -> None:
     if rules.config.failure_action == "continue":
         return
     if failure := dependencies.describe_failure(p.view, service):
-        _fail(p, service, status, rules, f"because {failure}")
+        _fail(p, service, status, rules, UpdateCause(code=Cause.DEPENDENCY, detail=failure))
     elif rules.deadline and (waits := dependencies.unmet(p.view, service)):
         if p.now < status.started_at + rules.deadline:
             p.wake(key, status.started_at + rules.deadline)
         else:
-            _fail(
-                p, service, status, rules, f"because it still {waits} after {duration_text(rules.deadline)}"
-            )
+            detail = f"it still {waits} after {duration_text(rules.deadline)}"
+            _fail(p, service, status, rules, UpdateCause(code=Cause.DEPENDENCY, detail=detail))
 
 
 def _open_slots(p: Transaction, service: Service, seen: SlotIndex, rules: Rules) -> list[SlotProgress]:
@@ -192,24 +196,35 @@ def _stopped(
     if len(touched.failed) / max(1, total) <= config.max_failure_ratio:
         return False
     task = touched.failed[-1]
-    cause = f"{TASK_ENDED} {task.id}"
-    if task.status.state == TaskState.PENDING:
-        cause = format_cause(describe_unplaced(p, service, task))
-        if update_volumes.waits_for_volume(p.view, service, task) and (
-            config.failure_action == "pause" or not dependencies.has_older_task(p.view, service)
-        ):
-            _pause(p, service, msgspec.structs.replace(status, awaits_volume=True), rules, cause)
-            return True
-    elif task.awaits_port:
-        cause = f"because task {task.id} is still {task.status.message}"
-    elif not task.status.state.terminal:
-        cause = f"because task {task.id} made no progress within {duration_text(rules.deadline)}"
-    _fail(p, service, status, rules, cause)
+    cause = _find_cause(p, service, task, rules)
+    if update_volumes.waits_for_volume(p.view, service, task) and (
+        config.failure_action == "pause" or not dependencies.has_older_task(p.view, service)
+    ):
+        _pause(p, service, msgspec.structs.replace(status, awaits_volume=True), rules, cause)
+    else:
+        _fail(p, service, status, rules, cause)
     return True
 
 
-def _fail(p: Transaction, service: Service, status: UpdateStatus, rules: Rules, cause: str) -> None:
+def _find_cause(p: Transaction, service: Service, task: Task, rules: Rules) -> UpdateCause:
+    """Return why a task makes its slot count as failed."""
+    if task.status.state.terminal:
+        code, detail = Cause.TASK_ENDED, ""
+    elif task.status.state == TaskState.PENDING:
+        code, detail = Cause.NO_NODE, describe_unplaced(p, service, task)
+    elif task.awaits_port:
+        code, detail = Cause.NOT_LISTENING, f"task {task.id} is still {task.status.message}"
+    else:
+        code, detail = (
+            Cause.NO_PROGRESS,
+            f"task {task.id} made no progress within {duration_text(rules.deadline)}",
+        )
+    return UpdateCause(code=code, task_id=task.id, detail=detail)
+
+
+def _fail(p: Transaction, service: Service, status: UpdateStatus, rules: Rules, cause: UpdateCause) -> None:
     """Roll the update back if its failure action asks for that and it is possible; otherwise pause it."""
+    note = ""
     if rules.config.failure_action == "rollback" and not rules.back:
         before = previous_of(p.view, service)
         if before is not None and service.previous_spec is not None:
@@ -220,20 +235,23 @@ def _fail(p: Transaction, service: Service, status: UpdateStatus, rules: Rules, 
                 restored = keep_live_count(service.previous_spec, service.spec, rollback=True)
                 quota.check_rollback(p.view, msgspec.structs.replace(service, spec=restored))
             except InvalidSpec as err:
-                cause = f"{cause}, and cannot be rolled back: {err}"
+                note = f", and cannot be rolled back: {err}"
             else:
                 _roll_back(p, service, before, cause)
                 return
-    _pause(p, service, status, rules, cause)
+    _pause(p, service, status, rules, cause, note)
 
 
-def _pause(p: Transaction, service: Service, status: UpdateStatus, rules: Rules, cause: str) -> None:
-    message = format_pause(cause, is_rollback=rules.back)
+def _pause(
+    p: Transaction, service: Service, status: UpdateStatus, rules: Rules, cause: UpdateCause, note: str = ""
+) -> None:
+    message = format_update_stop("rollback paused" if rules.back else "update paused", cause, note)
     state = "rollback_paused" if rules.back else "paused"
-    _say(p, service, msgspec.structs.replace(status, state=state, message=message))
+    stored = cause if stores_causes(p.view) else None
+    _say(p, service, msgspec.structs.replace(status, state=state, message=message, stored_cause=stored))
 
 
-def _roll_back(p: Transaction, service: Service, before: Revision, cause: str) -> None:
+def _roll_back(p: Transaction, service: Service, before: Revision, cause: UpdateCause) -> None:
     """Roll back to the previous revision. The rollback itself cannot be rolled back."""
     assert service.previous_spec is not None
     if p.view.revisions.get(before.id) is None:
@@ -246,7 +264,10 @@ def _roll_back(p: Transaction, service: Service, before: Revision, cause: str) -
         previous_revision_id="",
         tracked=dealt_with(p.view, service.previous_spec),
         update_status=UpdateStatus(
-            state="rollback_started", message=f"update rolled back {cause}", started_at=p.now
+            state="rollback_started",
+            message=format_update_stop("update rolled back", cause),
+            started_at=p.now,
+            stored_cause=cause if stores_causes(p.view) else None,
         ),
     )
     p.put(assign_logins(p.view, service, restored))
@@ -316,8 +337,10 @@ def _complete(
     word = "rollback" if rules.back else "update"
     state = "rollback_completed" if rules.back else "completed"
     message = f"{word} completed"
-    if status.message.startswith(ROLLED_BACK_BECAUSE):  # no failed task remains to show the cause
+    if get_rollback_reason(status):  # no failed task remains to show the cause
         message += f"; {status.message}"
+    else:
+        status = msgspec.structs.replace(status, stored_cause=None)
     _say(p, service, msgspec.structs.replace(status, state=state, message=message, completed_at=p.now))
 
 

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from swarm_agent.control.orchestrator.slot import is_blocked_by, starts_first
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
-from swarm_agent.control.orchestrator.update_messages import NO_NODE
 from swarm_agent.control.orchestrator.update_progress import (
     Rules,
     Settled,
@@ -25,6 +24,7 @@ from swarm_agent.control.scheduler.rejections import ADDRESS
 from swarm_agent.control.scheduler.usage import takes_tasks
 from swarm_agent.control.tasks import at_work, live
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
+from swarm_agent.objects.causes.sentences import NO_NODE
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.spec.defaults import MINUTE, SECOND
 from swarm_agent.objects.stored.records import Node, Service, Task

@@ -8,12 +8,13 @@ from swarm_agent.control.orchestrator.restart import ended_at
 from swarm_agent.control.orchestrator.slot import newest
 from swarm_agent.control.orchestrator.slot_index import SlotIndex
 from swarm_agent.control.orchestrator.update_budget import choose_settings, get_listen_deadline
-from swarm_agent.control.tasks import live
+from swarm_agent.control.tasks import is_ended_by_node, live
 from swarm_agent.control.transaction import Transaction
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.stored.records import ENFORCED, NODE_FAULT, Service, Task
+from swarm_agent.objects.stored.records import Service, Task
 
 PAUSED = ("paused", "rollback_paused")
 
@@ -61,7 +62,7 @@ class SlotProgress:
                 t.status.started_at or t.status.finished_at
                 for t in self.fresh
                 if t.status.state >= TaskState.RUNNING
-                and (t.status.started_at or t.status.message != NODE_FAULT)
+                and (t.status.started_at or t.status.cause != Cause.NODE_FAULT)
             ),
             default=0,
         )
@@ -135,8 +136,7 @@ def _failed(fresh: list[Task], monitor: int) -> Task | None:
         (
             t
             for t in fresh
-            if t.status.state in (TaskState.FAILED, TaskState.REJECTED)
-            and t.status.message not in (ENFORCED, NODE_FAULT)  # not the fault of the revision
+            if t.status.state in (TaskState.FAILED, TaskState.REJECTED) and not is_ended_by_node(t)
         ),
         key=lambda t: (ended_at(t), t.id),
     )

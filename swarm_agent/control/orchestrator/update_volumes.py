@@ -10,12 +10,11 @@ from swarm_agent.control.scheduler.host_paths import lacks_path
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import claims, lookups, managed
 from swarm_agent.objects import features
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.stored.records import Service, Task
 from swarm_agent.objects.volumes import list_mounts
 from swarm_agent.store import View
-
-_PATH_ERRORS = ("bind source path does not exist", "its disk is not mounted")  # of the engine and the agent
 
 
 def lacks_volume(view: View, service: Service) -> bool:
@@ -68,5 +67,5 @@ def _was_rejected_for_path(view: View, service: Service) -> bool:
     status = service.update_status
     if status is None or status.state != "paused":
         return False
-    errors = (task.status.err for task in view.tasks.by("service", service.id) if task.id in status.message)
-    return any(text in error for error in errors for text in _PATH_ERRORS)
+    task = view.tasks.get(status.cause.task_id)
+    return task is not None and task.status.err_cause == Cause.PATH_MISSING

@@ -31,10 +31,11 @@ from swarm_agent.control.scheduler.rejections import (
 from swarm_agent.control.subnets import Exhausted
 from swarm_agent.control.tasks import moved_from
 from swarm_agent.control.transaction import PLACING, Transaction
+from swarm_agent.control.volumes.claims import make_warning
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.stored.path_records import HostPath
 from swarm_agent.objects.stored.records import Node, Reason, Revision, Service, Task
-from swarm_agent.objects.volumes import VOLUME_MOVED, list_mounts
+from swarm_agent.objects.volumes import list_mounts
 
 _ASSIGNED = "scheduler assigned task to node"
 _CONFIRMED = "scheduler confirmed task can run on preassigned node"
@@ -202,8 +203,7 @@ def _moved(p: Transaction, task: Task, preferences: Preferences, node: Node) -> 
     for name in preferences.preferred:
         if name not in warnings and node.id not in p.usage.volumes.get(name, ()):
             warnings[name] = f"{where(p.usage, name)}, so the task starts without it on {here}"
-    text = "; ".join(filter(None, warnings.values()))
-    return (Reason(code=VOLUME_MOVED, nodes=0, text=text),) if text else ()
+    return make_warning(p.view, warnings)
 
 
 # --- tasks with a preset node ---------------------------------------------------------------------------------------------

@@ -13,19 +13,10 @@ from typing import Any, NamedTuple, TypeVar
 
 from swarm_agent.objects import ports
 from swarm_agent.objects.base import Record
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.stored.records import (
-    ENFORCED,
-    NODE_FAULT,
-    UNFIT,
-    Attachment,
-    Network,
-    Node,
-    Revision,
-    Service,
-    Task,
-)
+from swarm_agent.objects.stored.records import Attachment, Network, Node, Revision, Service, Task
 from swarm_agent.store import Change, Store
 from swarm_agent.store.uniqueness import subnets_of
 
@@ -216,12 +207,12 @@ class ClusterUsage:
         """Record a failure of a task's revision on its node. For committed changes only, as this cannot be reverted."""
         if new is None or not new.node_id or new.status.state not in (TaskState.FAILED, TaskState.REJECTED):
             return
-        if new.status.message in (ENFORCED, NODE_FAULT):
+        if new.status.cause in (Cause.CONSTRAINT, Cause.NODE_FAULT):
             return
         if old is None or old.status.state != new.status.state:
             times = self.nodes[new.node_id].failures[new.revision_id]
             at = new.status.finished_at or new.status.timestamp
-            times.extend([at] * (FAILURES_THAT_COUNT if new.status.message == UNFIT else 1))
+            times.extend([at] * (FAILURES_THAT_COUNT if new.status.cause == Cause.NODE_UNFIT else 1))
             del times[:-10]
             self.failed.setdefault(new.revision_id, {})[new.node_id] = None
             self._touch(new.node_id)

@@ -38,7 +38,7 @@ from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.spec.specs import STACK_LABEL
-from swarm_agent.objects.stored.records import VOLUME_HELD, Node, Reason, Service, Task, VolumeClaim
+from swarm_agent.objects.stored.records import Node, Reason, Service, Task, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import MAINTENANCE_LABEL, classify_mount, has_copy
 from swarm_agent.store import PendingView, View
@@ -61,7 +61,7 @@ def choose_node(
     if name := find_uncreated(view, usage, service, task):
         return _wait(usage, f'volume "{name}" needs a suitable node with a btrfs pool')
     if obstacle := lookups.find_obstacle(view, _get_committed(view), usage, service, task):
-        return _wait(usage, obstacle)
+        return _wait(usage, obstacle.text, cause_code=obstacle.cause_code)
     if volumes := list_binding(view, service, task):
         return _choose_owner(view, usage, service, task, volumes, requirements, preferences)
     if claims.is_tracked(service):
@@ -69,10 +69,14 @@ def choose_node(
     return VolumePlacement()
 
 
-def _wait(usage: ClusterUsage, text: str, refusals: tuple[Reason, ...] = ()) -> VolumePlacement:
+def _wait(
+    usage: ClusterUsage, text: str, refusals: tuple[Reason, ...] = (), *, cause_code: str = ""
+) -> VolumePlacement:
     """``refusals``: why the node with the data refuses the task."""
     nodes = max(0, len(usage.rows) - 1) if refusals else len(usage.rows)
-    return VolumePlacement(wait=(*refusals, Reason(code="volume", nodes=nodes, text=text)))
+    return VolumePlacement(
+        wait=(*refusals, Reason(code="volume", nodes=nodes, text=text, cause_code=cause_code))
+    )
 
 
 def _get_committed(view: View) -> View:
@@ -130,25 +134,30 @@ def _choose_owner(
     requirements: Requirements,
     preferences: Preferences,
 ) -> VolumePlacement:
-    obstacles = ((v, text) for v in volumes if (text := _find_obstacle(view, service, task, v)))
-    volume, obstacle = next(obstacles, (volumes[0], ""))
+    obstacles = ((v, *found) for v in volumes if (found := _find_obstacle(view, service, task, v)).text)
+    volume, obstacle, cause = next(obstacles, (volumes[0], "", ""))
     if not obstacle and (split := _find_split(view, task, volumes)):
         return _wait(usage, split)
     node, text = usage.rows.get(volume.owner), obstacle or managed.format_location(view, volume)
     if node is None or managed.is_held(volume):
-        return _wait(usage, text)
+        return _wait(usage, text, cause_code=cause)
     candidate = node
     if managed.moves_with_data(view, task, node):
         candidate = replace(node, spec=replace(node.spec, availability="active"))
     if code := refusal_of(usage, requirements, preferences._replace(held=()), candidate):
-        return _wait(usage, text, tuple(texts(usage, preferences, {code: 1})))
-    return _wait(usage, obstacle) if obstacle else VolumePlacement(node)
+        return _wait(usage, text, tuple(texts(usage, preferences, {code: 1})), cause_code=cause)
+    return _wait(usage, obstacle, cause_code=cause) if obstacle else VolumePlacement(node)
 
 
-def _find_obstacle(view: View, service: Service, task: Task, volume: ManagedVolume) -> str:
-    name, operation = volume.id, volume.operation
+def _find_obstacle(view: View, service: Service, task: Task, volume: ManagedVolume) -> lookups.VolumeObstacle:
+    operation = volume.operation
     if operation is not None and (operation.holds or operation.kind == "remove" or not volume.epoch):
-        return f'volume "{name}" {VOLUME_HELD} ({operation.kind})'
+        return lookups.describe_hold(view, volume.id, operation.kind)
+    return lookups.VolumeObstacle(_describe_unavailable(view, service, task, volume))
+
+
+def _describe_unavailable(view: View, service: Service, task: Task, volume: ManagedVolume) -> str:
+    name = volume.id
     if not volume.epoch:
         errors = (f": {result.error}" for result in volume.results.values() if result.error)
         return f'volume "{name}" has not been created{next(errors, " yet")}'

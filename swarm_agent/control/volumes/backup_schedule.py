@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from swarm_agent.control.volumes.backups import get_error
+from swarm_agent.control.volumes.verification import CANCELLED
 from swarm_agent.objects.labels.volume_options import BackupPolicy
 from swarm_agent.objects.spec.defaults import HOUR, MINUTE
 from swarm_agent.objects.stored.volume_records import ManagedVolume
@@ -44,7 +45,7 @@ def compute_retry_time(policy: BackupPolicy, failed: FailedBackup, now: int) -> 
 def find_retry_time(volume: ManagedVolume, policy: BackupPolicy, now: int) -> int:
     """Return when to repeat a volume's automatic backup that stored nothing; 0: there is none to repeat."""
     last = volume.results.get("backup")
-    if last is None or not last.automatic or last.error in ("", "cancelled"):
+    if last is None or not last.automatic or last.error in ("", CANCELLED):
         return 0
     stored = volume.last_backup is not None and volume.last_backup.at >= last.started_at
     if stored or last.started_at < volume.backup_due:

@@ -38,7 +38,6 @@ CHECK_INTERVAL = 7 * 24 * HOUR - HOUR  # a weekly backup does not start on the s
 REKEY_RETRY = 10 * MINUTE
 FORMER_PASSWORDS = 20
 _SHELL_OPERATORS = ("|", "||", "&&", ">", ">>", "<", "2>&1")
-DAMAGED = " is damaged: "  # in the error of ``forget``; below feature level 10, damage has no field
 
 
 def build_policy(

@@ -5,17 +5,19 @@ The controller stores the result. The scheduler derives it too, so it never acts
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
 from swarm_agent.control.scheduler.feasibility import options_of
+from swarm_agent.control.tasks import stores_causes
 from swarm_agent.objects import features, volumes
+from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.spec.specs import Mount
-from swarm_agent.objects.stored.records import Node, Service, Task, VolumeClaim, VolumeCopy
+from swarm_agent.objects.stored.records import Node, Reason, Service, Task, VolumeClaim, VolumeCopy
 from swarm_agent.objects.volumes import VOLUME_MOVED, has_copy, is_shared
 from swarm_agent.store import View, slot_index_key
 
@@ -160,7 +162,16 @@ def _create_claim(view: View, task: Task, name: str) -> VolumeClaim | None:
 
 
 def _was_moved(task: Task, name: str) -> bool:
-    return any(r.code == VOLUME_MOVED and f'"{name}"' in r.text for r in task.reasons)
+    warnings = (reason for reason in task.reasons if reason.code == VOLUME_MOVED)
+    return any(name in (one.volumes or decoder.decode_volume_names(one.text)) for one in warnings)
+
+
+def make_warning(view: View, warnings: Mapping[str, str]) -> tuple[Reason, ...]:
+    """Return the reason that warns of empty or older copies, if any. ``warnings``: by volume, or "" each."""
+    names = tuple(name for name, text in warnings.items() if text)
+    text = "; ".join(warnings[name] for name in names)
+    stored = names if stores_causes(view) else ()
+    return (Reason(code=VOLUME_MOVED, nodes=0, text=text, volumes=stored),) if names else ()
 
 
 def _record_use(view: View, claim: VolumeClaim, task: Task) -> VolumeClaim:

@@ -12,7 +12,7 @@ from swarm_agent.control.tasks import aim, at_work, make, shifted
 from swarm_agent.control.transaction import RESCHEDULE, Key, KeyKind, Transaction
 from swarm_agent.control.volumes import claims, location, managed
 from swarm_agent.objects.enums import TaskState
-from swarm_agent.objects.stored.records import Cluster, Node, Reason, Service, Task, VolumeClaim
+from swarm_agent.objects.stored.records import Cluster, Node, Service, Task, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.objects.volumes import VOLUME_MOVED, list_mounts
 from swarm_agent.store import Change
@@ -72,7 +72,7 @@ class VolumeClaimController(PerServiceController):
         p.charge(len(tasks))
         if service is not None and not claims.is_tracked(service):
             for task in filter(at_work, tasks):
-                _set_warning(p, task, "")
+                _set_warning(p, task, {})
             return
         chosen = ""
         for task in tasks:
@@ -85,15 +85,13 @@ class VolumeClaimController(PerServiceController):
                 if claim.pending:
                     chosen = location.locate(p.view, claim)
             if task.ready and claims.list_owned(p.view, task):
-                _set_warning(p, task, claims.format_warning(found))
+                _set_warning(p, task, {one.volume: claims.format_warning([one]) for one in found})
         if chosen and service is not None:
             _move_slot(p, service, key.slot_key, chosen)
 
 
-def _set_warning(tx: Transaction, task: Task, text: str) -> None:
-    reasons = tuple(r for r in task.reasons if r.code != VOLUME_MOVED)
-    if text:
-        reasons = (Reason(code=VOLUME_MOVED, nodes=0, text=text), *reasons)
+def _set_warning(tx: Transaction, task: Task, warnings: dict[str, str]) -> None:
+    reasons = (*claims.make_warning(tx.view, warnings), *(r for r in task.reasons if r.code != VOLUME_MOVED))
     if reasons != task.reasons:
         tx.put(replace(task, reasons=reasons))
 

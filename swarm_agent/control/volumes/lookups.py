@@ -19,16 +19,19 @@ Until a plain volume exists, its record's owner only runs the lookup, and the ta
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from swarm_agent.control.scheduler.usage import ClusterUsage
-from swarm_agent.control.tasks import at_work, lost_node
+from swarm_agent.control.tasks import at_work, lost_node, stores_causes
 from swarm_agent.control.volumes import claims, managed
 from swarm_agent.objects import features
 from swarm_agent.objects.backup_credentials import locate_repository
+from swarm_agent.objects.causes.codes import Cause
+from swarm_agent.objects.causes.sentences import VOLUME_HELD
 from swarm_agent.objects.labels.volume_options import PREFIX
-from swarm_agent.objects.stored.records import VOLUME_HELD, Node, Service, Task
+from swarm_agent.objects.stored.records import Node, Service, Task
 from swarm_agent.objects.stored.volume_records import ManagedVolume, VolumeOperation
 from swarm_agent.objects.volume_steps import VolumeReport
 from swarm_agent.objects.volumes import is_shared
@@ -86,20 +89,36 @@ def is_needed(view: View, usage: ClusterUsage, name: str) -> bool:
     return not claimed and len(holders) == 1 and is_supported(holders[0]) and not lost_node(holders[0])
 
 
-def find_obstacle(view: View, committed: View, usage: ClusterUsage, service: Service, task: Task) -> str:
-    """Why a task has to wait for a lookup or a decision; "" if it need not."""
+class VolumeObstacle(NamedTuple):
+    """Why a task waits for a volume."""
+
+    text: str
+    cause_code: str = ""
+
+
+def describe_hold(view: View, name: str, kind: str) -> VolumeObstacle:
+    """Return the obstacle of a volume that an operation of this kind holds."""
+    return VolumeObstacle(
+        f'volume "{name}" {VOLUME_HELD} ({kind})', Cause.VOLUME_HELD if stores_causes(view) else ""
+    )
+
+
+def find_obstacle(
+    view: View, committed: View, usage: ClusterUsage, service: Service, task: Task
+) -> VolumeObstacle | None:
+    """Why a task has to wait for a lookup or a decision, if it does."""
     for name in claims.get_mounts(view, task):
         volume = committed.volumes.get(name)
         if volume is None:
             users = (service, *view.services.by("volume", name))
             labelled = any(label.startswith(PREFIX) for user in users for label in user.spec.labels)
             if labelled and is_needed(committed, usage, name):
-                return _describe_due(name)
+                return VolumeObstacle(_describe_due(name))
         elif is_waiting(volume):
             if volume.operation is not None and managed.is_busy(volume):
-                return f'volume "{name}" {VOLUME_HELD} ({volume.operation.kind})'
-            return describe(volume) or _describe_due(name)
-    return ""
+                return describe_hold(view, name, volume.operation.kind)
+            return VolumeObstacle(describe(volume) or _describe_due(name))
+    return None
 
 
 def _describe_due(name: str) -> str:

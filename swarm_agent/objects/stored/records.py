@@ -16,6 +16,8 @@ from collections.abc import Iterable
 from typing import Literal
 
 from swarm_agent.objects.base import Part, Record
+from swarm_agent.objects.causes import decoder
+from swarm_agent.objects.causes.codes import Cause, UpdateCause
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.ipv6 import Subnets6
 from swarm_agent.objects.labels.host_paths import DeviceMapping
@@ -208,6 +210,14 @@ class NodeStatus(Part, frozen=True, kw_only=True):
     since: int = 0  # when it was marked down, nanoseconds; 0 while it is not down
     fenced: bool = False  # it is down, and everything that it ran under a lease (strict singletons) has ended
     pause: int = 0  # how long a new leader waits for a node that restarts or is slow, nanoseconds
+    message_code: str = ""  # level 11
+
+    @property
+    def is_silent(self) -> bool:
+        """Whether the node is down because its heartbeats stopped, so its tasks may still run."""
+        return self.state == NodeState.DOWN and (
+            (self.message_code or decoder.decode_node_message(self.message)) == Cause.HEARTBEAT_FAILURE
+        )
 
 
 class Node(Record, frozen=True, kw_only=True, tag="node"):
@@ -289,19 +299,17 @@ class ServiceEndpoint(Part, frozen=True, kw_only=True):
     virtual_ips: tuple[VirtualAddress, ...] = ()
 
 
-PAUSED_ON_REQUEST = "paused on request"
-"""Message of an update that a user has paused."""
-
-TASK_ENDED = "due to failure or early termination of task"
-"""In the message of an update that a task's end has stopped, before that task's id. Docker's words."""
-
-
 class UpdateStatus(Part, frozen=True, kw_only=True):
     state: str
     message: str
     started_at: int = 0
     completed_at: int = 0
     awaits_volume: bool = False  # level 10: it is paused until the service's volumes are available
+    stored_cause: UpdateCause | None = None  # level 11
+
+    @property
+    def cause(self) -> UpdateCause:
+        return self.stored_cause or decoder.decode_update(self.message)
 
 
 class JobStatus(Part, frozen=True, kw_only=True):
@@ -339,26 +347,6 @@ class ContainerStatus(Part, frozen=True, kw_only=True):
     exit_code: int = 0
 
 
-ENFORCED = "task rejected by constraint enforcer"
-"""Status message of a task that was rejected because its node changed. Such an end counts neither against the revision nor against the node."""
-
-NODE_FAULT = "the node cannot run tasks"
-"""Status message of a task that ended because of a condition of its node. It is no failure of the revision."""
-
-NOT_LISTENING = "waiting for port"
-"""Begins the status message of a starting task whose program does not accept connections for its route yet."""
-
-UNFIT = "the node lacks what the task needs"
-"""Status message of a task that its node rejected for a reason that lasts. One such end is enough for the scheduler to prefer other nodes."""
-
-
-CHECK_FAILS = "the health check fails"
-"""Begins the error of a task whose last health check failed."""
-
-VOLUME_HELD = "is held for an operation"
-"""In the reason of a task that waits for an operation on its volume."""
-
-
 class NetworkAddress(Part, frozen=True, kw_only=True):
     network_id: str
     address: str  # "10.0.1.3/24"; "" on a local network, see ``TaskStatus.addresses``
@@ -374,6 +362,16 @@ class TaskStatus(Part, frozen=True, kw_only=True):
     started_at: int = 0  # when it first was RUNNING
     finished_at: int = 0  # when it became terminal
     addresses: tuple[NetworkAddress, ...] = ()  # on local networks, whose addresses the engine assigns
+    message_code: str = ""  # level 11; whoever changes ``message`` or ``err`` also sets its code
+    err_code: str = ""
+
+    @property
+    def cause(self) -> str:
+        return self.message_code or decoder.decode_task_message(self.message)
+
+    @property
+    def err_cause(self) -> str:
+        return self.err_code or decoder.decode_task_error(self.err)
 
 
 class Reason(Part, frozen=True, kw_only=True):
@@ -386,6 +384,12 @@ class Reason(Part, frozen=True, kw_only=True):
     nodes: int
     text: str
     best: str = ""  # the nearest miss at the time when the other three last changed
+    cause_code: str = ""  # level 11
+    volumes: tuple[str, ...] = ()  # level 11: those that "volume-moved" is about
+
+    @property
+    def cause(self) -> str:
+        return self.cause_code or decoder.decode_reason(self.text)
 
 
 class Task(Record, frozen=True, kw_only=True, tag="task"):
@@ -407,6 +411,7 @@ class Task(Record, frozen=True, kw_only=True, tag="task"):
     preset: str = ""  # global modes: the node it belongs to
     iteration: int = 0  # jobs: the run it belongs to
     failures: int = 0  # consecutive early failures of this slot; determines the restart delay
+    recovered_at: int = 0  # level 11: when an earlier task ended the crash loop of those failures
     replaces: str = ""  # the running task that it replaces (drain, rebalance)
     generic: tuple[Generic, ...] = ()  # the generic resources of its node that are assigned to it
 
@@ -418,7 +423,7 @@ class Task(Record, frozen=True, kw_only=True, tag="task"):
     @property
     def awaits_port(self) -> bool:
         """Whether its program runs, but does not accept connections for its route yet."""
-        return self.status.state == TaskState.STARTING and self.status.message.startswith(NOT_LISTENING)
+        return self.status.state == TaskState.STARTING and self.status.cause == Cause.NOT_LISTENING
 
     def uses_discovery(self, revision: Revision) -> bool:
         """Whether it gets the read-only socket. Its labels may be newer than its revision; either suffices."""
@@ -492,6 +497,7 @@ class Attachment(Record, frozen=True, kw_only=True, tag="attachment"):
     node_address: str = ""  # on the node network; "" until allocated
     ports: tuple[PortConfig, ...] = ()  # published on its host alone
     refused: str = ""  # why it gets no address
+    refused_code: str = ""  # level 11
     state: AttachmentState = "running"  # feature level 4
 
     @property

@@ -21,11 +21,11 @@ from swarm_agent.agent.tasks.lease import Lease
 from swarm_agent.agent.tasks.runner import Runner
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.network.host.engine_networks import CannotMake
+from swarm_agent.objects.causes.sentences import UNFIT
 from swarm_agent.objects.enums import TaskState as S
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.spec.specs import ContainerSpec, Limits, Resources, TaskTemplate
 from swarm_agent.objects.stored.records import (
-    UNFIT,
     ContainerStatus,
     NetworkAddress,
     Revision,

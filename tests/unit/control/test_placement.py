@@ -10,6 +10,7 @@ import pytest
 
 from swarm_agent.control.diagnostics.explain import TaskReport, standing
 from swarm_agent.control.scheduler.rejections import explain
+from swarm_agent.objects.causes.sentences import UNFIT
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.spec.specs import (
@@ -33,15 +34,7 @@ from swarm_agent.objects.spec.specs import (
     TaskTemplate,
     VolumeOptions,
 )
-from swarm_agent.objects.stored.records import (
-    UNFIT,
-    AttachedNetwork,
-    Attachment,
-    Generic,
-    Network,
-    Reason,
-    Task,
-)
+from swarm_agent.objects.stored.records import AttachedNetwork, Attachment, Generic, Network, Reason, Task
 from swarm_agent.store import Delete, Group
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.scheduler_fixture import GiB, SchedulerFixture
@@ -464,6 +457,7 @@ def test_the_node_with_the_volume_is_preferred_and_another_is_warned_of(desk: Sc
             code="volume-moved",
             nodes=0,
             text='volume "data" is on node n3, which is paused, so the task starts without it on n1',
+            volumes=("data",),
         ),
     )
 

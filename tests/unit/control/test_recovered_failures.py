@@ -5,9 +5,12 @@ from msgspec.structs import replace
 
 from swarm_agent.control.diagnostics import doctor
 from swarm_agent.control.diagnostics.slots import classify_slot, count_failures
+from swarm_agent.objects import features
+from swarm_agent.objects.causes.sentences import NODE_FAULT
 from swarm_agent.objects.enums import NodeState, TaskState
+from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.stored.conditions import SHUTTING_DOWN, NodeCondition
-from swarm_agent.objects.stored.records import NODE_FAULT
+from swarm_agent.store import Delete, Group
 from tests.lib.model_cluster import ModelCluster
 from tests.lib.specs import a_spec
 
@@ -32,9 +35,11 @@ def restart_engine(c, task):
     c.write(replace(task, status=status))
 
 
-def run_after_two_crashes(seconds):
+def run_after_two_crashes(seconds, level=features.LEVEL_11):
     """Return a cluster and a task that has run for ``seconds`` after two that ran for 5."""
-    c = ModelCluster.of("n1", "n2")
+    c = ModelCluster(level=level)
+    c.add_node("n1")
+    c.add_node("n2")
     service_id = c.create(a_spec())
     c.settle()
     for _ in range(2):
@@ -117,3 +122,52 @@ def test_task_may_recover_while_its_replacement_is_prepared():
     c.advance(1)
     assert not c.running(task.service_id)
     assert list_failures(c) == []
+
+
+@pytest.mark.parametrize("event", EVENTS)
+def test_recovery_outlives_the_task_history(event):
+    c, task = run_after_two_crashes(30)
+    successor = replace_by(event, c, task)
+    c.advance(2)
+    successor = c.store.tasks.get(successor.id)
+    if event is shut_host_down:  # the old task runs until its replacement does
+        lose_node(c, task)
+        c.settle()
+        successor = c.store.tasks.get(successor.id)
+    assert successor.recovered_at == task.status.started_at + 20 * SECOND
+    history = [one for one in c.tasks(task.service_id, live=False) if one.id != successor.id]
+    c.commit((Group("test", tuple(Delete("task", one.id, one.version) for one in history)),))
+    assert count_failures(c.store, successor, c.now) == 0
+
+
+def test_recovery_passes_through_several_successors():
+    c, task = run_after_two_crashes(30)
+    c.add_node("n3")
+    second = replace_by(lose_node, c, task)
+    third = replace_by(lose_node, c, second)
+    assert (third.failures, count_failures(c.store, third, c.now)) == (2, 0)
+
+
+def test_crash_after_a_recovery_continues_the_crash_loop():
+    c, task = run_after_two_crashes(30)
+    second = replace_by(lose_node, c, task)
+    third = replace_by(lambda c, one: c.fail(one), c, second)
+    assert (third.recovered_at, count_failures(c.store, third, c.now)) == (0, 3)
+
+
+def test_recovered_task_does_not_excuse_its_failing_replacements():
+    c, task = run_after_two_crashes(30)
+    first = replace_by(shut_host_down, c, task)
+    c.fail(first)
+    c.advance(25)
+    (second,) = (one for one in c.tasks(task.service_id) if one.replaces == task.id)
+    assert count_failures(c.store, second, c.now) == 3
+
+
+@pytest.mark.parametrize("event", EVENTS)
+def test_recovery_is_not_stored_below_level_11(event):
+    c, task = run_after_two_crashes(30, features.LEVEL_10)
+    assert count_failures(c.store, task, c.now) == 0
+    replace_by(event, c, task)
+    c.advance(2)
+    assert not any(one.recovered_at for one in c.store.tasks.all())

@@ -5,8 +5,8 @@ from msgspec.structs import replace
 
 from swarm_agent.control.diagnostics import doctor, ranking
 from swarm_agent.control.diagnostics.redaction import redact
+from swarm_agent.objects.causes.sentences import PULL_STALLED
 from swarm_agent.objects.enums import NodeState, TaskState
-from swarm_agent.objects.examination import PULL_STALLED
 from swarm_agent.objects.samples import NodeSample, UsageSample
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.spec.specs import (

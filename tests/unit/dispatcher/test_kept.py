@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from swarm_agent.dispatcher import assignments
-from swarm_agent.dispatcher.assignments import SILENT
 from swarm_agent.dispatcher.view_fields import select_of_node
+from swarm_agent.objects.causes.sentences import HEARTBEAT_FAILURE
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.spec.specs import EndpointSpec, NodeSpec, PortConfig, ServiceSpec
 from swarm_agent.objects.stored.records import (
@@ -73,7 +73,7 @@ def told(*rows: AnyRecord) -> tuple[tuple[str, ...], tuple[str, ...], list[str]]
     return port.backends, port.draining, [e.task_id for e in view.endpoints if e.ready]
 
 
-GONE = node("n1", 1, NodeState.DOWN, SILENT)
+GONE = node("n1", 1, NodeState.DOWN, HEARTBEAT_FAILURE)
 OLD = task("old", "n1", 10, TaskState.SHUTDOWN)
 
 
@@ -110,12 +110,12 @@ def test_what_is_scaled_away_goes_also_on_a_silent_node() -> None:
 def test_a_singleton_whose_lease_is_over_has_ended(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(assignments, "_singleton", lambda store, task: True)
     assert told(GONE, OLD)[0] == ("10.240.4.10",)
-    assert told(node("n1", 1, NodeState.DOWN, SILENT, fenced=True), OLD)[0] == ()
+    assert told(node("n1", 1, NodeState.DOWN, HEARTBEAT_FAILURE, fenced=True), OLD)[0] == ()
 
 
 def test_news_of_a_node_that_matter_to_the_network() -> None:
     ready, down = node("n1", 1), GONE
-    fenced = node("n1", 1, NodeState.DOWN, SILENT, fenced=True)
+    fenced = node("n1", 1, NodeState.DOWN, HEARTBEAT_FAILURE, fenced=True)
     drained = msgspec.structs.replace(ready, spec=NodeSpec(availability="drain"))
     assert len({select_of_node(row) for row in (ready, down, fenced, drained)}) == 4
     assert select_of_node(ready) == select_of_node(node("n1", 1, NodeState.UNKNOWN, "leadership change"))

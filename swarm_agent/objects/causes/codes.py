@@ -1,0 +1,48 @@
+"""The codes that decisions read instead of sentences. They are stored and sent, so no value ever changes.
+
+Records hold them as plain strings, because a newer node may report one that this release does not know.
+"""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from swarm_agent.objects.base import Part
+
+
+class Cause(StrEnum):
+    # of a task's status message
+    CONSTRAINT = "constraint"  # its node changed; counts against neither the revision nor the node
+    NODE_FAULT = "node_fault"  # a condition of its node ended it; no failure of the revision
+    NODE_UNFIT = "node_unfit"  # its node rejected it for a lasting reason, so other nodes are preferred
+    NOT_LISTENING = "not_listening"  # it accepts no connections for its route yet; also of an update
+    PULL_STALLED = "pull_stalled"
+    # of a task's error
+    CHECK_FAILED = "check_failed"  # its last health check
+    OUT_OF_MEMORY = "out_of_memory"
+    PATH_MISSING = "path_missing"  # a host path does not exist, or its disk is not mounted
+    # of the reason why a task has no node
+    VOLUME_HELD = "volume_held"
+    # of an update that was paused or rolled back
+    REQUESTED = "requested"  # a user paused it
+    TASK_ENDED = "task_ended"
+    NO_NODE = "no_node"
+    NO_PROGRESS = "no_progress"
+    DEPENDENCY = "dependency"  # a job that it waits for failed or took too long
+    # of a node that is down
+    HEARTBEAT_FAILURE = "heartbeat_failure"
+    # of a refused attachment or an API error
+    NO_FREE_ADDRESS = "no_free_address"
+    ADDRESS_IN_USE = "address_in_use"
+    BACKUP_RUNNING = "backup_running"
+    NO_LEADER = "no_leader"  # or a node has yet to connect to the new one
+    OUT_OF_SEQUENCE = "out_of_sequence"
+    UNKNOWN_ROUTE = "unknown_route"
+
+
+class UpdateCause(Part, frozen=True, kw_only=True):
+    """Why an update was paused or rolled back."""
+
+    code: str = ""
+    task_id: str = ""  # the task that stopped it
+    detail: str = ""  # for display; empty if a user paused it or a task ended

@@ -1,0 +1,129 @@
+"""Reads the sentences of released versions. No other module may compare or split our own sentences.
+
+They come from records that were written below feature level 11, and from older nodes and agents. The words
+are repeated here instead of imported, because what a release has written never changes.
+Each ``decode`` function returns an empty result for a sentence without a known cause.
+"""
+
+from __future__ import annotations
+
+import re
+
+from swarm_agent.objects.causes.codes import Cause, UpdateCause
+
+_TASK_MESSAGES = {
+    "task rejected by constraint enforcer": Cause.CONSTRAINT,
+    "the node cannot run tasks": Cause.NODE_FAULT,
+    "the node lacks what the task needs": Cause.NODE_UNFIT,
+}
+_OUT_OF_MEMORY = re.compile(r"task: non-zero exit \(\d+\): out of memory")
+_PATH_ERRORS = ("bind source path does not exist", "its disk is not mounted")  # of the engine and the agent
+
+_UPDATE_STOP = re.compile(
+    r"(?:rollback completed; )?(?:update paused|rollback paused|update rolled back) "
+    r"(?:due to failure or early termination of task (?P<task>[^\s,]+).*"
+    r"|because (?P<detail>.*?)(?:, and cannot be rolled back: .*)?)",
+    re.DOTALL,
+)
+_UPDATE_DETAILS = (
+    (re.compile(r"no node takes task ([^\s:]+)"), Cause.NO_NODE),
+    (re.compile(r"task (\S+) is still waiting for port"), Cause.NOT_LISTENING),
+    (re.compile(r"task (\S+) made no progress within"), Cause.NO_PROGRESS),
+)
+
+_API_ERRORS = (
+    ("has an operation in progress (backup)", Cause.BACKUP_RUNNING),
+    ("update out of sequence", Cause.OUT_OF_SEQUENCE),
+    ("does not have a leader", Cause.NO_LEADER),
+    ("is not the leader", Cause.NO_LEADER),
+    ("has no session with the leader", Cause.NO_LEADER),
+)
+
+
+def decode_task_message(message: str) -> str:
+    if message.startswith("waiting for port"):
+        return Cause.NOT_LISTENING
+    if "the pull makes no progress" in message:
+        return Cause.PULL_STALLED
+    return _TASK_MESSAGES.get(message, "")
+
+
+def decode_task_error(error: str) -> str:
+    if error.startswith("the health check fails"):
+        return Cause.CHECK_FAILED
+    if _OUT_OF_MEMORY.match(error):
+        return Cause.OUT_OF_MEMORY
+    return Cause.PATH_MISSING if any(text in error for text in _PATH_ERRORS) else ""
+
+
+def decode_reason(text: str) -> str:
+    """Return the cause in the reason why a task has no node."""
+    return Cause.VOLUME_HELD if "is held for an operation" in text else ""
+
+
+def decode_volume_names(warning: str) -> tuple[str, ...]:
+    """Return the volumes in the warning of a task that has an empty or older copy."""
+    return tuple(dict.fromkeys(re.findall(r'"([^"]+)"', warning)))
+
+
+def decode_update(message: str) -> UpdateCause:
+    if message == "paused on request":
+        return UpdateCause(code=Cause.REQUESTED)
+    if (stop := _UPDATE_STOP.fullmatch(message)) is None:
+        return UpdateCause()
+    if stop["task"]:
+        return UpdateCause(code=Cause.TASK_ENDED, task_id=stop["task"])
+    for pattern, code in _UPDATE_DETAILS:
+        if found := pattern.match(stop["detail"]):
+            return UpdateCause(code=code, task_id=found[1], detail=stop["detail"])
+    return UpdateCause(code=Cause.DEPENDENCY, detail=stop["detail"])
+
+
+def decode_node_message(message: str) -> str:
+    return Cause.HEARTBEAT_FAILURE if message == "heartbeat failure" else ""
+
+
+def decode_refusal(text: str) -> str:
+    """Return why an attachment gets no address."""
+    if text.startswith("no free address"):
+        return Cause.NO_FREE_ADDRESS
+    return Cause.ADDRESS_IN_USE if text.endswith("is already in use") else ""
+
+
+def decode_api_error(message: str) -> str:
+    if message == "page not found":  # agents pass unknown paths to the engine
+        return Cause.UNKNOWN_ROUTE
+    return next((code for text, code in _API_ERRORS if text in message), "") or decode_refusal(message)
+
+
+def reports_damage(backup_error: str) -> bool:
+    """Whether a backup failed because of its repository's check. Damage has a field from level 10 on."""
+    return " is damaged: " in backup_error
+
+
+def split_task_message(message: str) -> tuple[str, str]:
+    """Return the step that a task's message names, and the details that its node has appended."""
+    step, _, detail = message.partition("; ")
+    return step, detail
+
+
+def strip_exit_code(error: str, exit_code: int) -> str:
+    """Return what a task's error adds to its exit code."""
+    return error.removeprefix(f"task: non-zero exit ({exit_code})").removeprefix(": ")
+
+
+def summarize_manager_failure(message: str) -> str:
+    """Return the first words of a manager's failure, such as ``damaged log``."""
+    return message.partition(":")[0]
+
+
+def decode_change(change: str) -> tuple[str, str, str]:
+    """Return the kind, the name and the past participle in an entry of ``Deployment.changes``."""
+    kind, _, rest = change.partition(" ")
+    name, _, done = rest.partition(" ")
+    return kind, name, done
+
+
+def decode_failed_service(failure: str) -> str:
+    """Return the service or job that a deployment's failure is about. Its cause may name others."""
+    return failure.partition(": ")[0].partition(" ")[2]

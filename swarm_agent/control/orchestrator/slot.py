@@ -14,7 +14,13 @@ from swarm_agent.control.names import names_itself
 from swarm_agent.control.orchestrator import dependencies
 from swarm_agent.control.orchestrator.constraint_enforcer import misplaced
 from swarm_agent.control.orchestrator.recovery import carry_recovery, pass_to_replacement
-from swarm_agent.control.orchestrator.restart import attempt_of, carry_failures, ended_at, restart
+from swarm_agent.control.orchestrator.restart import (
+    PlannedRestart,
+    attempt_of,
+    carry_failures,
+    ended_at,
+    restart,
+)
 from swarm_agent.control.orchestrator.update_budget import choose_settings, claim_turn
 from swarm_agent.control.revisions import same_but_placement
 from swarm_agent.control.scheduler.capacity import fits_only_without
@@ -132,20 +138,26 @@ def is_current(p: Transaction, service: Service, task: Task) -> bool:
 def _check(p: Transaction, service: Service, task: Task) -> None:
     """Handle a live task that has ended, lost its node or may not stay there, and create the next one if necessary."""
     if service.job is not None and task.iteration != service.job.iteration:
-        # a task of an earlier run: remove it if it is still active, else keep it as history; nothing follows it
-        if at_work(task):
-            aim(p, task, TaskState.REMOVE)
-        elif task.status.state != TaskState.COMPLETE:
-            aim(p, task, TaskState.SHUTDOWN)
-        return
-    if task.status.state.terminal:
+        _end_earlier_run(p, task)
+    elif task.status.state.terminal:
         if not (task.status.state == TaskState.COMPLETE and defaults.is_job(service.spec)):
             _ended(p, service, task)
-        return
-    if not task.node_id:
-        if task.preset and lost_node(p.view.nodes.get(task.preset)):
-            aim(p, task, TaskState.SHUTDOWN)
-        return
+    elif task.node_id:
+        _check_node(p, service, task)
+    elif task.preset and lost_node(p.view.nodes.get(task.preset)):
+        aim(p, task, TaskState.SHUTDOWN)
+
+
+def _end_earlier_run(p: Transaction, task: Task) -> None:
+    """Remove a task of a job's earlier run if it is still active, else keep it as history. Nothing follows it."""
+    if at_work(task):
+        aim(p, task, TaskState.REMOVE)
+    elif task.status.state != TaskState.COMPLETE:
+        aim(p, task, TaskState.SHUTDOWN)
+
+
+def _check_node(p: Transaction, service: Service, task: Task) -> None:
+    """Replace a task whose node is lost, is drained or no longer suits it."""
     node = p.view.nodes.get(task.node_id)
     why = lost_node(node)
     if why:
@@ -208,38 +220,21 @@ def _retire(p: Transaction, task: Task) -> None:
 
 
 def _ended(p: Transaction, service: Service, task: Task) -> None:
-    if p.now < task.start_after:
-        # it failed before its own start was due: the next one is not created before that either
-        p.wake(Key(KeyKind.SLOT, task.service_id, task.slot_key), task.start_after)
+    """Shut down a task that has ended, and restart it if the restart policy allows that."""
+    # If it failed before its own start was due, the next one is not created before that either.
+    if _wait_until(p, task, task.start_after):
         return
-    if p.now < (held := impairment.find_hold_time(p.view, p.view.nodes.get(task.node_id), task, p.now)):
-        p.wake(Key(KeyKind.SLOT, task.service_id, task.slot_key), held)
+    if _wait_until(p, task, impairment.find_hold_time(p.view, p.view.nodes.get(task.node_id), task, p.now)):
         return
     _retire(p, task)
     following = restart(service, task, p.at(service.id, task.slot_key), p.now)
+    if following is None:
+        return
     if _stood_in_for(p, service, task):
-        replacement = next(
-            (t for t in p.at(service.id, task.slot_key) if t.replaces == task.id and live(t)), None
-        )
-        if replacement is not None and replacement.desired_state == TaskState.READY and following is not None:
-            # the replacement has not started yet: it becomes the restart of the ended task
-            changed = msgspec.structs.replace(
-                replacement,
-                start_after=following.at,
-                attempt=following.attempt,
-                failures=following.failures,
-                recovered_at=carry_recovery(p, task),
-            )
-            p.put(changed)
-        return
-    if service.job is not None and any(
-        t.iteration == task.iteration and t.status.state == TaskState.COMPLETE
-        for t in p.at(service.id, task.slot_key)
+        _restart_as_replacement(p, task, following)
+    elif not _has_run_completed(p, service, task) and (
+        not task.preset or _slot_stays(p, service, task.preset)
     ):
-        return  # the task that it replaced was thought lost, but has completed
-    if task.preset and not _slot_stays(p, service, task.preset):
-        return
-    if following is not None:
         make(
             p,
             service,
@@ -251,6 +246,29 @@ def _ended(p: Transaction, service: Service, task: Task) -> None:
             failures=following.failures,
             recovered_at=carry_recovery(p, task),
         )
+
+
+def _restart_as_replacement(p: Transaction, ended: Task, following: PlannedRestart) -> None:
+    """Make a replacement that has not started yet the restart of the ended task."""
+    slot = p.at(ended.service_id, ended.slot_key)
+    replacement = next((t for t in slot if t.replaces == ended.id and live(t)), None)
+    if replacement is not None and replacement.desired_state == TaskState.READY:
+        changed = msgspec.structs.replace(
+            replacement,
+            start_after=following.at,
+            attempt=following.attempt,
+            failures=following.failures,
+            recovered_at=carry_recovery(p, ended),
+        )
+        p.put(changed)
+
+
+def _has_run_completed(p: Transaction, service: Service, task: Task) -> bool:
+    """Whether a job's slot is done, because the task that this one replaced was thought lost but has completed."""
+    return service.job is not None and any(
+        t.iteration == task.iteration and t.status.state == TaskState.COMPLETE
+        for t in p.at(service.id, task.slot_key)
+    )
 
 
 def _slot_stays(p: Transaction, service: Service, node_id: str) -> bool:
@@ -424,65 +442,94 @@ def _health(p: Transaction, service: Service) -> Health:
 
 # --- the start -------------------------------------------------------------------------------------------------------
 def _start(p: Transaction, service: Service, task: Task, tasks: list[Task]) -> None:
-    """Start a prepared task: after its restart delay, when its dependencies are met, and once the tasks before it have stopped. That wait is limited
-    by their grace period, but strict singletons and tasks whose data could get two writers wait until it is certain."""
-    key = Key(KeyKind.SLOT, task.service_id, task.slot_key)
-    if p.now < task.start_after:
-        p.wake(key, task.start_after)
+    """Start a prepared task unless one of these rules holds it back. They apply in this order:
+
+    1. Its restart delay is not over.
+    2. It has no node. The task before it may be running again by the time this one gets a node.
+    3. An update is about to replace it.
+    4. Stop-first: another task of its slot is still meant to run.
+    5. A dependency is not met.
+    6. Stop-first: a task whose node has returned serves until this one is prepared.
+    7. Strict singleton: any task of the service may still run.
+    8. Stop-first: a task before it has not stopped. This wait has a deadline, unless data could get two writers.
+    """
+    if _wait_until(p, task, task.start_after) or not task.node_id or _is_superseded(p, service, task):
         return
-    if not task.node_id:
-        return  # the task before it may be running again by the time this one gets a node
-    status = service.update_status
-    if (
-        status is not None
-        and status.state in ("updating", "rollback_started")
-        and not is_current(p, service, task)
-    ):
-        return  # it never ran, and the update is about to replace it
     others = [t for t in tasks if t.id != task.id]
-    first = starts_first(service, task)
-    if not first and any(
-        live(t) and t.desired_state != TaskState.READY and not t.status.state.terminal for t in others
-    ):
+    stops_first = not starts_first(service, task)
+    if stops_first and any(at_work(t) and t.desired_state != TaskState.READY for t in others):
         return
     waits = dependencies.waits(p, service, task)
     _say_waiting(p, task, waits)
     if waits:
         return
-    displaced = [t for t in others if t.displaced and not stopped(p.view, t)]
-    if displaced and not first:
-        if moves_start_first(service) and all(t.node_id != task.node_id for t in displaced):
-            others = [t for t in others if t not in displaced]
-        elif task.status.state < TaskState.READY:
-            return  # they serve until this one is prepared
-        else:
-            for old in displaced:
-                p.put(msgspec.structs.replace(old, displaced=False))
-    if options(service.spec.labels).singleton:
-        every = p.view.tasks.by("service", service.id)
-        if any(t.id != task.id and not live(t) and not stopped(p.view, t) for t in every):
-            return
-    leaving = [t for t in others if not live(t) and not stopped(p.view, t)]
-    if leaving and not first:
-        if any(t.node_id == task.node_id for t in leaving) and any(
-            p.view.volume_claims.by("slot", (task.service_name, task.slot))
-        ):
-            return  # however long the shutdown takes: two writers could corrupt the volume
-        if any(impairment.may_still_write(p.view, t) for t in leaving):
-            return
-        # Counted from when they were asked to stop, which may be long after this task was created.
-        since = max(task.created_at or p.now, task.start_after, *(p.changed_at(t) for t in leaving))
-        deadline = (
-            since
-            + max(MINUTE, *(_get_grace(p, t) + KILL_MARGIN for t in leaving))
-            + options(service.spec.labels).drain
-        )
-        if p.now < deadline:
-            p.wake(key, deadline)
-            return
+    awaited = _list_awaited(p, service, task, others) if stops_first else []
+    if _wait_for_preparation(p, task, awaited) or _may_be_second_singleton(p, service, task):
+        return
+    if _wait_for_stop(p, service, task, [t for t in awaited if not live(t)]):
+        return
     current = p.view.tasks.get(task.id)
     if current is not None:
         aim(p, current, goal(service))
+
+
+def _wait_until(p: Transaction, task: Task, time: int) -> bool:
+    """Return whether ``time`` is still to come; the task's slot is then reconciled again."""
+    if p.now < time:
+        p.wake(Key(KeyKind.SLOT, task.service_id, task.slot_key), time)
+    return p.now < time
+
+
+def _is_superseded(p: Transaction, service: Service, task: Task) -> bool:
+    status = service.update_status
+    is_updating = status is not None and status.state in ("updating", "rollback_started")
+    return is_updating and not is_current(p, service, task)
+
+
+def _list_awaited(p: Transaction, service: Service, task: Task, others: list[Task]) -> list[Task]:
+    """Return the slot's other tasks that have not stopped, without displaced ones that may run beside ``task``."""
+    running = [t for t in others if not stopped(p.view, t)]
+    displaced = [t for t in running if t.displaced]
+    if displaced and moves_start_first(service) and all(t.node_id != task.node_id for t in displaced):
+        return [t for t in running if not t.displaced]
+    return running
+
+
+def _wait_for_preparation(p: Transaction, task: Task, awaited: list[Task]) -> bool:
+    """Return whether displaced tasks serve on because ``task`` is not prepared. Once it is, let them stop."""
+    displaced = [t for t in awaited if t.displaced]
+    if displaced and task.status.state < TaskState.READY:
+        return True
+    for old in displaced:
+        p.put(msgspec.structs.replace(old, displaced=False))
+    return False
+
+
+def _may_be_second_singleton(p: Transaction, service: Service, task: Task) -> bool:
+    if not options(service.spec.labels).singleton:
+        return False
+    every = p.view.tasks.by("service", service.id)
+    return any(t.id != task.id and not live(t) and not stopped(p.view, t) for t in every)
+
+
+def _wait_for_stop(p: Transaction, service: Service, task: Task, leaving: list[Task]) -> bool:
+    """Return whether ``task`` waits for tasks that were asked to stop."""
+    if not leaving:
+        return False
+    if _may_be_second_writer(p, task, leaving):
+        return True  # however long the shutdown takes
+    # Counted from when they were asked to stop, which may be long after this task was created.
+    since = max(task.created_at or p.now, task.start_after, *(p.changed_at(t) for t in leaving))
+    grace = max(MINUTE, *(_get_grace(p, t) + KILL_MARGIN for t in leaving))
+    return _wait_until(p, task, since + grace + options(service.spec.labels).drain)
+
+
+def _may_be_second_writer(p: Transaction, task: Task, leaving: list[Task]) -> bool:
+    """Whether a leaving task has the slot's volume on the same node, or may still write from an impaired one."""
+    shares_node = any(t.node_id == task.node_id for t in leaving)
+    if shares_node and any(p.view.volume_claims.by("slot", (task.service_name, task.slot))):
+        return True
+    return any(impairment.may_still_write(p.view, t) for t in leaving)
 
 
 def _get_grace(p: Transaction, task: Task) -> int:

@@ -82,7 +82,12 @@ def document() -> Json:
             "default": {"$ref": "#/components/responses/Error"},
         }
         paths.setdefault(call.path, {})[call.method.lower()] = operation
-    error = {"type": "object", "properties": {"message": {"type": "string"}}, "required": ["message"]}
+    cause = {"type": "string", "description": "A code for some errors, such as no_leader or out_of_sequence."}
+    error = {
+        "type": "object",
+        "properties": {"message": {"type": "string"}, "cause": cause},
+        "required": ["message"],
+    }
     whole: Json = {
         "openapi": "3.1.0",
         "info": {"title": "swarm-agent", "version": __version__, "description": _ABOUT},

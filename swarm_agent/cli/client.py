@@ -15,6 +15,8 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from swarm_agent.config import AgentConfig
+from swarm_agent.objects.causes import decoder
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.errors import strip_rpc_prefix
 
 EXIT_FAILED = 2
@@ -30,8 +32,6 @@ _SSH_FAILED = 255  # any other exit code is the remote command's
 _NOT_FOUND = 127
 _EXIT_WAIT_S = 1.0
 _UNAVAILABLE = (502, 503, 504)
-# Like Docker's, some of these errors have the status 500.
-_NO_LEADER = ("does not have a leader", "is not the leader", "has no session with the leader")
 _tunnels: list[subprocess.Popen[bytes]] = []  # each ends with its connection
 _stale: list[
     str
@@ -42,6 +42,9 @@ Run = Callable[[str, argparse.Namespace], None]  # the socket's path, and the pa
 
 class Failed(Exception):
     """The message is for the user. ``code``: swarmctl's exit code."""
+
+    status = 0  # of the error response, if there was one
+    cause_code = ""
 
     def __init__(self, message: str, code: int = EXIT_FAILED) -> None:
         super().__init__(strip_rpc_prefix(message))
@@ -181,22 +184,29 @@ def exchange(path: str, method: str, target: str, body: Any = None, patience_s: 
             file=sys.stderr,
         )
     if answer.status >= 400:
-        text = describe_refusal(answer.status, data)
-        if answer.status >= 500 and any(part in text for part in _NO_LEADER):
-            raise LeaderMissing(text)
-        raise (AgentUnavailable if answer.status in _UNAVAILABLE else Failed)(text)
+        raise make_failure(answer.status, data)
     return data
 
 
-def describe_refusal(status: int, body: bytes) -> str:
-    """Return the message of an error response, which may come from a proxy or an engine instead."""
+def make_failure(status: int, body: bytes) -> Failed:
+    """Return the exception for an error response, which may come from a proxy or an engine instead."""
     try:
-        message = str(json.loads(body)["message"])
+        error = json.loads(body)
+        text, cause = str(error["message"]), decoder.read_api_error(error)
     except (ValueError, LookupError, TypeError):
-        return f"the server responded with status {status}: {body[:200].decode(errors='replace').strip()!r}"
-    return (
-        UNKNOWN_ROUTE if message == "page not found" else message
-    )  # agents pass unknown paths to the engine
+        text = f"the server responded with status {status}: {body[:200].decode(errors='replace').strip()!r}"
+        cause = ""
+    kind = AgentUnavailable if status in _UNAVAILABLE else Failed
+    if status >= 500 and cause == Cause.NO_LEADER:  # like Docker's, some of these have the status 500
+        kind = LeaderMissing
+    failure = kind(UNKNOWN_ROUTE if cause == Cause.UNKNOWN_ROUTE else text)
+    failure.status, failure.cause_code = status, cause
+    return failure
+
+
+def describe_refusal(status: int, body: bytes) -> str:
+    """Return the message of an error response."""
+    return str(make_failure(status, body))
 
 
 def add_command(

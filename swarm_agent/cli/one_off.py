@@ -12,6 +12,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
+from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote
 
@@ -163,7 +164,7 @@ def _remove(path: str, id_: str) -> None:
     try:
         call(path, "DELETE", f"/services/{id_}")
     except Failed as error:
-        if "not found" not in str(error):
+        if error.status != HTTPStatus.NOT_FOUND:
             _report(f"warning: the task was not removed, and expires in about a minute: {error}")
 
 

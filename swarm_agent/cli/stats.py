@@ -10,8 +10,9 @@ from collections.abc import Callable
 from typing import Any
 from urllib.parse import urlencode
 
-from swarm_agent.cli.client import UNKNOWN_ROUTE, Failed, add_command, call
+from swarm_agent.cli.client import Failed, add_command, call
 from swarm_agent.cli.terminal import is_terminal, print_table
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.limits import USAGE_HISTORIES
 from swarm_agent.objects.units import format_bytes, format_cores, format_rate
@@ -29,7 +30,7 @@ def show_stats(path: str, arguments: argparse.Namespace) -> None:
     try:
         rows = call(path, "GET", f"/swarm-agent/stats?{query}")[kind]
     except Failed as err:
-        if str(err) == UNKNOWN_ROUTE:
+        if err.cause_code == Cause.UNKNOWN_ROUTE:
             raise Failed("this manager's release does not report resource usage: upgrade it") from err
         raise
     key = "Cpu" if arguments.sort == "cpu" else "Memory"

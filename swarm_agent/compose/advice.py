@@ -42,7 +42,7 @@ def condense_warnings(warnings: Iterable[Remark]) -> tuple[Remark, ...]:
     minor: list[Remark] = []
     others: list[Remark] = []
     for one in warnings:
-        (minor if one.path.endswith(_MINOR) and one.text.startswith("has no effect") else others).append(one)
+        (minor if one.path.endswith(_MINOR) and one.is_ignored else others).append(one)
     if len(minor) > 1:
         fields = {one.path.rpartition(".")[2].replace("restart", "depends_on.restart") for one in minor}
         text = f"these fields have no effect on a swarm, which rarely matters: {', '.join(sorted(fields))}"

@@ -75,7 +75,10 @@ class ComposeFields:
         """Fields that have no effect on a swarm, and why, or what to write instead."""
         for key, why in reasons.items():
             if key in self:
-                self.warn(key, f"has no effect on a swarm: {why}")
+                text = f"has no effect on a swarm: {why}"
+                self.reading.warnings[Remark(*self.place_of(key), self._path(key), text, is_ignored=True)] = (
+                    None
+                )
 
     def others(self) -> list[str]:
         """The fields that nobody has asked for, but for those that are meant for other tools."""

@@ -43,6 +43,7 @@ class Remark(msgspec.Struct, frozen=True, order=True):
     line: int
     path: str
     text: str
+    is_ignored: bool = False  # it is about a field that has no effect
 
     def __str__(self) -> str:
         return f"{self.file}:{self.line}: {self.path + ': ' if self.path else ''}{self.text}"

@@ -21,6 +21,7 @@ from swarm_agent.control.scheduler.usage import ClusterUsage, bare
 from swarm_agent.control.subnets import Exhausted
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.objects import ipv6
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.ports import keep_numbers
 from swarm_agent.objects.spec import defaults, driver_options, local_networks
 from swarm_agent.objects.spec.specs import IPAMConfig, PortConfig
@@ -315,7 +316,7 @@ def requested_address(usage: ClusterUsage, network: Network, address: str) -> st
     if subnet is None:
         raise Exhausted(f"address {address} is not in {', '.join(map(str, subnets))}")
     if address in (one.gateway for one in network.subnets) or address in usage.addresses[network.id]:
-        raise Exhausted(f"address {address} is already in use")
+        raise Exhausted(f"address {address} is already in use", Cause.ADDRESS_IN_USE)
     return f"{address}/{subnet.prefixlen}"
 
 
@@ -385,7 +386,7 @@ def _free(usage: ClusterUsage, pool: str, parts: Sequence[_Part], taken: tuple[C
         if not any(address in some for some in taken):
             usage.cursors[pool] = position
             return f"{address}/{part.length}"
-    raise Exhausted(f"no free address in {', '.join(part.text for part in parts)}")
+    raise Exhausted(f"no free address in {', '.join(part.text for part in parts)}", Cause.NO_FREE_ADDRESS)
 
 
 def _place(parts: Sequence[_Part], position: int) -> tuple[_Part, int]:

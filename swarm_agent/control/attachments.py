@@ -9,6 +9,7 @@ import msgspec
 from swarm_agent.control.allocator import free_address, free_node_address, ready_network, requested_address
 from swarm_agent.control.controller import Controller, Wanted
 from swarm_agent.control.subnets import Exhausted
+from swarm_agent.control.tasks import stores_causes
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.objects.stored.records import AttachedNetwork, Attachment, Node
 from swarm_agent.store import Change
@@ -49,7 +50,8 @@ def _allocated(p: Transaction, attachment: Attachment) -> Attachment:
         )
         node_address = attachment.node_address or free_node_address(p, attachment.node_id)
     except Exhausted as err:
-        return msgspec.structs.replace(attachment, refused=str(err))
+        code = err.cause_code if stores_causes(p.view) else ""
+        return msgspec.structs.replace(attachment, refused=str(err), refused_code=code)
     return msgspec.structs.replace(attachment, networks=networks, node_address=node_address)
 
 

@@ -20,6 +20,10 @@ IPNetwork = ipaddress.IPv4Network | ipaddress.IPv6Network
 class Exhausted(Exception):
     """A pool is exhausted. The message is shown to users as the reason."""
 
+    def __init__(self, message: str, cause_code: str = "") -> None:
+        super().__init__(message)
+        self.cause_code = cause_code
+
 
 class Used(NamedTuple):
     subnet: IPNetwork

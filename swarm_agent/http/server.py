@@ -84,7 +84,8 @@ def error_response(err: SwarmError) -> Response:
     if err.code:
         text = f"rpc error: code = {err.code} desc = {text}"
     path = err.path if isinstance(err, InvalidSpec) else ""
-    return json_response({"message": text, **({"path": path} if path else {})}, err.http_status)
+    extras = {key: value for key, value in (("path", path), ("cause", err.cause_code)) if value}
+    return json_response({"message": text, **extras}, err.http_status)
 
 
 class Request:

@@ -9,6 +9,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 
 from swarm_agent.ca.ca import Subject
 from swarm_agent.http.client import TunnelSocket
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.errors import Unavailable
 from swarm_agent.rpc.messages import TunnelPiece, TunnelWanted
 from swarm_agent.system import slowness
@@ -61,7 +62,9 @@ class NodeTunnels:
     async def _connected(self, request: _Request, wanted: TunnelWanted) -> None:
         node = f"node {request.node_id}"
         if not await self._ask(request.node_id, wanted):
-            raise Unavailable(f"{node} has no session with the leader: docker node ls shows its state")
+            raise Unavailable(
+                f"{node} has no session with the leader: docker node ls shows its state"
+            ).with_cause(Cause.NO_LEADER)
         try:
             async with slowness.timeout(OPEN_S):
                 trouble = await asyncio.shield(request.answer)

@@ -38,6 +38,10 @@ JOIN_TIMEOUT_S = 15.0
 Spawn = Callable[[Coroutine[Any, Any, None], str], None]
 
 
+class _NoRoom(Unavailable):
+    """The disk is too full for a manager."""
+
+
 class ManagerRole:
     """``manager`` is None on a worker, and while the manager side cannot run."""
 
@@ -365,7 +369,7 @@ class ManagerRole:
 
     def _must_have_room(self) -> None:
         if self._room.look() and self._lacks_room():
-            raise Unavailable(f"cannot write: {self._room.trouble}")
+            raise _NoRoom(f"cannot write: {self._room.trouble}")
 
     def _say(self, trouble: str) -> None:
         if self._outgrown:
@@ -387,4 +391,4 @@ def _cannot_start(err: Exception) -> str:
             f"damaged log: {err}. It gets an intact one from the other managers as soon as a majority of them works. If there is no other "
             "manager, recover from a backup (docs/recovery.md)"
         )
-    return str(err) if str(err).startswith("cannot write") else f"cannot start: {err}"
+    return str(err) if isinstance(err, _NoRoom) else f"cannot start: {err}"

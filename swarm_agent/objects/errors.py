@@ -6,9 +6,11 @@
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import Final, Self
 
 import msgspec
+
+from swarm_agent.objects.causes.codes import Cause
 
 UNDECODABLE: Final = (msgspec.MsgspecError, UnicodeError, RecursionError)
 """What msgspec raises for bytes that are not what they should be, such as text that is not UTF-8."""
@@ -25,6 +27,11 @@ class SwarmError(Exception):
 
     http_status = 500
     code = "Unknown"  # the gRPC status name; Docker's clients match on it
+    cause_code: str = ""  # a ``Cause``, for errors that a client handles specially
+
+    def with_cause(self, code: str) -> Self:
+        self.cause_code = code
+        return self
 
 
 class UserError(SwarmError):
@@ -94,6 +101,7 @@ class OutOfSequence(SwarmError):
     """A write was based on an outdated version of the record (Docker's text and status)."""
 
     http_status = 500
+    cause_code = Cause.OUT_OF_SEQUENCE
 
     def __init__(self) -> None:
         super().__init__("update out of sequence")
@@ -104,6 +112,7 @@ class NoLeader(Unavailable):
 
     http_status = 500
     code = "Unknown"
+    cause_code = Cause.NO_LEADER
 
     def __init__(self) -> None:
         super().__init__(

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.errors import FailedPrecondition, SwarmError, Unavailable, UserError
 from swarm_agent.raft.core.conf import Member
 
 
 class NotLeader(Unavailable):
     """Nothing was done. Ask ``leader``; if it is None, wait until there is one."""
+
+    cause_code = Cause.NO_LEADER
 
     def __init__(self, leader: Member | None) -> None:
         who = f"ask {leader.node_id} at {leader.addr}" if leader else "there is no leader now, try again"

@@ -19,6 +19,7 @@ import msgspec
 from swarm_agent.ca.ca import SERVER_NAME, Subject
 from swarm_agent.ca.identity_files import NodeIdentity
 from swarm_agent.objects import limits
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.errors import (
     UNDECODABLE,
     AlreadyExists,
@@ -71,6 +72,8 @@ _CODES: dict[str, type[SwarmError]] = {
 
 class Redirect(SwarmError):
     """Only the leader can do this. ``addr``: its RPC address, "" if no leader is known."""
+
+    cause_code = Cause.NO_LEADER
 
     def __init__(self, addr: str) -> None:
         super().__init__("this manager is not the leader")

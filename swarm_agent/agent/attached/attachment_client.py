@@ -8,6 +8,8 @@ from collections.abc import Awaitable, Callable, Iterable
 import msgspec
 
 from swarm_agent.network.model.contract import Endpoint, LocalNetwork, NetworkView, Overlay
+from swarm_agent.objects.causes import decoder
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.commands import AttachContainer, DetachContainer, WantedNetwork
 from swarm_agent.objects.errors import UNDECODABLE, SwarmError, Unavailable
 from swarm_agent.objects.stored.records import Attachment, AttachmentState
@@ -30,7 +32,7 @@ class LeaderRefused(SwarmError):
 
     @property
     def address_in_use(self) -> bool:
-        return str(self).endswith("is already in use")
+        return self.cause_code == Cause.ADDRESS_IN_USE
 
 
 class AttachmentClient:
@@ -92,12 +94,13 @@ class AttachmentClient:
         if reply.status < 400:
             return reply
         try:
-            text = str(msgspec.json.decode(reply.body)["message"])
+            body = msgspec.json.decode(reply.body)
+            text, cause = str(body["message"]), decoder.read_api_error(body)
         except (*UNDECODABLE, KeyError, TypeError):
-            text = reply.body.decode(errors="replace")
+            text, cause = reply.body.decode(errors="replace"), ""
         if reply.status == 503:
             raise Unavailable(text.rpartition(" desc = ")[2])
-        refused = LeaderRefused(text)
+        refused = LeaderRefused(text).with_cause(cause)
         # docker run takes "not found" for an image that it has to pull
         refused.http_status = 400 if reply.status == 404 else reply.status
         raise refused

@@ -26,6 +26,8 @@ from swarm_agent.dashboard.layout import PATH, build_url, count, render, slot
 from swarm_agent.dashboard.stack_pages import describe_fields
 from swarm_agent.http.server import HttpError, Request, Response
 from swarm_agent.manager.overview import SwarmFacts, node_name
+from swarm_agent.objects.causes import decoder
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.commands import (
     AnyCommand,
     PauseUpdate,
@@ -36,7 +38,7 @@ from swarm_agent.objects.commands import (
     UpdateNode,
     UpdateService,
 )
-from swarm_agent.objects.errors import OutOfSequence, SwarmError, strip_rpc_prefix
+from swarm_agent.objects.errors import SwarmError, strip_rpc_prefix
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec.specs import Replicated, ServiceMode, ServiceSpec
 from swarm_agent.objects.stored.records import Node, Service
@@ -121,7 +123,7 @@ async def carry_out(backend: Reader, request: Request, facts: SwarmFacts) -> Res
             await _must_be_as_planned(backend, request, form)
         await _asked(backend, request, command)
     except SwarmError as err:
-        refused = err.http_status < 500 or str(OutOfSequence()) in str(err)
+        refused = err.http_status < 500 or err.cause_code == Cause.OUT_OF_SEQUENCE
         said = "Nothing was changed" if refused else "The outcome is unknown"
         return await respond_with_error(request, f"{said}: {err}", err.http_status, back)
     return Response(303, b"", (("Location", f"{PATH}/{back}"),))
@@ -315,7 +317,9 @@ async def _asked(backend: Reader, request: Request, question: AnyCommand) -> Jso
     answer = await at_leader(backend, request, question)
     told: Json = msgspec.json.decode(answer.body or b"{}")
     if answer.status >= 400:
-        raise HttpError(answer.status, strip_rpc_prefix(told["message"]))
+        raise HttpError(answer.status, strip_rpc_prefix(told["message"])).with_cause(
+            decoder.read_api_error(told)
+        )
     return told
 
 

@@ -17,6 +17,8 @@ from swarm_agent.control.scheduler.usage import bare
 from swarm_agent.http.server import HttpError, Response, json_response
 from swarm_agent.network.model.plan import is_ipv4
 from swarm_agent.objects import features
+from swarm_agent.objects.causes import decoder
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.commands import AttachContainer, DetachContainer, WantedNetwork
 from swarm_agent.objects.errors import (
     AlreadyExists,
@@ -44,12 +46,18 @@ async def attach(backend: Leader, command: AttachContainer) -> Response:
     if not _ID.fullmatch(id_):
         raise InvalidSpec("invalid attachment id")
     found = await _allocate(backend, id_, command, exhausted=False)
-    if found.refused.startswith("no free address"):
+    if _get_cause(found) == Cause.NO_FREE_ADDRESS:
         found = await _allocate(backend, id_, command, exhausted=True)
     if found.refused:
         await _write(backend, id_, lambda: _undo_refused(backend.store, id_))
-        raise FailedPrecondition(f"container {command.container} gets no address: {found.refused}")
+        raise FailedPrecondition(
+            f"container {command.container} gets no address: {found.refused}"
+        ).with_cause(_get_cause(found))
     return json_response(msgspec.to_builtins(found), 201)
+
+
+def _get_cause(attachment: Attachment) -> str:
+    return attachment.refused_code or decoder.decode_refusal(attachment.refused)
 
 
 async def _allocate(backend: Leader, id_: str, command: AttachContainer, *, exhausted: bool) -> Attachment:

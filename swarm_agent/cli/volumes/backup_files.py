@@ -15,9 +15,15 @@ from pathlib import Path
 from typing import IO, Any
 from urllib.parse import quote, unquote_to_bytes, urlencode
 
-from swarm_agent.cli.client import UNKNOWN_ROUTE, ApiConnection, Failed, add_command, describe_refusal
+from swarm_agent.cli.client import (
+    ApiConnection,
+    Failed,
+    add_command,
+    make_failure,
+)
 from swarm_agent.cli.terminal import escape_controls
 from swarm_agent.cli.volumes.backups import add_repository_arguments, build_repository_query
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.units import format_bytes
 
 PATIENCE_S = 420.0  # longer than the agent's timeouts, whose errors have the cause
@@ -103,10 +109,10 @@ def _request(path: str, arguments: argparse.Namespace, what: str) -> Iterator[ht
             raise Failed(connection.describe_failure(err)) from err
         with response:
             if response.status >= 400:
-                message = describe_refusal(response.status, _read(response, 1 << 20))
-                if message == UNKNOWN_ROUTE:
-                    message = "this agent cannot read the files of a backup: upgrade it"
-                raise Failed(escape_controls(message))
+                failure = make_failure(response.status, _read(response, 1 << 20))
+                if failure.cause_code == Cause.UNKNOWN_ROUTE:
+                    raise Failed("this agent cannot read the files of a backup: upgrade it")
+                raise Failed(escape_controls(str(failure)))
             yield response
 
 

@@ -11,11 +11,11 @@ from urllib.parse import quote
 from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.terminal import LiveRows, ProgressRow, is_terminal
 from swarm_agent.cli.volumes import restarts
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.units import format_bytes
 
 _TARGET = "/swarm-agent/volumes"
-_BACKING_UP = "has an operation in progress (backup)"
 POLL_S = 0.2
 RECONNECT_S = 30.0
 _STEPS = {
@@ -51,24 +51,32 @@ class FinishedOperation(NamedTuple):
     results: dict[str, Json]
 
 
-def run_operation(
-    path: str, arguments: argparse.Namespace, verb: str, body: dict[str, Any]
-) -> FinishedOperation | None:
-    """Start an operation and show its progress. Returns None unless it ran to its end; raises Failed."""
-    name = arguments.volume
-    target, body = f"{_TARGET}/{quote(name, safe='')}", {**body, "DryRun": arguments.dry_run}
+def _start_backup(path: str, name: str, target: str, body: Json) -> Any:
+    """Start a backup, after the end of an automatic one that is running."""
     try:
-        started = call(path, "POST", f"{target}/{verb}", body)
+        return call(path, "POST", f"{target}/backup", body)
     except Failed as err:
-        # A restore must not wait: the latest backup would then have the data that it is meant to replace.
-        if verb != "backup" or arguments.dry_run or arguments.detach or _BACKING_UP not in str(err):
+        if err.cause_code != Cause.BACKUP_RUNNING:
             raise
         if running := call(path, "GET", target)["Operation"]:
             if not running["Automatic"]:
                 raise
             print(f"{name}: waiting for an automatic backup to end", file=sys.stderr)
             _follow(path, running["ID"])
-        started = call(path, "POST", f"{target}/{verb}", body)
+        return call(path, "POST", f"{target}/backup", body)
+
+
+def run_operation(
+    path: str, arguments: argparse.Namespace, verb: str, body: dict[str, Any]
+) -> FinishedOperation | None:
+    """Start an operation and show its progress. Returns None unless it ran to its end; raises Failed."""
+    name = arguments.volume
+    target, body = f"{_TARGET}/{quote(name, safe='')}", {**body, "DryRun": arguments.dry_run}
+    # A restore must not wait: the latest backup would then have the data that it is meant to replace.
+    may_wait = verb == "backup" and not (arguments.dry_run or arguments.detach)
+    started = (
+        _start_backup(path, name, target, body) if may_wait else call(path, "POST", f"{target}/{verb}", body)
+    )
     if not started["Changed"]:
         print(f"{name}: already on {started['Node']}" if verb == "move" else f"{name}: nothing to {verb}")
         return None

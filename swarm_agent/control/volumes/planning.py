@@ -25,6 +25,7 @@ from swarm_agent.control.volumes import (
     verification,
 )
 from swarm_agent.objects import features
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
 from swarm_agent.objects.labels.volume_options import PREFIX, BackupPolicy
@@ -549,7 +550,7 @@ class VolumePlanner:
             raise FailedPrecondition(
                 f"volume {volume.id} has an operation in progress ({volume.operation.kind}): "
                 f"wait for it, or run swarmctl volume cancel {volume.id}"
-            )
+            ).with_cause(Cause.BACKUP_RUNNING if volume.operation.kind == "backup" else "")
 
     def _check_source(self, volume: ManagedVolume, tool: str) -> None:
         self._check_idle(volume)

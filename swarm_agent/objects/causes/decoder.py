@@ -8,6 +8,8 @@ Each ``decode`` function returns an empty result for a sentence without a known 
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
+from typing import Any
 
 from swarm_agent.objects.causes.codes import Cause, UpdateCause
 
@@ -90,7 +92,12 @@ def decode_refusal(text: str) -> str:
     return Cause.ADDRESS_IN_USE if text.endswith("is already in use") else ""
 
 
-def decode_api_error(message: str) -> str:
+def read_api_error(body: Mapping[str, Any]) -> str:
+    """Return the cause in the body of an error response. Older agents and engines send only a message."""
+    return str(body.get("cause") or _decode_api_error(str(body["message"])))
+
+
+def _decode_api_error(message: str) -> str:
     if message == "page not found":  # agents pass unknown paths to the engine
         return Cause.UNKNOWN_ROUTE
     return next((code for text, code in _API_ERRORS if text in message), "") or decode_refusal(message)

@@ -13,6 +13,14 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[1]
 MAX_LINES = 600  # of a module
 MAX_MODULES = 30  # in a folder
+DECODER = "objects/causes/decoder.py"
+TEXT_FIELDS = frozenset({"message", "err", "error", "refused", "text", "what", "failure"})
+# These packages run no other programs, so an exception's text is ours.
+DECIDING = frozenset({"access", "api", "cli", "control", "dispatcher", "manager"})
+FOREIGN = frozenset({"unknown field"})  # the words of libraries, which these packages may match
+MATCHERS = frozenset(
+    {"startswith", "endswith", "partition", "rpartition", "split", "removeprefix", "removesuffix", "find"}
+)
 
 
 def shared_names(package: Path) -> list[str]:
@@ -50,9 +58,71 @@ def find_crowded_folders(package: Path) -> list[str]:
     ]
 
 
+def find_read_sentences(package: Path) -> list[str]:
+    """Only the decoder compares or splits our own sentences, because a rewording must change no decision."""
+    return [
+        f"{path.relative_to(package.parent)}:{line} compares or splits a sentence. "
+        f"Decide on a code of objects/causes/codes.py; only {DECODER} reads sentences"
+        for path in sorted(package.rglob("*.py"))
+        if path != package / DECODER
+        for line in _list_reading_lines(ast.parse(path.read_text()), path.relative_to(package).parts[0])
+    ]
+
+
+def _list_reading_lines(tree: ast.Module, package: str) -> list[int]:
+    shared = {
+        alias.asname or alias.name
+        for node in tree.body
+        if isinstance(node, ast.ImportFrom) and node.module == "swarm_agent.objects.causes.sentences"
+        for alias in node.names
+    }
+    local = {
+        ast.unparse(node.targets[0])
+        for node in tree.body
+        if isinstance(node, ast.Assign) and _has_words(node.value, set())
+    }
+    lines = set()
+    for node in ast.walk(tree):
+        operands = _list_operands(node)
+        names = {one.id for operand in operands for one in ast.walk(operand) if isinstance(one, ast.Name)}
+        is_text = package in DECIDING and any(map(_is_text, operands))
+        if names & shared or (is_text and any(_has_words(one, local) for one in operands)):
+            lines.add(operands[0].lineno)
+    return sorted(lines)
+
+
+def _list_operands(node: ast.AST) -> list[ast.expr]:
+    if isinstance(node, ast.Compare):
+        return [node.left, *node.comparators]
+    if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr in MATCHERS:
+        return [node.func.value, *node.args]
+    return []
+
+
+def _is_text(node: ast.expr) -> bool:
+    if isinstance(node, ast.Attribute):
+        return node.attr in TEXT_FIELDS
+    return ast.unparse(node) in ("str(err)", "str(error)")
+
+
+def _has_words(node: ast.expr, constants: set[str]) -> bool:
+    """Whether an expression has a string with a space, or names a constant that has one."""
+    return any(
+        (
+            isinstance(one, ast.Constant)
+            and isinstance(one.value, str)
+            and " " in one.value
+            and one.value not in FOREIGN
+        )
+        or (isinstance(one, ast.Name) and one.id in constants)
+        for one in ast.walk(node)
+    )
+
+
 def main() -> int:
     package = ROOT / "swarm_agent"
     breaches = shared_names(package) + long_modules(package) + find_crowded_folders(package)
+    breaches += find_read_sentences(package)
     for breach in breaches:
         print(breach)
     return 1 if breaches else 0

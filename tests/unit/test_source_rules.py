@@ -4,7 +4,16 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from devtools.source_rules import MAX_LINES, MAX_MODULES, find_crowded_folders, long_modules, shared_names
+import pytest
+
+from devtools.source_rules import (
+    MAX_LINES,
+    MAX_MODULES,
+    find_crowded_folders,
+    find_read_sentences,
+    long_modules,
+    shared_names,
+)
 
 
 def planted(root: Path, **modules: str) -> Path:
@@ -39,3 +48,24 @@ def test_crowded_folder_is_found(tmp_path):
     assert find_crowded_folders(package) == []
     (package / "another.py").touch()
     assert find_crowded_folders(package)[0].startswith("product has 31 modules")
+
+
+@pytest.mark.parametrize(
+    ("path", "source", "is_refused"),
+    [
+        ("control/a.py", 'task.status.message == "the node is gone"', True),
+        ("control/a.py", 'GONE = "is gone"\nany(GONE in reason.text for reason in reasons)', True),
+        ("cli/a.py", '"in progress" in str(err)', True),
+        ("api/a.py", 'status.message.partition("; ")', True),
+        ("agent/a.py", "from swarm_agent.objects.causes.sentences import UNFIT\nblame == UNFIT", True),
+        ("agent/a.py", '"is too new" in str(err)', False),  # the engine's words
+        ("control/a.py", "old.message == new.message", False),
+        ("control/a.py", "status.cause == Cause.NODE_FAULT", False),
+        ("objects/causes/decoder.py", 'status.message == "the node is gone"', False),
+    ],
+)
+def test_only_the_decoder_reads_sentences(tmp_path, path, source, is_refused):
+    file = tmp_path / "package" / path
+    file.parent.mkdir(parents=True)
+    file.write_text(source)
+    assert len(find_read_sentences(tmp_path / "package")) == is_refused

@@ -13,6 +13,7 @@ import os
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.labels.host_paths import list_paths
 from swarm_agent.objects.spec.host_mounts import list_fixed_binds
@@ -128,7 +129,9 @@ class PathChecker:
                     state = await self._inspect(path, False, self._memory)
                 if state.unmounted:
                     self._due.set()
-                    raise FailedPrecondition(f"host path {path} is empty, and its disk is not mounted")
+                    raise FailedPrecondition(
+                        f"host path {path} is empty, and its disk is not mounted"
+                    ).with_cause(Cause.PATH_MISSING)
 
     async def run(self) -> None:
         last = None

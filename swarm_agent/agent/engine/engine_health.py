@@ -19,7 +19,7 @@ from swarm_agent.agent.engine.engine_client import OWN_CONNECTION, Engine, Engin
 from swarm_agent.agent.engine.engine_disks import DiskStatistics
 from swarm_agent.agent.engine.probe_schedule import ProbeSchedule
 from swarm_agent.http.client import EngineUnreachable
-from swarm_agent.objects.causes.sentences import NODE_FAULT, UNFIT
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.stored.conditions import (
     ENGINE_DISK,
     ENGINE_FAILING,
@@ -152,7 +152,7 @@ class EngineHealth:
             self._calls.remove(began)
 
     async def diagnose(self, error: BaseException, *, starting: bool) -> str:
-        """Check the node after a task's failure. Returns its status message if the node is to blame."""
+        """Check the node after a task's failure. Returns the cause code if the node is to blame."""
         failed_at, text = _now(), str(error).lower()
         cause: BaseException | None = error
         while cause is not None and not isinstance(cause, EngineError):
@@ -167,8 +167,8 @@ class EngineHealth:
                     await self._probe()
                     self.suspect()  # which cleans up
         if self._conditions.blocking:
-            return NODE_FAULT
-        return UNFIT if cause is not None and NO_SPACE in text else ""
+            return Cause.NODE_FAULT
+        return Cause.NODE_UNFIT if cause is not None and NO_SPACE in text else ""
 
     async def is_runtime_suspect(self, since: float) -> bool:
         """Return whether the engine may be unable to run a program, or was so recently or after ``since``."""

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple, Protocol
 
 from swarm_agent.agent.engine.engine_client import Engine, EngineError, json_lines
 from swarm_agent.agent.engine.pulled_images import PulledImages
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.causes.sentences import PULL_STALLED
 from swarm_agent.objects.images import is_image_id, is_uploaded, parse_image, to_local_name, to_pinned_name
 from swarm_agent.objects.labels.handover import MIGRATION
@@ -39,6 +40,12 @@ _CAUSES = (
     ("not found|manifest unknown|does not exist|pull access denied", ""),
     ("denied|forbidden", "registry denied access"),
 )
+
+
+class ReportDetail(Protocol):
+    """Receives an addition to a task's status message, and its cause code if it has one."""
+
+    def __call__(self, detail: str, code: str = "", /) -> None: ...
 
 
 class PullLimits(NamedTuple):
@@ -113,7 +120,7 @@ class Images:
         *,
         refresh: bool = True,
         task: Task | None = None,
-        report: Callable[[str], None] = lambda _detail: None,
+        report: ReportDetail = lambda _detail, _code="": None,
     ) -> str:
         """Make the image available, and return the name or id to create a container from.
 
@@ -166,7 +173,7 @@ class Images:
             return bool((inspected.get("Identity") or {}).get("Pull"))
         return bool(inspected.get("RepoDigests"))
 
-    async def _ensure_copy(self, image: str, report: Callable[[str], None]) -> str:
+    async def _ensure_copy(self, image: str, report: ReportDetail) -> str:
         """Return the local name of the managers' copy, or "" if the registry has to provide the image."""
         if self._await_copy is None:
             return ""
@@ -185,7 +192,7 @@ class Images:
         logins: Sequence[str],
         revision_id: str,
         limits: PullLimits,
-        report: Callable[[str], None],
+        report: ReportDetail,
     ) -> EngineError | None:
         """Pull unless the same attempt has just failed, and return the error if there is one."""
         now = asyncio.get_running_loop().time
@@ -202,7 +209,7 @@ class Images:
         return None
 
     async def _wait(
-        self, image: str, logins: Sequence[str], limits: PullLimits | None, report: Callable[[str], None]
+        self, image: str, logins: Sequence[str], limits: PullLimits | None, report: ReportDetail
     ) -> None:
         """Pull with each login until one succeeds."""
         response_s, total_s = limits or (None, None)
@@ -222,7 +229,7 @@ class Images:
             timer.cancel()
             report("")
 
-    async def _report_progress(self, image: str, report: Callable[[str], None]) -> None:
+    async def _report_progress(self, image: str, report: ReportDetail) -> None:
         now = asyncio.get_running_loop().time
         began, reported = now(), ""
         await asyncio.sleep(REPORT_AFTER_S)
@@ -230,7 +237,7 @@ class Images:
             stalled = now() - max(began, self._progress.get(image, began)) >= STALLED_S
             detail = f"pulling {_with_tag(image)}" + (f": {PULL_STALLED}" if stalled else "")
             if detail != reported:
-                report(reported := detail)
+                report(reported := detail, Cause.PULL_STALLED if stalled else "")
             await asyncio.sleep(STALL_CHECK_S)
 
     async def _join(self, image: str, login: str, response_s: float | None) -> None:

@@ -12,6 +12,7 @@ from typing import Any
 from swarm_agent.agent.containers.adapter import ContainerAdapter
 from swarm_agent.agent.containers.exit_watch import ExitWatch
 from swarm_agent.agent.containers.state import ContainerPhase, ContainerState, is_another_run
+from swarm_agent.agent.engine.images import ReportDetail
 from swarm_agent.agent.tasks.container import container_name
 from swarm_agent.agent.tasks.container_setup import ContainerSetup, Shared
 from swarm_agent.agent.tasks.container_words import end_of, health_of
@@ -24,6 +25,7 @@ from swarm_agent.agent.tasks.task_networks import left, local_addresses
 from swarm_agent.network.host.engine_networks import name_of
 from swarm_agent.network.model import gateway_networks
 from swarm_agent.network.model.contract import NODE_NETWORK_ID
+from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.spec import defaults
@@ -73,8 +75,8 @@ class ContainerController:
         self.addresses = task.status.addresses  # on local networks
         self.endpoints: frozenset[str] = frozenset()  # ids of its network endpoints, as last seen
         self.grace_s = defaults.stop_grace(spec) / defaults.SECOND
-        self.report_detail: Callable[[str], None] = lambda _detail: None  # for the status message
-        self.report_message: Callable[[str], None] = lambda _message: None
+        self.report_detail: ReportDetail = lambda _detail, _code="": None  # for the status message
+        self.report_not_listening: Callable[[str], None] = lambda _message: None
         self._image = spec.image or ""
         self._news = asyncio.Event()
         self._started = task.status.state >= TaskState.STARTING  # a process may exist
@@ -91,8 +93,8 @@ class ContainerController:
         step = revision.pre_start
         self._step = PreStartStep(shared.containers, task, step, self._news) if step else None
 
-    def _report_detail(self, detail: str) -> None:
-        self.report_detail(detail)
+    def _report_detail(self, detail: str, code: str = "") -> None:
+        self.report_detail(detail, code)
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -201,7 +203,7 @@ class ContainerController:
             await self._check_health(state)
             reporter.report(health_of(state.details))
             if healthy and self._route is not None:
-                await self._route.wait(state.pid, self._news, self.report_message)
+                await self._route.wait(state.pid, self._news, self.report_not_listening)
             else:
                 soon = await wait_for_event(self._news, RESULT_S if soon else None)
 
@@ -245,7 +247,8 @@ class ContainerController:
         if code or state.error:
             resources = self.revision.template.resources
             memory = (resources and resources.limits and resources.limits.memory_bytes) or 0
-            raise TaskFailed(end_of(state.details, memory), code)
+            cause = Cause.OUT_OF_MEMORY if state.details.get("OOMKilled") else ""
+            raise TaskFailed(end_of(state.details, memory), code).with_cause(cause)
 
     async def _check_health(self, state: ContainerState) -> None:
         """Stop an unhealthy container, and raise TaskFailed."""

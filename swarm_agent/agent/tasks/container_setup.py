@@ -14,7 +14,7 @@ from swarm_agent.agent.containers.host_containers import HostContainers
 from swarm_agent.agent.engine.api_changes import adapt_container, add_endpoint_sysctls
 from swarm_agent.agent.engine.engine_client import Engine, EngineError
 from swarm_agent.agent.engine.engine_health import EngineHealth
-from swarm_agent.agent.engine.images import Images
+from swarm_agent.agent.engine.images import Images, ReportDetail
 from swarm_agent.agent.tasks.container import create_body, needed_api
 from swarm_agent.agent.tasks.content_store import ContentStore
 from swarm_agent.agent.tasks.draining import LookAt, connections_of
@@ -72,7 +72,7 @@ class ContainerSetup:
         revision: Revision,
         logins: Mapping[str, tuple[str, ...]],
         volumes: tuple[str, ...],
-        report_detail: Callable[[str], None],
+        report_detail: ReportDetail,
     ) -> None:
         self._shared = shared
         self._engine = shared.engine
@@ -89,9 +89,9 @@ class ContainerSetup:
         logins, report = self._logins.get(image, ()), partial(self._set_detail, "image")
         return await self._shared.images.ensure(image, logins, task=self._task, report=report)
 
-    def _set_detail(self, subject: str, detail: str) -> None:
+    def _set_detail(self, subject: str, detail: str, code: str = "") -> None:
         self._details[subject] = detail
-        self._report_detail("; ".join(filter(None, self._details.values())))
+        self._report_detail("; ".join(filter(None, self._details.values())), code)
 
     async def describe_held_ports(self) -> str:
         """Describe the task's host-mode ports that a program of this host holds: clients would reach it."""

@@ -13,7 +13,9 @@ from swarm_agent.agent.tasks.container_controller import ContainerController, In
 from swarm_agent.agent.tasks.fsm import Do, after_error, next_step
 from swarm_agent.http.client import EngineUnreachable
 from swarm_agent.network.host.engine_networks import CannotMake
-from swarm_agent.objects.causes.sentences import NODE_FAULT, UNFIT
+from swarm_agent.objects.causes import decoder
+from swarm_agent.objects.causes.codes import Cause
+from swarm_agent.objects.causes.sentences import BLAME_MESSAGES, NODE_FAULT
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import SwarmError, Unavailable
 from swarm_agent.objects.spec.defaults import SECOND
@@ -28,7 +30,7 @@ CannotWrite = Callable[[OSError], bool]
 
 
 class Diagnose(Protocol):
-    """Checks the node after a failure. Returns the task's status message if the node is to blame, or ""."""
+    """Checks the node after a failure. Returns the cause code if the node is to blame, or ""."""
 
     async def __call__(self, error: BaseException, *, starting: bool) -> str: ...
 
@@ -71,9 +73,9 @@ class Runner:
         self.stuck: Stuck | None = None
         self.halted = False
         self.kill_reason = ""  # set if the node has killed the process, which is no fault of the task
-        self._detail = ""  # about its image
+        self._detail = self._detail_code = ""  # about its image
         controller.report_detail = self._set_detail
-        controller.report_message = lambda message: self._move(self.status.state, message, self.status.err)
+        controller.report_not_listening = lambda message: self._set_message(message, Cause.NOT_LISTENING)
         self._changed = asyncio.Event()
         self._loop_task = asyncio.create_task(self._run(), name=f"task {controller.task.id}")
 
@@ -138,14 +140,16 @@ class Runner:
             except TaskFailed as err:
                 if isinstance(err, Interfered) and self.desired < TaskState.SHUTDOWN:
                     self._interfered(self.task, str(err))
-                self._fail(str(err), await self._blame(err))
+                self._fail(str(err), await self._blame(err), err.cause_code)
             except (EngineUnreachable, Unavailable) as err:
                 self._note(str(err))
                 await asyncio.sleep(RETRY_S)
             except CannotMake as err:
-                await self._give_up(step.do, str(err), await self._blame(err) or UNFIT)
+                await self._give_up(
+                    step.do, str(err), await self._blame(err) or Cause.NODE_UNFIT, err.cause_code
+                )
             except SwarmError as err:
-                await self._give_up(step.do, str(err), await self._blame(err))
+                await self._give_up(step.do, str(err), await self._blame(err), err.cause_code)
             except OSError as err:
                 if self._cannot_write(err):
                     text = f"this node cannot write what the task needs: {err.strerror}"
@@ -216,13 +220,13 @@ class Runner:
             else:
                 return
 
-    async def _give_up(self, do: Do, err: str, message: str = "") -> None:
+    async def _give_up(self, do: Do, err: str, blame: str = "", err_code: str = "") -> None:
         """Fail the task after an operation that may have partly succeeded. Stop the container first: a task is reported as ended only when it
         has released its addresses, ports and resources."""
-        self._note(err)
+        self._note(err, err_code)
         if self.status.state >= TaskState.STARTING or do is Do.SHUTDOWN:
             await self._stop()
-        self._fail(err, message)
+        self._fail(err, blame, err_code)
 
     async def _stop(self) -> None:
         while True:
@@ -245,7 +249,7 @@ class Runner:
         """Carry out the operation; returns False if it was cancelled because a new desired state made it pointless."""
         operations: dict[Do, Callable[[], Coroutine[Any, Any, None]]] = {
             Do.PREPARE: self.controller.prepare,
-            Do.START: lambda: self.controller.start(self._note),
+            Do.START: lambda: self.controller.start(self._note_failed_check),
             Do.WAIT: lambda: self.controller.wait(self._well),
             Do.SHUTDOWN: self._drain_and_stop,
         }
@@ -276,23 +280,31 @@ class Runner:
         await self.controller.shutdown()
 
     # --- status --------------------------------------------------------------------------------------------------
-    def _set_detail(self, detail: str) -> None:
+    def _set_detail(self, detail: str, code: str = "") -> None:
         if detail != self._detail:
-            self._detail = detail
-            self._move(self.status.state, self.status.message.partition("; ")[0], self.status.err)
+            step_code = "" if self.status.message_code == self._detail_code else self.status.message_code
+            self._detail, self._detail_code = detail, code
+            self._set_message(decoder.split_task_message(self.status.message)[0], step_code)
 
-    def _move(self, state: TaskState, message: str, err: str = "") -> None:
+    def _set_message(self, message: str, code: str) -> None:
+        self._move(self.status.state, message, self.status.err, code=code, err_code=self.status.err_code)
+
+    def _move(
+        self, state: TaskState, message: str, err: str = "", *, code: str = "", err_code: str = ""
+    ) -> None:
         if self.halted and state.terminal:
-            message = NODE_FAULT
+            message, code = NODE_FAULT, Cause.NODE_FAULT
         elif self._detail and not state.terminal:
-            message = f"{message}; {self._detail}"
+            message, code = f"{message}; {self._detail}", code or self._detail_code
         now = self._now()
         container = self.controller.container if self.controller.container.container_id else None
         self.status = msgspec.structs.replace(
             self.status,
             state=state,
             message=message,
+            message_code=code,
             err=hide_in_error(err),
+            err_code=err_code,
             timestamp=now,
             container=container or self.status.container,
             ports=self.controller.ports,
@@ -307,22 +319,26 @@ class Runner:
         at = self.controller.exited_at
         return 0 if at is None else int((asyncio.get_running_loop().time() - at) * SECOND)
 
-    def _fail(self, err: str, message: str = "") -> None:
+    def _fail(self, err: str, blame: str = "", err_code: str = "") -> None:
         if self.kill_reason:
-            err, message = self.kill_reason, NODE_FAULT
+            err, blame, err_code = self.kill_reason, Cause.NODE_FAULT, ""
         if self.desired >= TaskState.SHUTDOWN:
-            self._move(TaskState.SHUTDOWN, "shutdown", err)
+            self._move(TaskState.SHUTDOWN, "shutdown", err, err_code=err_code)
             return
         log.info("%s: %s", self.task.name, hide_in_error(err), extra={"task": self.task.id})
-        self._move(after_error(self.status.state), message or self.status.message, err)
+        message = BLAME_MESSAGES[blame] if blame else self.status.message
+        self._move(after_error(self.status.state), message, err, code=blame, err_code=err_code)
 
     def _well(self, trouble: str) -> None:
         """The engine reports that the container is running. ``trouble``: what is wrong with its networks, or ""."""
         self._note(trouble)
 
-    def _note(self, err: str) -> None:
+    def _note_failed_check(self, output: str) -> None:
+        self._note(output, Cause.CHECK_FAILED if output else "")
+
+    def _note(self, err: str, code: str = "") -> None:
         """Report trouble that may pass as the task's error, without changing its state."""
         err = hide_in_error(err)
         if self.status.err != err:
-            self.status = msgspec.structs.replace(self.status, err=err, timestamp=self._now())
+            self.status = msgspec.structs.replace(self.status, err=err, err_code=code, timestamp=self._now())
             self._report(self.task.id, self.status)

@@ -14,6 +14,7 @@ NODE_FAULT = "the node cannot run tasks"
 UNFIT = "the node lacks what the task needs"
 NOT_LISTENING = "waiting for port"
 PULL_STALLED = "the pull makes no progress"
+BLAME_MESSAGES: dict[str, str] = {Cause.NODE_FAULT: NODE_FAULT, Cause.NODE_UNFIT: UNFIT}
 
 CHECK_FAILS = "the health check fails"  # begins a task's error
 VOLUME_HELD = "is held for an operation"  # in the reason of a waiting task

@@ -103,7 +103,11 @@ class Host:
         self.images = {"web:1": "sha256:old", "sha256:old": "sha256:old"}
         self.registry, self.pull_s = registry, pull_s
         self.pulls = self.open = 0
-        self.details = []
+        self.details, self.codes = [], []
+
+    def report(self, detail, code=""):
+        self.details.append(detail)
+        self.codes.append(code)
 
     async def call(self, _method, path):
         name = path.removeprefix("/images/").removesuffix("/json")
@@ -139,7 +143,7 @@ class Host:
 
     async def start(self, images, task, name="web:1", logins=()):
         """Return the id of the image that the task would run."""
-        return self.images[await images.ensure(name, logins, task=task, report=self.details.append)]
+        return self.images[await images.ensure(name, logins, task=task, report=self.report)]
 
 
 def make_task(cause, revision="r1", **more):
@@ -196,6 +200,7 @@ def test_change_waits_for_the_current_tag_right_after_a_failed_pull(earlier, tas
         host.registry, host.details = "works", []
         assert await host.start(images, task) == "sha256:new"
         assert host.details == ["pulling web:1", "pulling web:1: the pull makes no progress", ""]
+        assert host.codes[-3:] == ["", "pull_stalled", ""]
 
     run(scenario())
 
@@ -286,5 +291,9 @@ def test_containerd_store_reports_a_failed_pull_only_for_a_pulled_image(identity
             return {**await super().call(method, path), "Descriptor": {}, "Identity": identity}
 
     details = []
-    run(Images(Engine29("connection refused")).ensure("web:1", report=details.append))
+    run(
+        Images(Engine29("connection refused")).ensure(
+            "web:1", report=lambda text, _code="": details.append(text)
+        )
+    )
     assert any("using the local image" in detail for detail in details) == is_reported

@@ -77,6 +77,7 @@ class Script:
         await self._play("prepare")
 
     async def start(self, sick: Callable[[str], None]) -> None:
+        self.sick = sick
         await self._play("start")
 
     async def wait(self, runs: Callable[[str], None]) -> None:
@@ -310,6 +311,42 @@ def test_how_a_task_ends(cues: dict[str, list[Any]], end: tuple[str, str, str]) 
         assert runner.status.state.terminal
         wiped = script.done[-1] == "wipe"
         assert wiped or end[0] == "complete", "wherever it failed, its secrets go"
+        await runner.detach()
+
+    run(story())
+
+
+@pytest.mark.parametrize(
+    ("error", "codes"),
+    [
+        (CannotMake("no such network here"), ("node_unfit", "")),
+        (TaskFailed("killed").with_cause("out_of_memory"), ("", "out_of_memory")),
+        (EngineError(400, "bad command"), ("", "")),
+    ],
+)
+def test_failure_has_cause_codes(error, codes):
+    async def story():
+        runner, _ = await walk(Script(prepare=[error]))
+        assert (runner.status.message_code, runner.status.err_code) == codes
+        await runner.detach()
+
+    run(story())
+
+
+def test_cause_codes_last_as_long_as_their_sentences():
+    async def story():
+        script = Script(prepare=[OK])
+        runner, _ = await walk(script)
+        script.report_detail("stalled", "pull_stalled")
+        assert (runner.status.message, runner.status.message_code) == ("starting; stalled", "pull_stalled")
+        script.report_detail("")
+        assert runner.status.message_code == ""
+        script.sick("it fails")
+        script.report_not_listening("no port")
+        script.report_detail("a warning")
+        assert (runner.status.message_code, runner.status.err_code) == ("not_listening", "check_failed")
+        script.sick("")
+        assert runner.status.err_code == ""
         await runner.detach()
 
     run(story())
@@ -563,6 +600,7 @@ def test_a_container_without_memory(limits: Limits | None, text: str) -> None:
         with pytest.raises(TaskFailed) as failure:
             await ours.wait()
         assert str(failure.value) == f"task: non-zero exit (137): {text}"
+        assert failure.value.cause_code == "out_of_memory"
 
     run(story())
 

@@ -8,7 +8,7 @@ import pytest
 from swarm_agent.dispatcher import claims
 from swarm_agent.objects.examination import Examination, PortReport, Trouble
 from swarm_agent.objects.spec.specs import NodeSpec
-from swarm_agent.objects.stored.records import Node, NodeDescription
+from swarm_agent.objects.stored.records import Node, NodeDescription, TaskStatus
 
 KEY = b"k" * 32
 NODE = Node(id="n1", spec=NodeSpec())
@@ -52,3 +52,8 @@ def test_what_a_node_says_of_a_port_is_one_line_each() -> None:
     port = PortReport(holder="a\nb", answers={"10.240.4.5": "no\x07"})
     believed = claims.examination(Examination(port=port), by_manager=False).port
     assert believed == PortReport(holder="a b", answers={"10.240.4.5": "no"})
+
+
+def test_cause_codes_are_bounded():
+    status = claims.status(TaskStatus(message_code="x" * 10_000, err_code="a\nb"))
+    assert (status.message_code, status.err_code) == ("x" * 64, "a b")

@@ -10,7 +10,7 @@ def test_page_is_short():
 
 
 def test_readme_shows_only_commands_that_the_page_tests():
-    opening = (ROOT / "README.md").read_text().partition("## Demo")[0]
-    deploy, install = re.findall(r"```sh\n.*?```", opening, re.DOTALL)
+    readme = (ROOT / "README.md").read_text()
+    _demo, deploy, install = re.findall(r"```sh\n.*?```", readme, re.DOTALL)
     assert deploy in PAGE
     assert install in PAGE

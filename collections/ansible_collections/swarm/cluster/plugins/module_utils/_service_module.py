@@ -126,7 +126,8 @@ class ServiceModule:
 
     # -- absent
 
-    def absent(self) -> Json:
+    def absent(self, *, is_replaced: bool = False) -> Json:
+        """A replaced service is always awaited, because its successor may write to the same data."""
         service = self.find()
         result = {"changed": service is not None, "service": {}, "changes": []}
         if service is None:
@@ -137,7 +138,7 @@ class ServiceModule:
         except ApiError as error:
             if error.status != 404:
                 raise
-        if self.params["wait"] and not self.module.check_mode:
+        if (self.params["wait"] or is_replaced) and not self.module.check_mode:
             self.wait_gone(service["ID"])
         return result
 
@@ -281,7 +282,7 @@ class ServiceModule:
         """
         alone = dict(_port_addresses.release_ports(spec), Name=f"check-{random.getrandbits(128):032x}")
         self.request(_client.DRY_RUN + "/services/create", None, alone, self.client.call)
-        self.absent()
+        self.absent(is_replaced=True)
 
     def request(self, path: str, query: Json | None, spec: Json, call: Callable[..., Any]) -> Json:
         """The swarm's response; {} in check mode if it lacks an object that the service needs."""

@@ -145,6 +145,8 @@ def _parse_entry(kind: str, validator: Any, item: Any, path: str) -> Entry:
     checked = validator.validate(item)
     secrets = frozenset(checked._no_log_values)
     errors += map(_describe_error, checked.errors.errors)
+    if isinstance(item.get("data"), (dict, list)):  # Ansible would store it in Python's notation
+        errors.append("data: must be text: convert it with to_json or to_yaml")
     if errors:
         raise Invalid(path, remove_values("; ".join(errors), secrets))
     for option in ("args", "data"):

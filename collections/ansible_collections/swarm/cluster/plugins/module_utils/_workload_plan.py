@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import Any
 
@@ -17,6 +18,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._workload_record imp
 )
 
 Json = dict[str, Any]
+_CONFLICT = re.compile("is already in use by|a host name has one certificate")
 
 
 class Plan:
@@ -49,6 +51,31 @@ class Plan:
         """Return the specifications of the declared services."""
         return [spec for run in self.runs for spec in run.specs]
 
+    def list_new_claims(self) -> set[tuple[str, str]]:
+        """Return the ports, host names and data that declared services do not have yet."""
+        claims = set()
+        for run in self.runs:
+            for spec in run.specs:
+                # A refused service may need another path of a host name that it has.
+                old = None if run.is_refused else self.objects.get(("service", spec["Name"].lower()))
+                claims |= rules.list_claims(spec) - rules.list_claims(old.spec if old else {})
+        return claims
+
+    def list_prerequisites(self) -> list[EntryRun]:
+        """Return the runs that create a login, network, secret or config."""
+        new = (run for run in self.runs if run.entry.key not in self.objects)
+        return [run for run in new if not (run.entry.has_tasks or run.entry.is_absent)]
+
+    def list_removals(self) -> list[EntryRun]:
+        """Return the runs that remove a service or stack."""
+        return [run for run in self.runs if run.entry.is_absent and run.entry.has_tasks]
+
+    def list_updates(self) -> list[EntryRun]:
+        """Return the other runs of present entries. A refused one is last: it needs another's port."""
+        first = self.list_prerequisites()
+        runs = (run for run in self.runs if not run.entry.is_absent and run not in first)
+        return sorted(runs, key=lambda run: run.is_refused)
+
     def list_owned(self, run: EntryRun) -> set[Key]:
         """Return the objects that the lists own once this entry is applied."""
         members = self.members[run.entry.key]
@@ -58,7 +85,7 @@ class Plan:
 
     def is_deferred(self, run: EntryRun, pruned: set[Key]) -> bool:
         """Whether an entry was refused while another service still has a port or host name that it needs."""
-        if not run.is_refused:
+        if not (run.is_refused and _CONFLICT.search(run.error)):
             return False
         wanted = {claim for spec in run.specs for claim in rules.list_claims(spec) if claim[0] != "data"}
         after = {("service", spec["Name"].lower()): rules.list_claims(spec) for spec in self.list_specs()}
@@ -78,7 +105,7 @@ class Plan:
             for claim in claims:
                 if (first := seen.setdefault(claim, run.entry)) is not run.entry:
                     yield f"{run.entry.label}: {first.label} also {claim}"
-            if problem := self._find_problem(run, record, pruned):
+            if problem := self._find_problem(run, record, pruned) or self._find_user(run, pruned):
                 yield f"{run.entry.label}: {problem}"
 
     def list_second_writers(self, staying: list[SwarmObject]) -> Iterator[str]:
@@ -105,10 +132,22 @@ class Plan:
         if run.error and not self.is_deferred(run, pruned):
             return run.error
         existing = {key for key in self.members[run.entry.key] if key[0] == "service" and key in self.objects}
-        if run.entry.is_absent or run.entry.params["adopt"] or not existing - record.owned:
+        if run.entry.is_absent or run.entry.params["adopt"] or existing <= record.owned.keys():
             return ""
         if run.error:
             return "exists, but was not created from this list: set adopt: true to replace its specification"
         return rules.find_adoption_problem(
-            run.entry.kind, run.result, {name for _, name in existing - record.owned}
+            run.entry.kind, run.result, {name for _, name in existing.difference(record.owned)}
         )
+
+    def _find_user(self, run: EntryRun, pruned: set[Key]) -> str:
+        """Refuse to replace a network, secret or config that a service still uses by then."""
+        entry, changes = run.entry, run.result.get("changes")
+        is_replaced = changes and (entry.kind == "network" or changes == [entry.kind])
+        if entry.is_absent or entry.key not in self.objects or not is_replaced:
+            return ""
+        for key in sorted(self.objects.keys() - pruned - self.removed):
+            one = self.objects[key]
+            if one.kind == "service" and entry.key in rules.list_references(one.spec, self.objects):
+                return f"force cannot replace it, because {one.label} uses it"
+        return ""

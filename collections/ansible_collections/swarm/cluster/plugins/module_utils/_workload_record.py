@@ -3,15 +3,16 @@
 
 The record is a config in the swarm. Unlike a label, it also covers logins and networks, and leaves
 specifications as they were declared. It has each object's id, so an object that somebody else has created
-under the same name is not owned.
+under the same name is not owned. An empty id marks an object that a run is about to create.
 """
 
 from __future__ import annotations
 
 import base64
+import contextlib
 import json
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
 from ansible_collections.swarm.cluster.plugins.module_utils._client import Client
@@ -56,8 +57,29 @@ def fetch_objects(client: Client) -> Objects:
     return {one.key: one for one in found}
 
 
+def _parse_rows(config: SwarmObject) -> list[list[str]]:
+    try:
+        rows = json.loads(base64.b64decode(config.spec.get("Data") or ""))["objects"]
+        return [[str(kind), str(name), str(id_), str(source)] for kind, name, id_, source in rows]
+    except (ValueError, KeyError, TypeError) as error:
+        problem = f"{config.label} is not a record of workloads: remove it, or choose another owner"
+        raise Invalid("owner", problem) from error
+
+
+def _map_existing(rows: list[list[str]], objects: Objects) -> dict[Key, str]:
+    return {
+        (kind, name): source
+        for kind, name, id_, source in rows
+        if (kind, name) in objects and objects[kind, name].id == id_
+    }
+
+
 class Record:
-    """``owned`` has the keys of the objects that exist and that this owner's lists have made or adopted."""
+    """``owned`` has the existing objects that this owner's lists have made or adopted, and their list's kind.
+
+    ``begun`` has those that an interrupted run was about to create. ``shared`` has those that another owner
+    has recorded, and the name of that record.
+    """
 
     def __init__(self, owner: str, objects: Objects) -> None:
         if not re.fullmatch(r"[a-z0-9]([a-z0-9_.-]{0,38}[a-z0-9])?", owner):
@@ -66,31 +88,27 @@ class Record:
             )
         self.name = RECORD_PREFIX + owner
         stored = objects.get(("config", self.name))
-        self._rows = self._parse(stored.spec.get("Data") or "") if stored else []
-        self.owned = {
-            (kind, name)
-            for kind, name, id_ in self._rows
-            if (kind, name) in objects and objects[kind, name].id == id_
-        }
+        self._rows = _parse_rows(stored) if stored else []
+        self.owned = _map_existing(self._rows, objects)
+        self.begun = {(kind, name) for kind, name, id_, _ in self._rows if not id_}
+        self.shared: dict[Key, str] = {}
+        for one in objects.values():
+            if one.kind == "config" and one.name.startswith(RECORD_PREFIX) and one is not stored:
+                with contextlib.suppress(Invalid):
+                    self.shared.update(dict.fromkeys(_map_existing(_parse_rows(one), objects), one.name))
 
-    def _parse(self, data: str) -> list[list[str]]:
-        try:
-            rows = json.loads(base64.b64decode(data))["objects"]
-            return [[str(kind), str(name), str(id_)] for kind, name, id_ in rows]
-        except (ValueError, KeyError, TypeError) as error:
-            problem = f"config {self.name} is not a record of workloads: remove it, or choose another owner"
-            raise Invalid("owner", problem) from error
-
-    def store(self, client: Client, objects: Objects, added: Iterable[Key] = ()) -> None:
+    def store(
+        self, client: Client, objects: Objects, added: Mapping[Key, str], begun: Iterable[Key] = ()
+    ) -> None:
         """Add objects, and drop those that no longer exist. Writes nothing if the record stays the same."""
-        self.owned = self.owned.union(added).intersection(objects)
-        rows = [[*key, objects[key].id] for key in sorted(self.owned)]
+        self.owned = {key: source for key, source in {**self.owned, **added}.items() if key in objects}
+        rows = [[*key, objects[key].id, source] for key, source in sorted(self.owned.items())]
+        rows += [[kind, name, "", kind] for kind, name in sorted(begun)]
         if rows == self._rows:
             return
         data = base64.b64encode(json.dumps({"objects": rows}).encode()).decode()
-        stored = objects.get(("config", self.name))
-        if stored is None:
-            client.call("POST", "/configs/create", body={"Name": self.name, "Data": data})
+        if self._rows or ("config", self.name) in objects:
+            client.call("POST", f"/swarm-agent/configs/{self.name}/versions", body={"Data": data})
         else:
-            client.call("POST", f"/swarm-agent/configs/{stored.id}/versions", body={"Data": data})
+            client.call("POST", "/configs/create", body={"Name": self.name, "Data": data})
         self._rows = rows

@@ -13,6 +13,15 @@ from ansible_collections.swarm.cluster.plugins.module_utils._workload_record imp
 Json = dict[str, Any]
 
 
+def _mask_state(state: Json, secrets: Collection[str]) -> Json:
+    """Mask the errors and logs in the state of a wait, which -vvv shows. Its names must stay as they are."""
+    pending = {
+        label: {key: remove_values(value, secrets) if key == "log" else value for key, value in one.items()}
+        for label, one in state["pending"].items()
+    }
+    return {**state, "pending": pending, "errors": remove_values(state["errors"], secrets)}
+
+
 class Report:
     def __init__(self) -> None:
         self.changes: list[str] = []
@@ -58,7 +67,7 @@ class Report:
             self._unpruned.append(one.label)
 
     def build_result(self, secrets: Collection[str], prune_option: str) -> Json:
-        """Return the module's result, with ``secrets`` masked. ``resume`` is meant only for the next run."""
+        """Return the module's result, with ``secrets`` masked."""
         warnings = list(dict.fromkeys(self._warnings))
         if self._unpruned:
             names = ", ".join(self._unpruned)
@@ -74,5 +83,5 @@ class Report:
             "awaited": self.awaited,
             **({"msg": "\n".join(self.errors)} if self.errors else {}),
         }
-        resume = {"resume": self.resume} if self.resume else {}
+        resume = {"resume": _mask_state(self.resume, secrets)} if self.resume else {}
         return {**remove_values(result, secrets), **resume, "changed": bool(self.changes)}

@@ -1,11 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """PRIVATE to this collection: what the lists of workloads may adopt and prune. Pure.
 
-1. An owned object is undeclared if its list is defined and does not have it. The list of a stack's objects is
-   that of the stacks.
+1. An owned object is undeclared if the list that had it last is defined and no list has it. One that another
+   owner has adopted is left to that owner.
 2. A secret, config or network stays while a service, a route or a backup target uses it.
 3. A service stays while its removal would, or might, delete an anonymous volume.
-4. An undeclared service goes before the others change if a declared one needs its port, host name or data.
+4. An undeclared service goes before the others change if a declared one takes its port, host name or data.
    Otherwise it goes last, when nothing calls it any more.
 5. An existing service is adopted if that resets nothing, and a stack if none of its services changes.
 """
@@ -38,11 +38,11 @@ def list_members(stack: Json) -> set[Key]:
 
 
 def list_undeclared(
-    objects: Objects, owned: Iterable[Key], declared: Collection[Key], kinds: Collection[str]
+    objects: Objects, owned: Mapping[Key, str], declared: Collection[Key], kinds: Collection[str]
 ) -> list[SwarmObject]:
     """Return them in the order of removal. ``kinds`` are those whose list is defined."""
     found = [objects[key] for key in owned if key in objects and key not in declared]
-    listed = [one for one in found if ("stack" if one.stack else one.kind) in kinds]
+    listed = [one for one in found if owned[one.key] in kinds]
     return sorted(listed, key=lambda one: (_REMOVAL_ORDER.index(one.kind), one.name))
 
 

@@ -2,10 +2,12 @@
 """PRIVATE to this collection: converge the lists of ``swarm_workloads``.
 
 1. A dry run of all entries finds what the swarm would refuse. Nothing changes unless all pass.
-2. Services that are declared absent are removed, and undeclared ones that are in the way.
-3. All other entries are applied without waiting, and recorded as owned.
-4. The services and stacks are awaited. A long wait is divided between several runs of the module.
-5. If all have succeeded, the remaining objects that are absent or undeclared are removed.
+2. New logins, networks, secrets and configs are created. Only now can the swarm check the services that need
+   them, so the dry run is repeated.
+3. Services that are declared absent are removed, and undeclared ones that are in the way.
+4. All other entries are applied without waiting, and recorded as owned.
+5. The services and stacks are awaited. A long wait is divided between several runs of the module.
+6. If all have succeeded, the remaining objects that are absent or were undeclared at the start are removed.
 """
 
 from __future__ import annotations
@@ -57,38 +59,72 @@ class Workloads:
         else:
             objects = fetch_objects(self._client)
             services = [one.spec for one in objects.values() if one.kind == "service"]
-            self._clean_up(objects, {(kind, name) for kind, name in state["declared"]}, services)
+            self._clean_up(objects, {(kind, name) for kind, name in state["undeclared"]}, services)
 
     def _start(self) -> Json | None:
         """Apply the entries, and return the state of the wait. Returns None if the run has ended."""
         objects = fetch_objects(self._client)
         record = Record(self._params["owner"], objects)
         plan = Plan(self._entries, self._connection, objects, is_final=not self._check_mode)
-        undeclared = rules.list_undeclared(objects, record.owned, plan.declared, self._kinds)
+        undeclared = self._list_undeclared(plan, record)
         obstacles = self._list_obstacles(plan, undeclared)
-        pruned = {one.key for one in obstacles}
-        problems = list(plan.list_problems(record, pruned))
-        problems += plan.list_second_writers([one for one in undeclared if one.key not in pruned])
-        if problems:
-            self.report.errors += [*problems, "nothing was changed"]
+        if not self._check(plan, record, undeclared, obstacles, "nothing was changed"):
             return None
-        removals = [run for run in plan.runs if run.entry.is_absent and run.entry.has_tasks]
-        # An entry that was refused needs a port or host name that another one releases.
-        updates = sorted(
-            (run for run in plan.runs if not run.entry.is_absent), key=lambda run: run.is_refused
-        )
+        if self._check_mode:
+            self._predict(plan, undeclared, obstacles)
+            return None
+        state: Json = {"undeclared": [one.key for one in undeclared], "pending": {}, "errors": []}
+        self._create_prerequisites(plan, record, state)
+        if not state["errors"] and any(run.missing for run in plan.runs):
+            plan = Plan(self._entries, self._connection, fetch_objects(self._client), is_final=True)
+            obstacles = self._list_obstacles(plan, undeclared)
+            if not self._check(plan, record, undeclared, obstacles, "no service was changed"):
+                return None
+        if not state["errors"]:
+            self._make_room(plan, obstacles, state)
+        if not state["errors"]:
+            self._apply_all(plan.list_updates(), plan, record, state)
+        return {**state, "started": time.monotonic()}
+
+    def _list_undeclared(self, plan: Plan, record: Record) -> list[SwarmObject]:
+        """Also give up those that another owner has adopted."""
+        found = rules.list_undeclared(plan.objects, record.owned, plan.declared, self._kinds)
+        for one in (one for one in found if one.key in record.shared):
+            self.report.add_undeclared(one, f"the config {record.shared[one.key]} records another owner")
+            del record.owned[one.key]
+        return [one for one in found if one.key in record.owned]
+
+    def _check(
+        self,
+        plan: Plan,
+        record: Record,
+        undeclared: list[SwarmObject],
+        obstacles: list[SwarmObject],
+        summary: str,
+    ) -> bool:
+        """Report the plan's problems, and return whether it has none."""
+        problems = list(plan.list_problems(record, {one.key for one in obstacles}))
+        problems += plan.list_second_writers([one for one in undeclared if one not in obstacles])
+        if problems:
+            self.report.errors += [*problems, summary]
+        return not problems
+
+    def _create_prerequisites(self, plan: Plan, record: Record, state: Json) -> None:
+        """Record them first: after an interruption, the next run would take them for somebody else's."""
+        runs = plan.list_prerequisites()
+        created = {key: key[0] for key in record.begun & plan.declared}
+        record.store(self._client, plan.objects, created, [run.entry.key for run in runs])
+        if runs:
+            self._apply_all(runs, plan, record, state)
+
+    def _make_room(self, plan: Plan, obstacles: list[SwarmObject], state: Json) -> None:
         for one in obstacles:
             self._prune(one)
-        if self._check_mode:
-            self._predict(plan, [*removals, *updates], pruned)
-            return None
-        state: Json = {"declared": sorted(plan.declared), "pending": {}, "errors": []}
-        for planned in removals:
+        for planned in plan.list_removals():
             self._apply(planned, plan, state)
         if not state["errors"]:
-            self._wait_until_stopped([objects[key] for key in pruned | plan.removed if key in objects])
-            self._apply_all(updates, plan, record, state)
-        return {**state, "started": time.monotonic()}
+            removed = [plan.objects[key] for key in plan.removed if key in plan.objects]
+            self._wait_until_stopped([*obstacles, *removed])
 
     def _wait_until_stopped(self, removed: list[SwarmObject]) -> None:
         """A successor may write to the same data."""
@@ -97,17 +133,17 @@ class Workloads:
             raise _client.ApiError(f"{left} tasks of removed services still run after {STOP_TIMEOUT_S} s")
 
     def _apply_all(self, runs: list[EntryRun], plan: Plan, record: Record, state: Json) -> None:
-        owned: set[Key] = set()
+        owned: dict[Key, str] = {}
         try:
             for planned in runs:
-                owned |= self._apply(planned, plan, state)
+                owned.update(dict.fromkeys(self._apply(planned, plan, state), planned.entry.kind))
                 if state["errors"] and not planned.entry.has_tasks:
                     break  # services would start without it
         finally:
             record.store(self._client, fetch_objects(self._client), owned)
 
     def _list_obstacles(self, plan: Plan, undeclared: list[SwarmObject]) -> list[SwarmObject]:
-        claims = {claim for spec in plan.list_specs() for claim in rules.list_claims(spec)}
+        claims = plan.list_new_claims()
         return [
             one
             for one in undeclared
@@ -117,15 +153,21 @@ class Workloads:
             and not self._pruner.find_data_problem(one)
         ]
 
-    def _predict(self, plan: Plan, runs: list[EntryRun], pruned: set[Key]) -> None:
-        for run in runs:
+    def _predict(self, plan: Plan, undeclared: list[SwarmObject], obstacles: list[SwarmObject]) -> None:
+        for run in plan.list_prerequisites():
+            self.report.add_run(run, is_new=True)
+        for one in obstacles:
+            self._prune(one)
+        for run in [*plan.list_removals(), *plan.list_updates()]:
             self.report.add_run(run, is_new=plan.members[run.entry.key].isdisjoint(plan.objects))
-        gone = pruned.union(*(plan.members[run.entry.key] for run in runs if run.entry.is_absent))
+        gone = {one.key for one in obstacles}.union(
+            *(plan.members[run.entry.key] for run in plan.list_removals())
+        )
         objects = {key: one for key, one in plan.objects.items() if key not in gone}
         others = [
             one.spec for key, one in objects.items() if one.kind == "service" and key not in plan.declared
         ]
-        self._clean_up(objects, plan.declared, [*others, *plan.list_specs()])
+        self._clean_up(objects, {one.key for one in undeclared}, [*others, *plan.list_specs()])
 
     def _apply(self, planned: EntryRun, plan: Plan, state: Json) -> set[Key]:
         """Return the objects that the entry has made or adopted."""
@@ -168,10 +210,13 @@ class Workloads:
         self.report.add_removal(one)
         return True
 
-    def _clean_up(self, objects: Objects, declared: set[Key], services: list[Json]) -> None:
-        """``services``: the specifications of all services, once the entries are applied."""
+    def _clean_up(self, objects: Objects, keys: set[Key], services: list[Json]) -> None:
+        """``keys``: what was undeclared at the start. Another run may have added to the record since.
+
+        ``services``: the specifications of all services, once the entries are applied.
+        """
         record = Record(self._params["owner"], objects)
-        undeclared = rules.list_undeclared(objects, record.owned, declared, self._kinds)
+        undeclared = rules.list_undeclared(objects, record.owned, record.owned.keys() - keys, self._kinds)
         for one in (one for one in undeclared if one.kind == "service"):
             if self._prune_unless(one, self._is_pruned(one) and self._pruner.find_data_problem(one)):
                 services = [spec for spec in services if spec["Name"] != one.name]
@@ -184,7 +229,7 @@ class Workloads:
         if not self._check_mode and self.report.changes:
             remaining = fetch_objects(self._client)
             self._pruner.forget_empty_stacks({one.stack for one in undeclared if one.stack}, remaining)
-            record.store(self._client, remaining)
+            record.store(self._client, remaining, {})
 
     def _prune_unless(self, one: SwarmObject, reason: str | bool) -> bool:
         if self._is_pruned(one) and not reason:

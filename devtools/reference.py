@@ -128,11 +128,12 @@ def modules() -> str:
     out = [
         "# Modules\n",
         GENERATED,
-        "`ansible-doc swarm.cluster.MODULE` shows the same with examples and what the module returns.\n",
+        "`ansible-doc swarm.cluster.MODULE` also shows what a module returns.\n",
     ]
     for path in sorted((COLLECTION / "plugins/modules").glob("*.py")):
         found = documentation(path)
-        out += [f"## {path.stem}\n", markdown(found["description"]) + "\n"]
+        examples = _constants(path)["EXAMPLES"].strip()
+        out += [f"## {path.stem}\n", markdown(found["description"]) + "\n", f"```yaml\n{examples}\n```\n"]
         if found["options"]:
             out.append(table(found["options"]))
     return "\n".join(out)

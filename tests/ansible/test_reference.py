@@ -21,6 +21,13 @@ def test_options_of_fragments_and_within_options_are_listed() -> None:
     assert any(row.startswith("| `publish.published_port` |") for row in rows)
 
 
+def test_each_module_has_an_example_that_calls_it() -> None:
+    sections = reference.modules().split("\n## ")[1:]
+    assert len(sections) == len(list(reference.COLLECTION.glob("plugins/modules/*.py")))
+    for section in sections:
+        assert f"swarm.cluster.{section.split()[0]}:" in section.partition("```yaml\n")[2]
+
+
 def test_markup() -> None:
     text = ["Set O(name) to V(x|y), see M(a.b.c) and U(https://example.org).", "B(Now)."]
     assert reference.markdown(text) == "Set `name` to `x\\|y`, see `a.b.c` and https://example.org. *Now*."

@@ -2,37 +2,29 @@
 
 from __future__ import annotations
 
-import re
 import shlex
-from pathlib import Path
 
 import pytest
 
 from swarm_agent.cli import arguments_parser
 from swarm_agent.config import AgentConfig
+from tests.lib import manual
 
-PAGE = (Path(__file__).resolve().parents[3] / "docs/recovery.md").read_text()
-COMMANDS = sorted(
-    {
-        line
-        for block in re.findall(r"^```\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
-        for line in block.splitlines()
-    }
-)
 SOCKET = AgentConfig().socket
 
 
-def test_the_page_has_commands_of_both_kinds() -> None:
-    kinds = {"docker", "swarmctl", "systemctl", "advertise_addr", "ansible-playbook", "restic"}
-    assert {line.split()[0] for line in COMMANDS} == kinds
+def list_commands(program: str) -> list[str]:
+    found = {text for place, text in manual.list_commands(program) if place.startswith("docs/recovery.md:")}
+    assert found
+    return sorted(found)
 
 
-@pytest.mark.parametrize("line", [line for line in COMMANDS if line.startswith("docker ")])
+@pytest.mark.parametrize("line", list_commands("docker"))
 def test_docker_is_told_the_agents_socket(line: str) -> None:
     assert shlex.split(line)[1:3] == ["-H", f"unix://{SOCKET}"]
 
 
-@pytest.mark.parametrize("line", [line for line in COMMANDS if line.startswith("swarmctl ")])
+@pytest.mark.parametrize("line", list_commands("swarmctl"))
 def test_swarmctl_is_told_the_agents_socket_and_knows_the_command(
     line: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,0 +1,273 @@
+"""The real parsers accept the manual's Compose files, plays, variables and commands."""
+
+import argparse
+import importlib
+import itertools
+import os
+import re
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+from unittest import mock
+
+import jinja2
+import pytest
+import yaml
+from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
+from ansible.module_utils.testing import patch_module_args
+from ansible.parsing.splitter import parse_kv
+from ansible_collections.swarm.cluster.plugins.action import swarm_inventory
+from ansible_collections.swarm.cluster.plugins.module_utils import _workload_entries
+
+from devtools import reference
+from swarm_agent.cli import arguments_parser
+from swarm_agent.compose.sources import FilesNeeded, Sources
+from swarm_agent.compose.stack import read_stack
+from swarm_agent.objects.errors import InvalidSpec
+from swarm_agent.objects.spec import stack_checks, validate
+from swarm_agent.objects.spec.normalise import normalise
+from swarm_agent.objects.spec.specs import ServiceSpec
+from tests.lib import manual
+
+PREFIX = "swarm.cluster."
+PARSER = arguments_parser()
+ROLE_OPTIONS = swarm_inventory.load_role_options()
+PLAYBOOK_OPTIONS = yaml.safe_load(swarm_inventory.PLAYBOOKS.read_text())
+DOCUMENTS = manual.list_documents()
+# Variables of Ansible, of Vault, and of roles for Docker that the collection reads.
+FOREIGN_VARIABLES = ("ansible_", "vault_", "docker_")
+
+
+class Accepted(BaseException):
+    """Ends a module once it has validated its options."""
+
+
+def parametrize(examples):
+    assert examples
+    return pytest.mark.parametrize("text", [pytest.param(text, id=place) for place, text in examples])
+
+
+def check_service(spec):
+    validate.service(stack_checks.assign_ids(spec, lambda _kind, name: name))
+
+
+def check_compose(text):
+    """Read a Compose file. A service without an image is read as an override file."""
+    services = yaml.safe_load(text)["services"]
+    base = {name: {"image": "app"} for name, one in services.items() if not {"image", "build"} & one.keys()}
+    contents = {"/base.yaml": yaml.safe_dump({"services": base}).encode(), "/compose.yaml": text.encode()}
+    variables = dict.fromkeys(re.findall(r"(?<!\$)\$\{(\w+)(?:\}|:?\?)", text), "value")
+    sources = Sources(files=tuple(contents), contents=contents, environment=variables, build="missing")
+    try:
+        project = read_stack(sources, "shop")
+    except FilesNeeded as needed:
+        contents |= dict.fromkeys(needed.paths, b"NAME=value\n")
+        project = read_stack(sources, "shop")
+    assert not project.warnings
+    for spec in project.spec.services:
+        check_service(spec)
+
+
+def check_lists(lists):
+    entries, problems = _workload_entries.parse_lists(lists)
+    assert not problems
+    for entry in entries:
+        if entry.kind == "service" and not entry.is_absent:
+            check_service(normalise(_workload_entries._build_spec(entry.params), ServiceSpec))
+
+
+def check_variables(variables):
+    own = {name: value for name, value in variables.items() if not name.startswith(FOREIGN_VARIABLES)}
+    check_lists({option: own.pop(f"swarm_{option}", None) for option in _workload_entries.LISTS})
+    assert not ArgumentSpecValidator(ROLE_OPTIONS).validate(own).error_messages
+
+
+def parse_options(name, options):
+    """Return a module's parameters, without running it."""
+    module = importlib.import_module(f"ansible_collections.swarm.cluster.plugins.modules.{name}")
+    documented = reference.documentation(Path(module.__file__))["options"]
+    mappings = {key for key, option in documented.items() if option.get("type") == "dict"}
+    # A template stands for a mapping that is known only during a run.
+    options = {key: {} if key in mappings and str(v).startswith("{{") else v for key, v in options.items()}
+    if not hasattr(module, "main"):  # an action plugin does the work
+        checked = ArgumentSpecValidator(documented).validate(options)
+        assert not checked.error_messages
+        return checked.validated_parameters
+    validate_options = AnsibleModule.__init__
+
+    def accept(self, *args, **kwargs):
+        validate_options(self, *args, **{**kwargs, "no_log": True})
+        raise Accepted(self.params)
+
+    def reject(_self, msg, **_result):
+        raise AssertionError(f"{name}: {msg}")
+
+    with (
+        patch_module_args(options),
+        mock.patch.multiple(AnsibleModule, __init__=accept, fail_json=reject),
+        pytest.raises(Accepted) as accepted,
+    ):
+        module.main()
+    return accepted.value.args[0]
+
+
+def check_task(name, options):
+    params = parse_options(name, options)
+    if name == "swarm_workloads":
+        check_lists(options)
+    elif name == "swarm_service" and params["image"]:
+        check_service(normalise(_workload_entries._build_spec(params), ServiceSpec))
+    elif name == "swarm_stack":
+        for inline in (one for one in params["compose"] or () if isinstance(one, dict)):
+            check_compose(yaml.safe_dump(inline))
+
+
+def check_tasks(tasks):
+    for task in tasks:
+        for key, value in task.items():
+            if key.startswith(PREFIX):
+                check_task(key.removeprefix(PREFIX), value or {})
+            elif key in ("pre_tasks", "tasks", "post_tasks", "handlers", "block", "rescue", "always"):
+                check_tasks(value)
+
+
+def is_play_or_tasks(text):
+    return bool(re.match(r"(?:#.*\n|---\n)*- ", text))
+
+
+def check_document(text):
+    if is_play_or_tasks(text):
+        check_tasks(yaml.safe_load(text))
+    elif re.search(r"(?m)^services:", text):
+        check_compose(jinja2.Template(text).render() if "{{ " in text else text)
+    elif text.startswith("deploy:"):
+        check_compose(yaml.safe_dump({"services": {"web": yaml.safe_load(text)}}))
+    else:
+        check_variables(yaml.safe_load(text))
+
+
+def check_mention(text):
+    """Check the names of the command and its options. Its arguments may be missing."""
+    parser, words = PARSER, iter(shlex.split(text)[1:])
+    for word in words:
+        commands = [one for one in parser._actions if isinstance(one, argparse._SubParsersAction)]
+        if word == "--":
+            break
+        if re.match(r"--?\w", word):
+            option = word.partition("=")[0]
+            assert option in parser._option_string_actions, f"{parser.prog} has no option {option}"
+            if option == word and parser._option_string_actions[option].nargs != 0:
+                next(words, None)
+        elif commands and not word.isupper():  # capitals are placeholders
+            assert word in commands[0].choices, f"{parser.prog} has no command {word}"
+            parser = commands[0].choices[word]
+
+
+def check_playbook_command(text):
+    words = shlex.split(text)
+    playbook = next(word for word in words if re.fullmatch(r"swarm\.cluster\.\w+|[\w/]+\.yml", word))
+    name = playbook.removeprefix(PREFIX).removeprefix("playbooks/").removesuffix(".yml")
+    if playbook == f"{name}.yml" and name not in PLAYBOOK_OPTIONS:  # the reader's own
+        return
+    assert name in PLAYBOOK_OPTIONS
+    given = {}
+    for option, value in itertools.pairwise(words):
+        given |= parse_kv(value) if option in ("-e", "--extra-vars") else {}
+    assert not swarm_inventory.option_problems(name, given, PLAYBOOK_OPTIONS)
+    check_variables({key: value for key, value in given.items() if not key.startswith("cluster_")})
+
+
+@parametrize(DOCUMENTS)
+def test_yaml_is_accepted(text):
+    check_document(text)
+
+
+def test_ansible_accepts_all_plays_tasks_and_inventories(tmp_path):
+    """All examples share one run, because Ansible starts slowly. A file is named after its place."""
+
+    def write_file(name, text):
+        path = tmp_path / re.sub("[/:]", "-", name)
+        path.write_text(text)
+        return path.name
+
+    imports = []
+    for place, text in (one for one in DOCUMENTS if is_play_or_tasks(one.text)):
+        plays = yaml.safe_load(text)
+        if not {"hosts", "ansible.builtin.import_playbook"} & plays[0].keys():
+            plays = [{"hosts": "all", "tasks": [{"block": [task]} for task in plays if "listen" not in task]}]
+            plays[0]["handlers"] = [task for task in yaml.safe_load(text) if "listen" in task]
+        imports.append({"import_playbook": write_file(f"{place}.yml", yaml.safe_dump(plays))})
+    command = [Path(sys.executable).with_name("ansible-playbook"), "--syntax-check"]
+    command += [
+        f"--inventory={write_file(f'{place}.ini', text)}" for place, text in manual.list_blocks("ini")
+    ]
+    settings = {
+        "ANSIBLE_CONFIG": str(manual.ROOT / "ansible.cfg"),
+        "ANSIBLE_INVENTORY_ANY_UNPARSED_IS_FAILED": "true",
+    }
+    done = subprocess.run(
+        [*command, write_file("all.yml", yaml.safe_dump(imports))],
+        cwd=tmp_path,
+        env=os.environ | settings,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=150,
+        check=False,
+    )
+    assert done.returncode == 0, done.stderr
+
+
+@parametrize(manual.list_commands("swarmctl"))
+def test_swarmctl_command_is_accepted(text):
+    assert PARSER.parse_args(shlex.split(text)[1:]).run
+
+
+def test_swarmctl_has_the_commands_and_options_that_the_text_names():
+    mentions, problems = manual.list_mentions("swarmctl"), []
+    for place, text in mentions:
+        try:
+            check_mention(text)
+        except AssertionError as error:
+            problems.append(f"{place}: {error}")
+    assert mentions
+    assert not problems
+
+
+@parametrize(manual.list_commands("ansible-playbook") + manual.list_mentions("ansible-playbook"))
+def test_playbook_has_the_options_of_its_command(text):
+    check_playbook_command(text)
+
+
+@pytest.mark.parametrize(
+    ("check", "text", "cause"),
+    [
+        (check_document, "services: {web: {image: a, port: 80}}", "port"),
+        (check_document, "deploy: {labels: {swarm-agent.volume.failover: auto}}", "standbys"),
+        (check_document, "swarm_services: [{name: web, image: a, replica: 2}]", "replica"),
+        (check_document, "swarm_agent_volume: true", "swarm_agent_volume"),
+        (check_document, "- swarm.cluster.swarm_stack: {name: a, compose: [a], prun: true}", "prun"),
+        (check_document, "- tasks: [swarm.cluster.swarm_secret: {data: a}]", "name"),
+        (check_mention, "swarmctl volume restore --from", "--from"),
+        (check_mention, "swarmctl volume undo", "undo"),
+        (
+            check_playbook_command,
+            "ansible-playbook swarm.cluster.drain -e cluster_force=true",
+            "cluster_force",
+        ),
+    ],
+)
+def test_wrong_example_is_rejected(check, text, cause):
+    with pytest.raises((AssertionError, InvalidSpec), match=cause):
+        check(text)
+
+
+def test_commands_are_found_in_pipes_and_continued_lines():
+    script = "echo a | swarmctl secret set b >log # c\nswarmctl why \\\n  web && swarmctl doctor\n"
+    assert [" ".join(words[1:]) for words in manual.split_commands(script, "swarmctl")] == [
+        "secret set b",
+        "why web",
+        "doctor",
+    ]

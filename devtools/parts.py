@@ -324,6 +324,18 @@ _MOLECULE = (
         + _ROLES
         + _daemon("api/docker/ agent/attached/ network/dns"),
     ),
+    Part(
+        "molecule-example",
+        "long",
+        10,
+        HOSTS,
+        f"{PREPARE}, devtools.hosts.images.debian",
+        timeout=2400,
+        covers="examples/ansible/ devtools/hosts/images/debian.py "
+        + _ROLES
+        + _PACKAGING
+        + _collection("plugins/"),
+    ),
     _molecule("bare", 18, setup=_BARE, covers="molecule/bare/ " + _ROLES + _PLATFORMS + _PACKAGING),
     _molecule(
         "cuts",

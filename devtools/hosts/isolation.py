@@ -18,9 +18,11 @@ def _build_removal(subnet: ipaddress.IPv4Network) -> str:
     return f"add table {table}; delete table {table}"  # deleting a missing table would fail
 
 
-def isolate(subnet: ipaddress.IPv4Network, bridge: str) -> None:
-    """Reject whatever this machine would route from the bridge to another interface."""
-    table, leaving = _name_table(subnet), f'iifname "{bridge}" oifname != "{bridge}"'
+def isolate(subnet: ipaddress.IPv4Network, bridge: str = "") -> None:
+    """Reject whatever this machine would route out of the bridge or, without one, out of the subnet."""
+    table = _name_table(subnet)
+    by_address = f"ip saddr {subnet} ip daddr != {subnet}"
+    leaving = f'iifname "{bridge}" oifname != "{bridge}"' if bridge else by_address
     commands = [
         _build_removal(subnet),
         f"add table {table}",

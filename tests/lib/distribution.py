@@ -54,7 +54,7 @@ class UserShell:
             "LC_ALL": "C.UTF-8",
         }
 
-    def run(self, script, *, code=0):
+    def run(self, script, *, code=0, timeout=600):
         result = subprocess.run(
             ["sh", "-ec", script],
             cwd=self.home,
@@ -63,7 +63,7 @@ class UserShell:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=600,
+            timeout=timeout,
             check=False,
         )
         assert result.returncode == code, result.stdout

@@ -157,7 +157,8 @@ def test_tables_match_the_tree(pytestconfig):
 
 def test_every_molecule_test_runs_in_a_part(pytestconfig):
     root, paths = pytestconfig.rootpath, []
-    for scenario in {part.command.split()[-1] for part in PARTS.values() if part.name.startswith("molecule")}:
+    commands = [part.command for part in PARTS.values() if part.command.startswith("molecule")]
+    for scenario in {command.split()[-1] for command in commands}:
         env = yaml.safe_load((root / "molecule" / scenario / "molecule.yml").read_text())["ansible"]["env"]
         paths += [root / path for path in env.get("SCENARIO_TESTS", f"molecule/{scenario}/tests").split()]
     assert [path for path in paths if not path.exists()] == []

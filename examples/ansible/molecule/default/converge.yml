@@ -1,0 +1,9 @@
+---
+- name: Check the inventory
+  ansible.builtin.import_playbook: guard.yml
+
+- name: Run site.yml
+  ansible.builtin.import_playbook: ../../site.yml
+
+- name: Run preview.yml
+  ansible.builtin.import_playbook: ../../preview.yml

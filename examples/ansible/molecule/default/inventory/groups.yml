@@ -1,0 +1,4 @@
+---
+# create.yml adds the hosts.
+managers:
+workers:

@@ -1,0 +1,3 @@
+---
+- name: Converge the hosts and the workloads
+  ansible.builtin.import_playbook: swarm.cluster.site

@@ -155,6 +155,9 @@ def test_backup_on_request_follows_an_automatic_backup(tmp_path, capsys, monkeyp
         await swarmctl(home, capsys, "volume", "backup", "--detach", "shop_data")
         volume = home.backend.store.volumes.get("shop_data")
         home.backend.put(operations.update(volume, replace(volume.operation, automatic=True)))
+
+        _, refusal = await home.ask("POST", f"{client._TARGET}/shop_data/backup", {})
+        assert refusal["cause"] == "backup_running"
         assert "backup complete" in await swarmctl(home, capsys, "volume", "backup", "shop_data")
         assert len(set(followed)) == 2
 

@@ -23,11 +23,15 @@ def list_anchors(page: Path) -> set[str]:
     return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
 
 
+def list_links(markdown: str) -> list[str]:
+    tokens = (child for token in _MARKDOWN.parse(markdown) for child in token.children or ())
+    return [str(token.attrs[key]) for token in tokens for key in {"href", "src"} & {*token.attrs}]
+
+
 def find_broken_links(file: Path) -> Iterator[str]:
     text = file.read_text()
     if file.suffix == ".md":
-        tokens = (child for token in _MARKDOWN.parse(text) for child in token.children or ())
-        base, links = file.parent, [str(t.attrs[key]) for t in tokens for key in {"href", "src"} & {*t.attrs}]
+        base, links = file.parent, list_links(text)
     else:
         base, links = ROOT, _PAGE.findall(text)
     for link in links:

@@ -4,7 +4,8 @@ argument_specs:
     short_description: The workloads that the inventory declares
     version_added: 0.9.0
     description:
-      - Converges the lists with M(swarm.cluster.swarm_workloads). A list that is undefined, or named in C(swarm_allowed_variables), is ignored.
+      - Converges the lists with M(swarm.cluster.swarm_workloads).
+      - A list that is undefined, or named in C(swarm_allowed_variables), is ignored.
     author:
       - The swarm-agent authors
     options:

@@ -2,6 +2,7 @@
 - name: Create the test hosts
   hosts: localhost
   gather_facts: false
+  check_mode: false # Molecule records this step as done, also with --check
   tasks:
     - name: Start a manager and a worker
       swarm.cluster.swarm_test_hosts:

@@ -84,7 +84,7 @@ class Repository:
         assert {host for _task, host in predicted.changed} == {host for _task, host in done.changed}
         again = self.run()
         assert not again.changed, again.said
-        return [change.partition(":")[0] for change in changes], " ".join(again.said.split())
+        return [change.partition(": ")[0] for change in changes], " ".join(again.said.split())
 
     def apply_while_serving(self):
         with calling(self.swarm, MANAGERS, PORT) as web, calling(self.swarm, (1,), STACK_PORT) as stack:
@@ -110,6 +110,7 @@ def test_first_run_creates_everything(repository, swarm):
     changes, _output = repository.apply()
     assert changes[0] == f"create login {PRIVATE}"
     assert len(changes) == 7
+    assert "@sha256:" in swarm.get(1, "/services/private")["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"]
     for number in MANAGERS:
         for port in (PORT, ADMIN_PORT, STACK_PORT):
             wait_for(f"port {port} of host {number}", partial(swarm.answer, number, port), timeout=30)

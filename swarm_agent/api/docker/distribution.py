@@ -1,18 +1,27 @@
-"""``/distribution/NAME/json``: the managers respond for uploaded images, and the engine for all others."""
+"""``/distribution/NAME/json``: the managers respond for uploaded images, and the engine for all others.
+
+On a manager, a request without a login uses the swarm's.
+"""
 
 from __future__ import annotations
 
 from typing import Any
+from urllib.parse import quote
 
 from swarm_agent.api.backend import Backend
-from swarm_agent.api.readiness import current, must_be_manager
+from swarm_agent.api.readiness import current, is_managing, must_be_manager
 from swarm_agent.http.proxy import pass_through
 from swarm_agent.http.server import Request, json_response
 from swarm_agent.objects.images import is_uploaded
+from swarm_agent.objects.registries import login_for
 
 
 async def inspect(backend: Backend, request: Request, wanted: str) -> Any:
     if not is_uploaded(wanted):
+        uses_swarms = is_managing(backend) and not request.header("X-Registry-Auth")
+        if login := uses_swarms and login_for(wanted, backend.store.logins.get):
+            path = f"/distribution/{quote(wanted)}/json"
+            return json_response(await backend.engine.call("GET", path, headers={"X-Registry-Auth": login}))
         return await pass_through(request, backend.engine.socket_path)
     await must_be_manager(backend)
     await current(backend)

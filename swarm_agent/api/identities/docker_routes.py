@@ -32,6 +32,7 @@ from swarm_agent.http.server import Request, Response, Streamed, json_response
 from swarm_agent.objects.commands import CreateNetwork
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.images import is_uploaded
+from swarm_agent.objects.registries import login_for
 from swarm_agent.objects.spec.normalise import parse_json
 from swarm_agent.objects.stored.records import Network
 
@@ -90,8 +91,9 @@ async def _copy_fields(backend: Reader, path: str, fields: tuple[str, ...]) -> d
 async def inspect_distribution(backend: Reader, request: Request, wanted: str) -> Response:
     if is_uploaded(wanted):
         return json_response(describe_distribution(backend.store, wanted))
-    login = request.header("X-Registry-Auth")
-    found = await open_for_image(backend, wanted).engine.call(
+    allowed = open_for_image(backend, wanted)
+    login = request.header("X-Registry-Auth") or login_for(wanted, allowed.store.logins.get)
+    found = await allowed.engine.call(
         "GET", f"/distribution/{quote(wanted)}/json", headers={"X-Registry-Auth": login} if login else {}
     )
     return json_response(found)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import io
 import json
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from urllib.parse import quote
 
 import pytest
 
@@ -27,6 +29,22 @@ def registry(status: str, answer: dict[str, str]) -> Callable[[Call], Awaitable[
         await call.whole(json.dumps(answer).encode(), status, "Content-Type: application/json")
 
     return auth
+
+
+def test_image_is_looked_up_with_the_swarms_login(tmp_path):
+    async def describe(call):
+        login = json.loads(base64.urlsafe_b64decode(call.headers.get("x-registry-auth", "e30=")))
+        await call.whole(json.dumps({"User": login.get("username")}).encode())
+
+    async def story(home):
+        home.engine.answers["/auth"] = registry("200 OK", {})
+        await home.ask("POST", "/swarm-agent/logins", ANN)
+        for host, user in (("reg.example:5000", "ann"), ("other.example", None)):
+            for spelling in (host, quote(host)):
+                home.engine.answers[f"/distribution/{spelling}/web/json"] = describe
+            assert await home.get(f"/distribution/{host}/web/json") == {"User": user}
+
+    play(tmp_path, story)
 
 
 def test_a_login_is_kept_for_all_and_replaced(tmp_path: Path) -> None:

@@ -34,7 +34,8 @@ def registry(status: str, answer: dict[str, str]) -> Callable[[Call], Awaitable[
 def test_image_is_looked_up_with_the_swarms_login(tmp_path):
     async def describe(call):
         login = json.loads(base64.urlsafe_b64decode(call.headers.get("x-registry-auth", "e30=")))
-        await call.whole(json.dumps({"User": login.get("username")}).encode())
+        body = json.dumps({"User": login.get("username")}).encode()
+        await call.whole(body, "200 OK", "Content-Type: application/json")
 
     async def story(home):
         home.engine.answers["/auth"] = registry("200 OK", {})

@@ -65,6 +65,6 @@ def test_lookups_use_the_users_directory_in_a_playbook_of_the_collection(tmp_pat
     entry = {"name": "{{ lookup('file', 'page.txt') }}", "dat": "{{ lookup('password', 'generated') }}"}
     (tmp_path / "group_vars/all.yml").write_text(json.dumps({"swarm_secrets": [entry]}))
     output = " ".join(play(tmp_path / "hosts.ini", playbook=str(tmp_path / "site.yml")).said.split())
-    assert "invalid inventory: swarm_secrets[0] (hello): unsupported option dat." in output
+    assert "invalid inventory: swarm_secrets[0] (hello): unsupported option dat: did you mean data?" in output
     assert "PLAY [Install" not in output
     assert (tmp_path / "generated").read_text().strip() not in output

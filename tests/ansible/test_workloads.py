@@ -135,7 +135,7 @@ def test_changed_secret_reaches_services_and_stacks(lists):
         "update stack shop",
         "update service web",
     ]
-    assert result["warnings"] == []
+    assert (result["changes"][-1], result["warnings"]) == ("update service web: secret key (version 2)", [])
     (current,) = (one for one in lists.call("GET", "/swarm-agent/secrets/key/versions") if one["Current"])
     assert (current["Number"], current["Services"]) == (2, ["shop_db", "web"])
 
@@ -145,11 +145,13 @@ def test_changed_secret_reaches_services_and_stacks(lists):
     [
         (
             {"services": [service(replica=2)]},
-            "services[0] (web): unsupported option replica. Supported parameters include",
+            "services[0] (web): unsupported option replica: did you mean replicas?",
         ),
+        ({"services": [service(ports=["80:80"])]}, "unsupported option ports: did you mean publish?"),
+        ({"services": [service(limits={"memroy": "1G"})]}, "unsupported option limits.memroy"),
         ({"services": [{"name": "web"}]}, "services[0] (web): image: is required"),
         ({"services": [service(), service("WEB")]}, "services[1]: service WEB is declared twice"),
-        ({"services": [service(exclusive=False)]}, "services[0] (web): unsupported option exclusive."),
+        ({"services": [service(exclusive=False)]}, "services[0] (web): unsupported option exclusive"),
         ({"services": {"web": PASSWORD}}, "services must be a list, not of type dict"),
         ({"configs": [PASSWORD]}, "configs[0]: must be a mapping of options, not of type str"),
         ({"configs": [{"name": "swarm-workloads-x", "data": "x"}]}, "are reserved"),
@@ -290,13 +292,13 @@ def test_port_moves_to_an_earlier_entry(lists):
 
 
 def test_service_is_adopted_only_without_a_reset_or_on_request(lists):
-    lists.swarm.declare("web:1", env={"DEBUG": "1"})
+    lists.swarm.declare("web:1", env={"DEBUG": "1"}, replicas=2)
     lists.swarm.declare("web:1", name="plain")
     message = lists.refuse(services=[service(), service("plain")])
     assert "service web: exists, but was not created from this list" in message
-    assert "TaskTemplate.ContainerSpec.Env" in message
+    assert "reset replicas (Mode.Replicated.Replicas), TaskTemplate.ContainerSpec.Env" in message
     tasks = {task.id for task in lists.store.tasks.all()}
-    assert not lists.converge(services=[service("plain")])["changed"]
+    assert lists.converge(services=[service("plain")])["changes"] == ["adopt service plain"]
     assert {task.id for task in lists.store.tasks.all()} == tasks
     assert lists.converge(services=[service(adopt=True)])["undeclared"] == ["service plain"]
 
@@ -315,6 +317,36 @@ def test_absent_secret_is_removed_after_its_last_user_has_changed(lists):
     lists.converge(secrets=[key], services=[user])
     assert "service web: needs the secret key" in lists.refuse(secrets=[absent], services=[user])
     assert lists.converge(secrets=[absent], services=[service()])["changes"][-1] == "remove secret key"
+
+
+def test_config_is_compared_line_by_line(lists):
+    lists.converge(configs=[{"name": "page", "data": "a\nb\n"}])
+    (diff,) = lists.converge(configs=[{"name": "page", "data": "a\nc\n"}])["diff"]
+    assert (diff["before"], diff["after"]) == ("a\nb\n", "a\nc\n")
+
+
+@pytest.mark.parametrize(
+    ("module", "options"),
+    [
+        ("swarm_service", service()),
+        ("swarm_network", {"name": "back"}),
+        ("swarm_secret", {"name": "key", "data": PASSWORD}),
+    ],
+)
+@pytest.mark.parametrize("state", ["present", "absent"])
+def test_same_task_on_another_manager_is_no_conflict(swarm, monkeypatch, module, options, state):
+    if state == "absent":
+        swarm.run(module, **options)
+    exchange = swarm.exchange
+
+    def race(method, url, data, headers):
+        if method != "GET":
+            assert exchange(method, url, data, headers)[0].status == 200
+        return exchange(method, url, data, headers)
+
+    monkeypatch.setattr(swarm, "exchange", race)
+    result = swarm.run(module, **options, state=state)
+    assert not result.get("failed"), result["msg"]
 
 
 def test_check_mode_lists_all_entries_for_a_new_swarm(lists):

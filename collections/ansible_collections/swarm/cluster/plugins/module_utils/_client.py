@@ -128,6 +128,8 @@ class Client:
         try:
             self.change("DELETE", path)
         except ApiError as error:
+            if error.status == 404:  # another client has removed it just now
+                return
             if not self.check_mode or "in use by" not in str(error):
                 raise
             module.warn("this can only be removed if an earlier task removes what uses it: %s" % error)
@@ -266,7 +268,8 @@ def undisturbed(step, attempts=5):
         try:
             return step()
         except ApiError as error:
-            if "out of sequence" not in str(error) or attempt == attempts - 1:
+            # 409: the same task on another manager may have created the object just now.
+            if ("out of sequence" not in str(error) and error.status != 409) or attempt == attempts - 1:
                 raise
     raise AssertionError("the loop returns or raises")
 

@@ -111,6 +111,9 @@ class NetworkModule:
     def run(self) -> Json:
         wanted = assignments(self.params)
         _client.require_manager(self.client)
+        return dict(_client.undisturbed(lambda: self.apply(wanted)))
+
+    def apply(self, wanted: list[Any]) -> Json:
         network = self.find()
         if self.params["state"] == "absent":
             return self.absent(network)

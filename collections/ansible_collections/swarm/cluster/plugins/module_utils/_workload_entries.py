@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Callable, Mapping
+from difflib import get_close_matches
 from typing import Any, NamedTuple
 
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
@@ -54,6 +55,7 @@ _FIXED: dict[str, Json] = {
         "absent_retries_interval": 0,
     },
 }
+_FROM_COMPOSE = {"ports": "publish", "environment": "env", "volumes": "mounts", "restart": "restart_config"}
 _FOREIGN: Json = {"service": _community_options.SERVICE, "network": _community_options.NETWORK}
 
 
@@ -144,7 +146,7 @@ def _parse_entry(kind: str, validator: Any, item: Any, path: str) -> Entry:
     item, errors = _community_options.translate(item, _FOREIGN.get(kind, {}))
     checked = validator.validate(item)
     secrets = frozenset(checked._no_log_values)
-    errors += map(_describe_error, checked.errors.errors)
+    errors += (_describe_error(error, item, validator.argument_spec) for error in checked.errors.errors)
     if isinstance(item.get("data"), (dict, list)):  # Ansible would store it in Python's notation
         errors.append("data: must be text: convert it with to_json or to_yaml")
     if errors:
@@ -160,8 +162,16 @@ def _parse_entry(kind: str, validator: Any, item: Any, path: str) -> Entry:
     return Entry(kind, name, params, secrets)
 
 
-def _describe_error(error: Any) -> str:
-    return f"unsupported option {error.msg}" if isinstance(error, UnsupportedError) else str(error.msg)
+def _describe_error(error: Any, item: Json, spec: Json) -> str:
+    """Suggest an option instead of listing all, as Ansible does."""
+    if not isinstance(error, UnsupportedError):
+        return str(error.msg)
+    known = {*spec, *(alias for one in spec.values() for alias in one.get("aliases", ()))}
+    problems = []
+    for name in sorted(map(str, item.keys() - known)):
+        near = [_FROM_COMPOSE[name]] if _FROM_COMPOSE.get(name) in spec else get_close_matches(name, spec, 1)
+        problems.append(f"unsupported option {name}" + (f": did you mean {near[0]}?" if near else ""))
+    return "; ".join(problems) or f"unsupported option {error.msg}"
 
 
 def _check_values(kind: str, params: Json) -> None:

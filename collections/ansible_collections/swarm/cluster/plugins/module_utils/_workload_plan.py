@@ -83,6 +83,11 @@ class Plan:
             return members
         return members.difference(self.objects)
 
+    def list_adopted(self, record: Record) -> list[Entry]:
+        """Return the entries that make an existing object subject to pruning."""
+        foreign = self.objects.keys() - record.owned.keys() - record.begun
+        return [run.entry for run in self.runs if not run.entry.is_absent and self.list_owned(run) & foreign]
+
     def is_deferred(self, run: EntryRun, pruned: set[Key]) -> bool:
         """Whether an entry was refused while another service still has a port or host name that it needs."""
         if not (run.is_refused and _CONFLICT.search(run.error)):

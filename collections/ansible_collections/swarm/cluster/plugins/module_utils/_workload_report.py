@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection
 from typing import Any
 
@@ -11,6 +12,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils._workload_entries im
 from ansible_collections.swarm.cluster.plugins.module_utils._workload_record import SwarmObject
 
 Json = dict[str, Any]
+_VERSION_LABEL = re.compile(r"swarm-agent\.(secret|config)\.(.+)")
 
 
 def _mask_state(state: Json, secrets: Collection[str]) -> Json:
@@ -20,6 +22,19 @@ def _mask_state(state: Json, secrets: Collection[str]) -> Json:
         for label, one in state["pending"].items()
     }
     return {**state, "pending": pending, "errors": remove_values(state["errors"], secrets)}
+
+
+def _list_details(result: Json) -> list[str]:
+    """Name the secrets and configs behind a change of labels, because these replace the tasks."""
+    changes = list(result.get("changes", ()))
+    if "Labels" not in changes or "service" not in result:
+        return changes
+    before, after = (result["diff"][side].get("Labels") or {} for side in ("before", "after"))
+    changed = sorted(label for label in {*before, *after} if before.get(label) != after.get(label))
+    versions = [match for label in changed if (match := _VERSION_LABEL.fullmatch(label)) and label in after]
+    if len(versions) == len(changed):
+        changes.remove("Labels")
+    return changes + [f"{match[1]} {match[2]} (version {after[match[0]]})" for match in versions]
 
 
 class Report:
@@ -45,13 +60,16 @@ class Report:
             self._warnings.append(f"{label} can only be checked after another change: {run.error}")
         elif not run.result["changed"]:
             return
-        details = ", ".join(run.result.get("changes", ()))
+        details = ", ".join(_list_details(run.result))
         if run.entry.is_absent or is_new:
             self.changes.append(f"{'remove' if run.entry.is_absent else 'create'} {label}")
         else:
             self.changes.append(f"update {label}: {details}" if details else f"update {label}")
-        if run.result.get("diff"):
-            self._diffs.append({**run.result["diff"], "before_header": label, "after_header": label})
+        diff = run.result.get("diff")
+        if diff and run.entry.kind == "config" and "data" in diff["after"]:  # compared line by line
+            diff = {side: diff[side].get("data", "") for side in ("before", "after")}
+        if diff:
+            self._diffs.append({**diff, "before_header": label, "after_header": label})
 
     def add_removal(self, one: SwarmObject) -> None:
         self.changes.append(f"remove {one.label}")

@@ -28,6 +28,15 @@ _REMOVAL_ORDER = ("service", "config", "secret", "network", "login")
 _BUILT_IN_NETWORKS = ("host", "bridge", "none")
 _HOSTS_LABEL = re.compile(r"swarm-agent\.http\.(?:[^.]+\.)?hosts")
 _TARGET_LABEL = re.compile(r"swarm-agent\.backup-target\.(.+)\.[a-z-]*secret")
+# The options of the fields whose names do not suggest them.
+_OPTIONS = {
+    "Mode.Replicated": "replicas",
+    "EndpointSpec.Ports": "publish",
+    "TaskTemplate.Resources": "limits or reservations",
+    "TaskTemplate.RestartPolicy": "restart_config",
+    "TaskTemplate.LogDriver": "logging",
+    "ContainerSpec.Labels": "container_labels",
+}
 _TASK_LABEL = "com.docker.swarm.task.id"
 
 
@@ -132,11 +141,17 @@ def list_anonymous_volumes(containers: Iterable[Json], service: Json, task_ids: 
     )
 
 
+def _name_option(path: str) -> str:
+    option = next((option for start, option in _OPTIONS.items() if start in path), "")
+    return f"{option} ({path})" if option else path
+
+
 def find_adoption_problem(kind: str, plan: Json, foreign: Collection[str]) -> str:
     """Return why the existing services ``foreign`` cannot be adopted, given their entry's dry run; or ""."""
     if kind == "service" and plan.get("reset"):
         return (
-            f"exists, but was not created from this list. The entry would reset {', '.join(plan['reset'])}: "
+            f"exists, but was not created from this list. "
+            f"The entry would reset {', '.join(map(_name_option, plan['reset']))}: "
             "add these settings to the entry, or set adopt: true to reset them"
         )
     changes = {change.lower() for change in plan.get("changes", ())}

@@ -70,6 +70,7 @@ class Workloads:
         obstacles = self._list_obstacles(plan, undeclared)
         if not self._check(plan, record, undeclared, obstacles, "nothing was changed"):
             return None
+        self.report.changes += [f"adopt {entry.label}" for entry in plan.list_adopted(record)]
         if self._check_mode:
             self._predict(plan, undeclared, obstacles)
             return None

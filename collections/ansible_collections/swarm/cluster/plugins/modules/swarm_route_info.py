@@ -123,6 +123,8 @@ def list_routes(module: AnsibleModule) -> Json:
         for route in client.get("/swarm-agent/routes")
         if service in (None, route["Service"])
     ]
+    if service and not routes:
+        module.warn(f"there is no service {service} with a route")
     certificates = {one["Host"]: one for route in routes for one in route["Certificates"]}
     issuers = client.get("/swarm-agent/certificates")
     return {

@@ -221,7 +221,8 @@ class ProgressView(ApiAnswer, frozen=True, kw_only=True):
     ``waits_for``: its unmet dependency. ``order`` and ``parallelism`` (0: all at once) are those of its updates,
     or of the rollback under way. ``tasks``: those that start or stop, and the last that failed in each slot where none runs; at most 20.
     ``reason``: a code for the state. ``running`` counts slots with the current ``revision``, and ``outdated`` those that run an earlier one.
-    ``serving``: every slot has completed or has a task, of any revision, that has run for 10 s and is in no crash loop."""
+    ``serving``: every slot has completed or has a task, of any revision, that has run for 10 s and is in no crash loop.
+    ``moved_volumes``: warnings about tasks that run on an empty or older copy of a volume."""
 
     name: str
     image: str
@@ -234,6 +235,7 @@ class ProgressView(ApiAnswer, frozen=True, kw_only=True):
     rebalancing: bool
     waits_for: str
     warnings: list[str]
+    moved_volumes: list[str]
     job: JobProgressView | None
     tasks: list[TaskFact]
     reason: str

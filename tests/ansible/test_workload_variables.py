@@ -42,6 +42,11 @@ def test_bad_lists_are_refused(managers, workers, problem):
     assert problem in list_problems(managers, workers)[0]
 
 
+def test_list_of_another_role_gets_the_remedy():
+    problems = list_problems([{"swarm_services": [{"name": "web", "published_port": 80}]}])
+    assert problems[-1].endswith("list it in swarm_allowed_variables")
+
+
 def test_equal_lists_and_lists_that_need_facts_are_accepted():
     assert list_problems([{"swarm_services": WEB}] * 2, [{}]) == []
     assert list_problems([{"swarm_services": TAGGED}] * 2) == []

@@ -153,6 +153,7 @@ def test_changed_secret_reaches_services_and_stacks(lists):
         ({"services": [service(), service("WEB")]}, "services[1]: service WEB is declared twice"),
         ({"services": [service(exclusive=False)]}, "services[0] (web): unsupported option exclusive"),
         ({"services": {"web": PASSWORD}}, "services must be a list, not of type dict"),
+        ({"configs": [{"name": "pin", "data": 5349}]}, "configs[0] (pin): data: put the value in quotes"),
         ({"configs": [PASSWORD]}, "configs[0]: must be a mapping of options, not of type str"),
         ({"configs": [{"name": "swarm-workloads-x", "data": "x"}]}, "are reserved"),
         ({"services": [service(limits={"memory": "much"})]}, "service web: limits.memory: 'much' is not"),
@@ -317,6 +318,18 @@ def test_absent_secret_is_removed_after_its_last_user_has_changed(lists):
     lists.converge(secrets=[key], services=[user])
     assert "service web: needs the secret key" in lists.refuse(secrets=[absent], services=[user])
     assert lists.converge(secrets=[absent], services=[service()])["changes"][-1] == "remove secret key"
+
+
+def test_service_on_an_empty_volume_causes_a_warning(lists):
+    cluster, run = lists.swarm.cluster, lists.swarm.sim.run
+    run(cluster.join(cluster.add_host("w1"), "Worker"))
+    declared = [service(mounts=[{"type": "volume", "source": "db", "target": "/db"}])]
+    on_worker = [declared[0] | {"placement": {"constraints": ["node.role==worker"]}}]
+    assert lists.converge(services=on_worker)["warnings"] == []
+    on_manager = [declared[0] | {"placement": {"constraints": ["node.role==manager"]}}]
+    lists.converge(services=on_manager)
+    (warning,) = lists.run(services=on_manager)["warnings"]
+    assert "swarmctl volume use db w1" in warning
 
 
 def test_config_is_compared_line_by_line(lists):

@@ -19,7 +19,7 @@ from swarm_agent.control.deployments.outcome import (
     judge_revision,
     judge_run,
 )
-from swarm_agent.control.diagnostics import volume_data
+from swarm_agent.control.diagnostics import volume_data, volumes
 from swarm_agent.control.diagnostics.service_state import (
     classify_service,
     find_culprit,
@@ -144,6 +144,7 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
             *(one.what for one in volume_data.find_problems(store, service) if one.what != failure),
             *certificates.list_warnings(store, service, now or store.now),
         ],
+        "MovedVolumes": [f"{one.what}; {one.do}" for one in volumes.find_moves(store, service)],
         "Job": job,
         "Order": pace.order,
         "Parallelism": pace.parallelism,

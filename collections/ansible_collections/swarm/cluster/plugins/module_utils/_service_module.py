@@ -360,7 +360,8 @@ class ServiceModule:
         )
         if progress is None:
             return None, ""
-        for warning in progress.get("Warnings", ()) if progress["Outcome"]["State"] != "pending" else ():
+        warnings = [*progress.get("Warnings", ()), *progress.get("MovedVolumes", ())]
+        for warning in warnings if progress["Outcome"]["State"] != "pending" else ():
             self.module.warn(warning)
         return _converge.Verdict(_change.to_verdict_state(progress), _change.format_state(progress)), log
 

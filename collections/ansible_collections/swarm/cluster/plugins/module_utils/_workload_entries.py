@@ -149,10 +149,13 @@ def _parse_entry(kind: str, validator: Any, item: Any, path: str) -> Entry:
     errors += (_describe_error(error, item, validator.argument_spec) for error in checked.errors.errors)
     if isinstance(item.get("data"), (dict, list)):  # Ansible would store it in Python's notation
         errors.append("data: must be text: convert it with to_json or to_yaml")
+    elif isinstance(item.get("data"), (int, float)):
+        errors.append(
+            "data: put the value in quotes: YAML reads it as a number or boolean, so 012 becomes 10"
+        )
     if errors:
         raise Invalid(path, remove_values("; ".join(errors), secrets))
-    for option in ("args", "data"):
-        warn_if_unquoted(item.get(option), f"{path}.{option}", (bool, float))
+    warn_if_unquoted(item.get("args"), f"{path}.args", (bool, float))
     params = {**checked.validated_parameters, **_FIXED.get(kind, {})}
     try:
         _check_values(kind, params)

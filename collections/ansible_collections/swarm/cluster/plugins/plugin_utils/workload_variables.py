@@ -85,7 +85,9 @@ def list_problems(
                 advice = "give password_hash a fixed salt, or remove the random value"
                 return [f"{name} changes each time it is evaluated: {advice}"]
             problems.append(f"{name} has one value on {first} and another on {', '.join(differing)}")
-    return _add_advice(problems) or parse_lists(values[first], "swarm_")[1]
+    if invalid := not problems and parse_lists(values[first], "swarm_")[1]:
+        return [*invalid, "if this is a variable of your own, list it in swarm_allowed_variables"]
+    return _add_advice(problems)
 
 
 def _add_advice(problems: list[str]) -> list[str]:

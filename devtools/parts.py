@@ -132,7 +132,7 @@ _FEATURES = (
         "identities",
         setup=f"{UNPACK}, devtools.hosts.releases",
         covers=_AGENT
-        + _daemon("api/ http/ cli/ observe/ compose/ dashboard/ discovery/ access/ policy/")
+        + _daemon("api/ http/ cli/ observe/ compose/ dashboard/ discovery/ access/ policy/ recommended/")
         + _daemon("control/deployments/")
         + _collection("plugins/")
         + "tests/unit/compose/generated_projects.py ",

@@ -32,6 +32,7 @@ from swarm_agent.ca.join_server import Https, JoinTransport
 from swarm_agent.images.disk import BlobDisk
 from swarm_agent.images.relay import Listen, listen_on_loopback
 from swarm_agent.netd.lease_watchdog import boottime
+from swarm_agent.network.dns.resolvconf import read_engine_settings
 from swarm_agent.network.dns.upstream_check import check_host_servers
 from swarm_agent.network.host.peer_monitor import TrafficReports
 from swarm_agent.network.host.probe import Echoes, EchoSocket
@@ -106,6 +107,9 @@ class Environment:
 
     engine_disks: Callable[[], ReadDisks] = lambda: EngineDiskReader().read
     """Reads the free space of the engine's disks."""
+
+    engine_settings: Callable[[], dict[str, object]] = read_engine_settings
+    """Reads the engine's configuration file."""
 
     inspect_path: InspectPath = inspect_path
     """Checks a path of this host, and creates the directory on request."""

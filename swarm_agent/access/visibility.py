@@ -27,7 +27,7 @@ from msgspec.structs import replace
 from swarm_agent.access import redaction
 from swarm_agent.objects.base import Record
 from swarm_agent.objects.labels.http_routes import list_claims
-from swarm_agent.objects.labels.options import ENCRYPTED
+from swarm_agent.objects.labels.options import ENCRYPTED, RECOMMENDED_DEFAULTS
 from swarm_agent.objects.labels.volume_options import STATE_SECRET, TARGET_PREFIX
 from swarm_agent.objects.registries import scopes
 from swarm_agent.objects.spec.specs import STACK_LABEL, CAConfig, NetworkCreate, TaskDefaults
@@ -231,7 +231,8 @@ def _reduce_cluster(cluster: Cluster, scope: ReadScope, service_names: set[str])
     labels = {
         key: value
         for key, value in cluster.spec.labels.items()
-        if key == ENCRYPTED or (key.startswith(TARGET_PREFIX) and not key.endswith(STATE_SECRET))
+        if key in (ENCRYPTED, RECOMMENDED_DEFAULTS)
+        or (key.startswith(TARGET_PREFIX) and not key.endswith(STATE_SECRET))
     }
     return Cluster(
         id=cluster.id,

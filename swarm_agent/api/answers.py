@@ -170,6 +170,7 @@ class ComposeReadView(ApiAnswer, frozen=True, kw_only=True):
     needed: Maybe[list[str]] = UNSET
     needed_mounts: Maybe[NeededMounts] = UNSET
     name: Maybe[str] = UNSET
+    defaults: Maybe[str] = UNSET  # recommended or docker
     spec: Maybe[StackSpec] = UNSET
     registry_auth: Maybe[dict[str, str]] = UNSET
     warnings: Maybe[list[str]] = UNSET

@@ -39,6 +39,7 @@ one_off = ManagerModule("api.extensions.one_off")
 policies = ManagerModule("api.extensions.policies")
 progress = ManagerModule("api.extensions.progress")
 revisions = ManagerModule("api.extensions.revisions")
+service_defaults = ManagerModule("api.extensions.service_defaults")
 stacks = ManagerModule("api.extensions.stacks")
 stats = ManagerModule("api.extensions.stats")
 task_exec = ManagerModule("api.extensions.task_exec")
@@ -240,9 +241,11 @@ ROUTES = add_dry_runs(
           "Explain why a service is not in its desired state", diagnostic_views.ExplainedView),
     route(MANAGER, VIEWER, "GET /swarm-agent/progress", progress.of_services,
           "Get the convergence progress of services", [answers.ProgressView], query=("services", "revision", "run", "log")),
+    route(MANAGER, DEPLOYER, "POST /swarm-agent/service-defaults", service_defaults.fill,
+          "Fill the recommended defaults into a service's spec", specs.ServiceSpec, takes=specs.ServiceSpec, query=("partial",)),
     route(NODE, DEPLOYER, "POST /swarm-agent/compose", stacks.read,
           "Convert Compose files to a stack spec", answers.ComposeReadView, takes=stacks.ComposeRequest,
-          query=("build", "mounts")),
+          query=("build", "mounts", "resolve", "only")),
     route(MANAGER, VIEWER, "GET /swarm-agent/stacks", stacks.list_,
           "List stacks", [answers.StackListedView]),
     route(MANAGER, VIEWER, "GET /swarm-agent/stacks/{id}", stacks.inspect,

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import posixpath
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
 from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.sources import Remark
-from swarm_agent.objects.labels.options import PREFIX
+from swarm_agent.objects.labels.options import PREFIX, SOCKET_LABEL, options
 from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.socket_mounts import USUAL_SOCKETS, normalise_path
 from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.objects.volumes import classify_mount, list_mounts
+from swarm_agent.recommended import table
 
 # The ends of the paths of fields that applications work without.
 _MINOR = (
@@ -51,15 +53,22 @@ def condense_warnings(warnings: Iterable[Remark]) -> tuple[Remark, ...]:
 
 
 def add_advice(services: Mapping[str, ComposeFields], specs: Mapping[str, ServiceSpec]) -> None:
-    """Note anonymous volumes. Both mappings have the services' keys."""
+    """Note anonymous volumes and the Docker socket. Both mappings have the services' keys."""
     for key, spec in specs.items():
         _note_anonymous_volumes(services[key], key, spec)
+        _note_docker_socket(services[key], spec)
 
 
 def list_volume_notes(
-    stack: str, specs: Iterable[ServiceSpec], fields: Mapping[str, ComposeFields]
+    stack: str,
+    specs: Iterable[ServiceSpec],
+    fields: Mapping[str, ComposeFields],
+    warned: Container[str | None] = (),
 ) -> Iterator[Remark]:
-    """Yield the advice on named volumes. Call it once relative folders have become volumes."""
+    """Yield the advice on named volumes. Call it once relative folders have become volumes.
+
+    ``warned``: the services for which the deployment itself warns of an empty volume.
+    """
 
     def note(key: str, text: str) -> Remark:
         place, path = fields[f"service {stack}_{key}"].locate([["volumes"]])
@@ -73,7 +82,8 @@ def list_volume_notes(
         local = [mount for mount in list_mounts(spec.task_template) if not classify_mount(mount).shared]
         for name in {mount.source or "" for mount in local}:
             users[name].append(key)
-        if spec.name not in given.reading.sources.deployed and not all(mount.read_only for mount in local):
+        needs_note = spec.name not in given.reading.sources.deployed and spec.name not in warned
+        if needs_note and not all(mount.read_only for mount in local) and not _will_wait(spec):
             unprotected.append(key)
     for name, keys in sorted(users.items()):
         if "{{" not in name and all(defaults.replicas(free[key]) > 1 for key in keys):
@@ -88,6 +98,10 @@ def list_volume_notes(
             "if a node fails, its tasks start elsewhere with empty volumes: to wait for the data instead, "
             f"write deploy.labels: {{{PREFIX}volume-affinity: require}} in {_join(unprotected)}",
         )
+
+
+def _will_wait(spec: ServiceSpec) -> bool:
+    return options(table.fill(spec, table.ServiceFacts()).labels).volume_affinity == "require"
 
 
 def _has_placement(spec: ServiceSpec) -> bool:
@@ -105,6 +119,25 @@ def _note_anonymous_volumes(given: ComposeFields, key: str, spec: ServiceSpec) -
                 f"{mount.target} loses its data whenever the task is replaced: to keep it, "
                 f"write {key}-{folder}:{mount.target}, and declare {key}-{folder} in the section volumes:",
             )
+
+
+def _note_docker_socket(given: ComposeFields, spec: ServiceSpec) -> None:
+    """A global service sees every node, and the socket's label shows that its author knows the rules."""
+    if defaults.is_global(spec) or SOCKET_LABEL in spec.labels or not _mounts_socket(spec):
+        return
+    deployed = given.reading.sources.deployed.get(spec.name or "")
+    if deployed is None or not _mounts_socket(deployed):
+        given.note(
+            "volumes",
+            "the Docker socket lists only the containers of the task's own node: to find all tasks, use the "
+            "program's Swarm support, such as Traefik's swarm provider, and the constraint "
+            "node.role == manager",
+        )
+
+
+def _mounts_socket(spec: ServiceSpec) -> bool:
+    mounts = defaults.container(spec.task_template).mounts or ()
+    return any(one.type == "bind" and normalise_path(one.source or "") in USUAL_SOCKETS for one in mounts)
 
 
 def _join(keys: list[str]) -> str:

@@ -3,7 +3,9 @@
 1. A service without ``image:`` is built.
 2. A service with both is built on request, and from then on while it runs a built image, unless it has
    ``pull_policy: always``. Services that name the same ``image:`` share the build.
-3. A secret that only builds use is neither read nor stored: it stays with the client.
+3. With the recommended defaults, a new one is also built if its ``pull_policy`` forbids pulling or the
+   registry lacks its image, as under Compose. A deployed one is not, or a mistyped tag would end its pulls.
+4. A secret that only builds use is neither read nor stored: it stays with the client.
 """
 
 from __future__ import annotations
@@ -21,6 +23,7 @@ from swarm_agent.compose.short_forms import BUILD_ERROR, DEFAULT_CONTEXT, is_rem
 from swarm_agent.objects.images import UPLOAD_DOMAIN, complete_image, is_uploaded, parse_image
 from swarm_agent.objects.spec import defaults
 
+NEVER_PULLED = ("build", "never")  # values of pull_policy
 _PLATFORM = re.compile(r"[a-z0-9]+/[a-z0-9_]+(/[a-z0-9.]+)?", re.IGNORECASE)
 
 
@@ -69,8 +72,10 @@ def read_builds(services: Mapping[str, ComposeFields], names: StackNames) -> dic
             continue
         image, mode = service.text("image"), service.reading.sources.build
         if image and mode != "all" and not (mode and _stays_built(key, service, names)):
-            service.warn("build", "has no effect without --build, because the service has image:")
-        elif mode:
+            is_built = _decide_build(key, service, names, image)
+        else:
+            is_built = bool(mode)
+        if is_built:
             builds[key] = _read_build(key, service, names)
             if image:
                 by_image.setdefault(complete_image(image), builds[key])
@@ -85,6 +90,23 @@ def read_builds(services: Mapping[str, ComposeFields], names: StackNames) -> dic
         key: msgspec.structs.replace(build, platforms=_read_platform(services[key]) or build.platforms)
         for key, build in builds.items()
     }
+
+
+def _decide_build(key: str, service: ComposeFields, names: StackNames, image: str) -> bool:
+    """Return whether to build a service that has ``image:``, although the client did not ask for it."""
+    reading, policy = service.reading, service.text("pull_policy")
+    if not (reading.is_recommended and reading.sources.build):
+        service.warn("build", "has no effect without --build, because the service has image:")
+        return False
+    if policy != "always" and names.scoped(key) not in reading.sources.deployed:
+        if policy in NEVER_PULLED:
+            return True
+        if image in reading.sources.absent_images:
+            service.note("build", f"no registry offers {image}, so the service is built from now on")
+            return True
+        reading.buildable.add(image)
+    service.note("build", f"the service pulls {image}: to build it instead, deploy with --build")
+    return False
 
 
 def _stays_built(key: str, service: ComposeFields, names: StackNames) -> bool:

@@ -10,9 +10,11 @@ from typing import Any
 
 import yaml
 
+from swarm_agent.compose import stack_defaults
 from swarm_agent.compose.nodes import unquoted_value
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.json_types import Json
+from swarm_agent.objects.labels.options import DEFAULTS
 from swarm_agent.objects.spec.specs import (
     IMAGE_LABEL,
     STACK_LABEL,
@@ -31,6 +33,7 @@ from swarm_agent.objects.spec.specs import (
     TmpfsOptions,
     UpdateConfig,
 )
+from swarm_agent.recommended.choice import RECOMMENDED, is_recommended
 
 _PREDEFINED = ("host", "none", "bridge")
 _RECURSIVE = {
@@ -43,6 +46,7 @@ _RECURSIVE = {
 def compose_file(stack: str, services: Iterable[ServiceSpec], networks: Iterable[NetworkCreate]) -> str:
     """YAML of a stack. ``services`` refer to networks by name. Secrets and configs exist already, and are declared as such."""
     project = _Project(stack, {network.name or "": network for network in networks})
+    services = list(services)
     shown = {project.short("services", spec.name): project.service(spec) for spec in services}
     sections = {
         "networks": project.networks,
@@ -52,6 +56,7 @@ def compose_file(stack: str, services: Iterable[ServiceSpec], networks: Iterable
     }
     document = {
         "name": stack,
+        **({stack_defaults.KEY: RECOMMENDED} if any(map(is_recommended, services)) else {}),
         "services": shown,
         **{key: section for key, section in sections.items() if section},
     }
@@ -116,7 +121,7 @@ class _Project:
         return found
 
     def _own_labels(self, labels: Labels | None) -> Labels:
-        return {k: v for k, v in (labels or {}).items() if k not in (STACK_LABEL, IMAGE_LABEL)}
+        return {k: v for k, v in (labels or {}).items() if k not in (STACK_LABEL, IMAGE_LABEL, DEFAULTS)}
 
     def service(self, spec: ServiceSpec) -> Json:
         template = spec.task_template

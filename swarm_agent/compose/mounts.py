@@ -6,9 +6,10 @@ import msgspec
 
 from swarm_agent.compose.fields import ComposeFields, parse_mode, parse_size
 from swarm_agent.compose.host_paths import note_bind
-from swarm_agent.compose.names import StackNames
+from swarm_agent.compose.names import Declared, StackNames
 from swarm_agent.compose.short_forms import SHORT_ABSOLUTE, UNKNOWN_OPTIONS
 from swarm_agent.objects.spec.specs import BindOptions, DriverSpec, Mount, TmpfsOptions, VolumeOptions
+from swarm_agent.objects.volumes import TEMPLATED
 
 _RECURSIVE: dict[str, dict[str, bool]] = {
     "enabled": {},
@@ -96,6 +97,8 @@ def _named(item: ComposeFields, given: ComposeFields | None, names: StackNames, 
         advice = f"declare it there or, for a path, write ./{mount.source}"
         item.error("source", f"there is no {mount.source} in the section volumes: of the file; {advice}")
         return mount
+    if declared.external:
+        _check_exists(declared)
     options = VolumeOptions(no_copy=no_copy, subpath=subpath)
     if not declared.external:
         driver = DriverSpec(
@@ -106,6 +109,15 @@ def _named(item: ComposeFields, given: ComposeFields | None, names: StackNames, 
             options, labels=labels, driver_config=driver if driver != DriverSpec() else None
         )
     return msgspec.structs.replace(mount, source=declared.name, volume_options=options)
+
+
+def _check_exists(volume: Declared) -> None:
+    """The engine would create a missing volume, so the task would start without its data."""
+    reading, name = volume.fields.reading, volume.name
+    known = reading.sources.volumes
+    if reading.is_recommended and known is not None and name not in known and TEMPLATED not in name:
+        advice = f"run docker volume create {name} on a node, or remove external: true to start empty"
+        volume.fields.error("external", f"no node has the external volume {name}: {advice}")
 
 
 def _tmpfs(service: ComposeFields, text: str) -> Mount:

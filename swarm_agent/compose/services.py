@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from swarm_agent.compose.builds import ServiceBuild
+from swarm_agent.compose.builds import NEVER_PULLED, ServiceBuild
 from swarm_agent.compose.containers import container
 from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.host_paths import note_devices
@@ -55,7 +55,7 @@ def service(
 ) -> ServiceSpec:
     """``used``: receives the networks of the project that the service is on. ``mode``: unless the service states another; jobs are services, too."""
     deploy = given.fields("deploy") or given.nothing("deploy")
-    _refuse(given)
+    _refuse(given, is_built=build is not None)
     image = given.text("image") if build is None else build.image
     template = TaskTemplate(
         container_spec=container(given, names, image),
@@ -92,14 +92,18 @@ def service(
     return spec
 
 
-def _refuse(given: ComposeFields) -> None:
+def _refuse(given: ComposeFields, *, is_built: bool) -> None:
     """Note the fields that a swarm cannot honour. Those that matter only to ``docker compose`` itself pass in silence."""
     for key in ("attach", "develop", "expose", "profiles"):
         _ = key in given
     for key in ("container_name", "links"):  # relations.py reads them
         _ = key in given
-    if given.text("pull_policy") != "always":  # each deployment looks up the tag
-        given.ignore(pull_policy="images are pulled as with `always`; to build one, deploy with --build")
+    policy, is_recommended = given.text("pull_policy"), given.reading.is_recommended
+    if policy != "always" and not (is_recommended and is_built and policy in NEVER_PULLED):
+        how, what = (
+            ("services without data pull", "an image") if is_recommended else ("images are pulled", "one")
+        )
+        given.ignore(pull_policy=f"{how} as with `always`; to build {what}, deploy with --build")
     given.ignore(
         annotations="write labels:",
         blkio_config="Docker has it for single containers only",
@@ -368,7 +372,14 @@ def _networks(
         if entries:
             given.error("network_mode", "networks and network_mode cannot both be set")
         return (NetworkAttachmentConfig(target=mode),)
-    if mode:
+    if mode and ":" in mode and given.reading.is_recommended:
+        other = mode.partition(":")[2]
+        given.error(
+            "network_mode",
+            f"tasks cannot share a network namespace: run both programs in one service or, if the traffic "
+            f"need not pass through {other}, remove this field and connect to {other} instead of localhost",
+        )
+    elif mode:
         other = mode.partition(":")[2]
         instead = (
             f"this service's traffic does not pass through {other}; "

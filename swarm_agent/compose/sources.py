@@ -12,6 +12,7 @@ from swarm_agent.compose.nodes import ComposeError, Place
 from swarm_agent.objects.labels.host_paths import DeviceMapping
 from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.objects.text_files import decode_text
+from swarm_agent.recommended.choice import DOCKER
 
 
 class Sources(msgspec.Struct, frozen=True, kw_only=True):
@@ -26,6 +27,10 @@ class Sources(msgspec.Struct, frozen=True, kw_only=True):
     build: str = ""  # which services the client builds: none, "missing" (those without image:) or "all"
     max_values: int = MAX_VALUES
     deployed: Mapping[str, ServiceSpec] = {}  # the swarm's services, by name
+    swarm_defaults: str = DOCKER
+    attachable: Mapping[str, bool] = {}  # of the swarm's networks, by name
+    volumes: frozenset[str] | None = None  # the names of all volumes; None: unknown
+    absent_images: frozenset[str] = frozenset()  # those that their registry does not offer
 
 
 class FilesNeeded(Exception):
@@ -61,6 +66,8 @@ class Reading:
         # By the service's path in the file: its devices, and whether each host path may be created.
         self.devices: dict[str, tuple[DeviceMapping, ...]] = {}
         self.host_paths: dict[str, dict[str, bool]] = {}
+        self.is_recommended = False  # the stack's defaults
+        self.buildable: set[str] = set()  # images that are built if they turn out to be absent
         self.includes = 0
         self.env_files: dict[tuple[str, str | None], SharedEnvFile] = {}  # by path and format
         self.input = ExpansionBudget(sources.max_values)  # of the files

@@ -6,18 +6,19 @@ import re
 
 import msgspec
 
-from swarm_agent.compose import resources, services
+from swarm_agent.compose import resources, services, stack_defaults
 from swarm_agent.compose.advice import add_advice, condense_warnings
 from swarm_agent.compose.budget import SERVICE_VALUES, ProjectTooLarge
 from swarm_agent.compose.builds import ServiceBuild, find_build_only_secrets, read_builds
 from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.names import DEFAULT_NETWORK, read_names
-from swarm_agent.compose.nodes import ComposeError
+from swarm_agent.compose.nodes import ComposeError, Place, YamlNode
 from swarm_agent.compose.project import load_project
 from swarm_agent.compose.relations import apply_relations
 from swarm_agent.compose.sources import FilesNeeded, Reading, Remark, Sources
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.spec.specs import StackSpec
+from swarm_agent.recommended.choice import DOCKER, RECOMMENDED
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_-]*")
 
@@ -27,10 +28,12 @@ class Project(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     spec: StackSpec
+    defaults: str = DOCKER
     warnings: tuple[Remark, ...] = ()
     notes: tuple[Remark, ...] = ()
     builds: tuple[ServiceBuild, ...] = ()
     fields: dict[str, ComposeFields] = {}  # of each object, by "KIND NAME"
+    buildable: frozenset[str] = frozenset()  # images that are built if their registry lacks them
     private_files: tuple[str, ...] = ()  # the paths of secrets and of files with variables
     build_variables: dict[str, str] = {}  # the values of the builds' secrets
 
@@ -65,15 +68,38 @@ def read_stack(sources: Sources, name: str = "") -> Project:
     return stack
 
 
+def read_defaults(sources: Sources, name: str = "") -> str:
+    """Return only which defaults the stack has, whatever is wrong with its files. Raises FilesNeeded."""
+    reading = Reading(sources)
+    try:
+        tree = load_project(reading)
+    except (ComposeError, ProjectTooLarge):
+        tree = YamlNode({}, Place("", 0))
+    if reading.needed:
+        raise FilesNeeded(tuple(reading.needed))
+    project = ComposeFields(Reading(reading.sources), tree, "")
+    return stack_defaults.read_choice(project, _read_name(project, name))
+
+
+def _read_name(project: ComposeFields, stated: str) -> str:
+    """Compose prefers its variable to ``name:``, which here would rename stacks that already run."""
+    given, variable = project.text("name"), project.reading.sources.environment.get("COMPOSE_PROJECT_NAME")
+    if given and variable and not stated and given != variable:
+        advice = f"to use its volumes, name the stack {variable} in the command"
+        project.note("name", f"docker compose would prefer COMPOSE_PROJECT_NAME: {advice}")
+    return stated or given or variable or ""
+
+
 def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
     has_errors = bool(reading.errors)  # services with errors are missing from the tree
-    given = project.text("name")
-    name = name or given or ""
+    name = _read_name(project, name)
     if not _NAME.fullmatch(name):
         detail = " of letters, digits, - and _" if name else ": add one to the command, or write name: NAME"
         project.error("name", f"the stack needs a name{detail}")
     _ = "version" in project  # means nothing any more
     project.ignore(models="run the model as a service")
+    chosen = stack_defaults.read_choice(project, name)
+    reading.is_recommended = chosen == RECOMMENDED
     names = read_names(name, project)
     entries, jobs = project.entries("services"), project.entries("jobs")
     if not entries and not jobs and not has_errors:
@@ -89,11 +115,12 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
         for key, entry in section.items()
     }
     specs = apply_relations(entries | jobs, specs)
+    specs = stack_defaults.record_choice(entries | jobs, specs, chosen)
     add_advice(entries | jobs, specs)
     resources.volumes(names)
     spec = StackSpec(
         services=tuple(specs.values()),
-        networks=resources.networks(names, used),
+        networks=stack_defaults.make_attachable(reading, name, resources.networks(names, used)),
         secrets=resources.secrets(names, find_build_only_secrets(entries | jobs, builds)),
         configs=resources.configs(names),
     )
@@ -108,10 +135,12 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
     return Project(
         name=name,
         spec=spec,
+        defaults=chosen,
         warnings=condense_warnings(reading.warnings),
         notes=tuple(reading.notes),
         builds=tuple(builds.values()),
         fields=fields,
+        buildable=frozenset(reading.buildable),
         private_files=tuple(filter(None, private)),
         build_variables={name: reading.sources.environment[name] for name in secret},
     )

@@ -164,10 +164,24 @@ def _drain(store: Store, service: Service, task: Task) -> int:
     return chosen.drain if store.tasks.tallies["ready"][service.id] else 0
 
 
+ROTATING_LOGS = DriverSpec(name="json-file", options={"max-size": "10m", "max-file": "3"})
+
+
 def default_log_driver(store: Store) -> DriverSpec | None:
     """The cluster's default log driver, for tasks that set none."""
     cluster = store.cluster
     return cluster.spec.task_defaults.log_driver if cluster is not None else None
+
+
+def choose_log_driver(store: Store, task: Task) -> DriverSpec | None:
+    """Return the driver of a task that sets none: the cluster's default, or else what its label asks for."""
+    if (of_cluster := default_log_driver(store)) is not None:
+        return of_cluster
+    node = store.nodes.get(task.node_id)
+    service = store.services.get(task.service_id)
+    if service is None or node is None or not node.description.unlimited_logs:
+        return None
+    return ROTATING_LOGS if options(service.spec.labels).logs == "rotate" else None
 
 
 def with_log_driver(revision: Revision, log_driver: DriverSpec | None) -> Revision:

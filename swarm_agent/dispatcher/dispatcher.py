@@ -463,7 +463,7 @@ class Dispatcher:
         return with_description(self._store, description, node)
 
     def _lacks_details(self, session: NodeSession) -> bool:
-        """Whether the node reported conditions or volumes before the feature level allowed storing them."""
+        """Whether the node reported something before the feature level allowed storing it."""
         node = self._store.nodes.get(session.node_id)
         legacy = node is not None and node.conditions and not node.description.conditions
         if legacy and self._store.feature_level >= features.LEVEL_6:
@@ -473,6 +473,13 @@ class Dispatcher:
             and self._store.feature_level >= features.LEVEL_5
             and session.description.volume_tools
             and not node.description.volume_tools
+        ):
+            return True
+        if (
+            node is not None
+            and self._store.feature_level >= features.LEVEL_11
+            and session.description.unlimited_logs
+            and not node.description.unlimited_logs
         ):
             return True
         return (

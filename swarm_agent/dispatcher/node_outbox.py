@@ -53,7 +53,6 @@ class NodeOutbox:
         given: list[Assignment] = []
         removed: list[str] = []
         revisions: dict[str, Revision] = {}
-        log_driver = assignments.default_log_driver(self._store)
         for task_id in looked_at:
             task = tasks.get(task_id)
             if task is None or task.node_id != self._node_id:
@@ -68,6 +67,7 @@ class NodeOutbox:
                 continue
             self._give(task, revision)
             given.append(assignments.assignment(self._store, task))
+            log_driver = assignments.choose_log_driver(self._store, task)
             if revision.id not in self._revisions or self._revisions[revision.id] != log_driver:
                 self._revisions[revision.id] = log_driver
                 revisions[revision.id] = assignments.with_log_driver(revision, log_driver)

@@ -36,6 +36,14 @@ class _Platform(msgspec.Struct, frozen=True):
     variant: _Word | None = None
 
 
+class _Execution(msgspec.Struct, frozen=True, rename="pascal"):
+    volumes: dict[str, object] | None = None
+
+
+class _Configuration(msgspec.Struct, frozen=True):
+    config: _Execution | None = None
+
+
 class OciDescriptor(msgspec.Struct, frozen=True, rename="camel"):
     digest: str
     size: Annotated[int, msgspec.Meta(ge=0)]
@@ -111,6 +119,12 @@ def parse_manifest(digest: str, data: bytes) -> OciManifest:
 def parse_platform(digest: str, config: bytes) -> ImagePlatform:
     found = _decode(digest, config, _Platform, "configuration")
     return ImagePlatform(os=found.os, architecture=found.architecture, variant=found.variant or "")
+
+
+def parse_volumes(digest: str, config: bytes) -> list[str]:
+    """Return the paths of an image's ``VOLUME`` instructions."""
+    found = _decode(digest, config, _Configuration, "configuration").config
+    return list(found.volumes or ()) if found else []
 
 
 def _decode(digest: str, data: bytes, kind: type[T], what: str) -> T:

@@ -24,6 +24,7 @@ from swarm_agent.agent.session.held_ports import HeldPorts
 from swarm_agent.ca import ca
 from swarm_agent.ca.tokens import root_digest
 from swarm_agent.node.context import NodeContext
+from swarm_agent.node.engine_logs import has_unlimited_logs
 from swarm_agent.node.state import DESCRIPTION, NodeStateFiles
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.examination import Trouble
@@ -58,6 +59,7 @@ class NodeDescriber:
         self._held_ports = HeldPorts()
         self._host_net = HostNet()
         self.troubles: tuple[Trouble, ...] = ()  # of the engine's settings
+        self._unlimited_logs = False
         self._mtu = 0  # the last one that was known
         self._describing = asyncio.Lock()  # an older description must not overtake a newer one
         self.due = asyncio.Event()  # set it to have the node described again soon
@@ -70,6 +72,7 @@ class NodeDescriber:
     def _record_info(self, info: dict[str, Any]) -> None:
         self.health.record_info(info)
         self.troubles = check_live_restore(info, self._config)
+        self._unlimited_logs = has_unlimited_logs(info, self._environment.engine_settings)
 
     async def _describe(self) -> None:
         """Update the description. Raises the engine's errors. An unreadable network keeps its last state."""
@@ -91,7 +94,13 @@ class NodeDescriber:
         tools = self._environment.volume_tools(port, self._config.volume_pool)
         # The link may be down for a moment, and the whole swarm follows its MTU.
         self._mtu = described.mtu or self._mtu
-        described = msgspec.structs.replace(described, volume_tools=tools, volume_port=port, mtu=self._mtu)
+        described = msgspec.structs.replace(
+            described,
+            volume_tools=tools,
+            volume_port=port,
+            mtu=self._mtu,
+            unlimited_logs=self._unlimited_logs,
+        )
         changed, self._description = described != self._description, described
         if changed:
             await self._environment.write_state(save_description, self._node_files.state_dir, described)

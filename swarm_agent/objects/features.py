@@ -156,6 +156,7 @@ LEVELS: dict[int, Level] = {
             "restores that put PostgreSQL's data where its service expects it",
             "checks of a deployment against the containers and data folders of Docker Compose",
             "restores that leave the volume of an unrelated container alone",
+            "the recommended defaults, and the rotation of logs",
             "cause codes of tasks, updates, nodes and attachments, and the time of a slot's recovery",
         )
     ),

@@ -150,6 +150,7 @@ class FakeEngine:
         self._rng = rng
         self.faults = EngineFaults()
         self.registry: dict[str, Program] = {}
+        self.settings: dict[str, Any] = {}  # of daemon.json
         self.images: dict[str, Program] = {}
         self.loopback = SimLoopback()
         self.abandoned: list[Container] = []  # removed, while their process ran
@@ -360,6 +361,7 @@ class FakeEngine:
             "LiveRestoreEnabled": self.live_restore,
             "Swarm": {"LocalNodeState": "inactive"},
             "Plugins": {"Volume": ["local"], "Network": ["bridge", "host"], "Log": ["json-file"]},
+            "LoggingDriver": self.settings.get("log-driver", "json-file"),
             "Labels": [],
             "GenericResources": self.generic or None,
         }

@@ -23,14 +23,15 @@ from swarm_agent.api.extensions.stack_paths import apply_host_paths
 from swarm_agent.api.identities.scoped_backend import ScopedBackend, open_for_image
 from swarm_agent.api.leader import service_rows
 from swarm_agent.api.leader.stack_draft import list_of_stack, with_ids
+from swarm_agent.api.recommended_defaults import add_swarm_state
 from swarm_agent.compose import validation
 from swarm_agent.compose.advice import list_volume_notes
 from swarm_agent.compose.budget import MAX_ADMIN_VALUES, MAX_VALUES
 from swarm_agent.compose.export import compose_file
 from swarm_agent.compose.relative.paths import LocalPath, NeededMounts
-from swarm_agent.compose.sources import FilesNeeded, Sources
-from swarm_agent.compose.stack import read_stack
-from swarm_agent.control.deployments import history, networks, stack_warnings
+from swarm_agent.compose.sources import FilesNeeded, Remark, Sources
+from swarm_agent.compose.stack import Project, read_defaults, read_stack
+from swarm_agent.control.deployments import databases, history, networks, stack_warnings
 from swarm_agent.control.deployments.failures import find_failure
 from swarm_agent.control.deployments.history import with_network_names
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
@@ -50,9 +51,11 @@ from swarm_agent.objects.spec.normalise import normalise, parse_json
 from swarm_agent.objects.spec.specs import STACK_LABEL, Placement, Platform, ServiceSpec, StackSpec
 from swarm_agent.objects.stored.deployment_records import Deployment
 from swarm_agent.objects.stored.records import Config, Network, Secret, Service, Stack
+from swarm_agent.recommended import digests
 from swarm_agent.store import Store
 
 T = TypeVar("T")
+_NOT_OFFERED = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND)
 
 
 # --- from files to specs -------------------------------------------------------------------------------------------------
@@ -76,10 +79,16 @@ async def read(backend: Reader, request: Request) -> Response:
 
     A client that builds images passes ``build=missing`` or ``build=all``: in the query, which older agents ignore.
     With ``mounts=1``, it describes the paths of ``NeededMounts`` under ``Mounts``.
+    ``resolve`` decides which tags keep their digest. With ``only=defaults``, the response has only ``Defaults``.
     """
     build = request.query.get("build", "")
     if build not in ("", "missing", "all"):
         raise HttpError(400, "build must be missing or all")
+    resolve = request.query.get("resolve", "always")
+    if resolve not in digests.MODES:
+        raise HttpError(400, f"resolve must be one of {', '.join(digests.MODES)}")
+    if request.query.get("only", "defaults") != "defaults":
+        raise HttpError(400, "only must be defaults")
     try:
         given = await _parse_body(request, lambda body: msgspec.json.decode(body, type=ComposeRequest))
     except UNDECODABLE as err:
@@ -99,8 +108,12 @@ async def read(backend: Reader, request: Request) -> Response:
         max_values=MAX_ADMIN_VALUES if _is_admin(request) else MAX_VALUES,
         deployed=deployed,
     )
+    if readiness.is_managing(backend):
+        sources = add_swarm_state(backend, sources)
     try:
-        project = await asyncio.to_thread(read_stack, sources, given.name)
+        if "only" in request.query:
+            return json_response({"Defaults": await asyncio.to_thread(read_defaults, sources, given.name)})
+        project = await _read_project(backend, sources, given)
     except FilesNeeded as needed:
         return json_response({"Needed": needed.paths})
     if not _is_admin(request):  # anchors can multiply a small file
@@ -123,27 +136,27 @@ async def read(backend: Reader, request: Request) -> Response:
         project = assign_platforms(project, list(backend.store.nodes.all()))
     if readiness.is_managing(backend):
         project = await apply_host_paths(backend, project, is_admin=_is_admin(request))
-    built = {build.service for build in project.builds}
-    spec = project.spec
     unknown: list[str] = []
     if given.digests:
-        pulled = {_image(service) for service in spec.services if service.name not in built}
-        found, unknown = await _digests(backend, pulled, given.registries)
-        services = tuple(
-            service if service.name in built else _with_digest(service, found[_image(service)])
-            for service in spec.services
-        )
-        spec = msgspec.structs.replace(spec, services=services)
+        project, unknown = await _pin_images(backend, project, deployed, resolve, given.registries)
+    spec = project.spec
+    warned = set()
     unmet = []
     if readiness.is_managing(backend):
         unmet = stack_warnings.list_unmet(backend.store, spec)
+        warned = {
+            one.name
+            for one in spec.services
+            if databases.list_warnings(backend.store, StackSpec(services=(one,)))
+        }
         if backend.store.feature_level >= features.LEVEL_10:
             spec = msgspec.structs.replace(spec, origins=validation.list_origins(project))
-    advice = list_volume_notes(project.name, spec.services, project.fields)
+    advice = list_volume_notes(project.name, spec.services, project.fields, warned)
     auth = {service.name: _login(_image(service), given.registries) for service in spec.services}
     return json_response(
         {
             "Name": project.name,
+            "Defaults": project.defaults,
             "Spec": msgspec.to_builtins(spec),
             "RegistryAuth": {name: login for name, login in auth.items() if login},
             "Warnings": [*map(str, project.warnings), *unknown, *unmet],
@@ -152,6 +165,51 @@ async def read(backend: Reader, request: Request) -> Response:
             **({"BuildVariables": project.build_variables} if build and given.env_files else {}),
         }
     )
+
+
+async def _read_project(backend: Reader, sources: Sources, given: ComposeRequest) -> Project:
+    """Read the project, and read it again if a service has to build an image that no registry offers."""
+    project = await asyncio.to_thread(read_stack, sources, given.name)
+    if not (given.digests and project.buildable):
+        return project
+    absent: set[str] = set()
+    await _digests(backend, set(project.buildable), given.registries, absent)
+    sources = msgspec.structs.replace(sources, absent_images=frozenset(absent))
+    return await asyncio.to_thread(read_stack, sources, given.name) if absent else project
+
+
+async def _pin_images(
+    backend: Reader,
+    project: Project,
+    deployed: Mapping[str, ServiceSpec],
+    mode: str,
+    registries: Mapping[str, Json],
+) -> tuple[Project, list[str]]:
+    """Return the project with the digests of the images that it pulls, and the warnings of the lookups."""
+    built = {build.service for build in project.builds}
+    pulled = {one.name or "": one for one in project.spec.services if one.name not in built}
+    fields = {name: project.fields[f"service {name}"] for name in pulled}
+    kept = {
+        name: service_rows.with_known_digest(one, deployed[name])[0]
+        for name, one in pulled.items()
+        if digests.keeps_digest(one, deployed.get(name), mode, fields[name].text("pull_policy"))
+    }
+    (found, warnings), (current, _) = await asyncio.gather(
+        _digests(backend, {_image(one) for name, one in pulled.items() if name not in kept}, registries),
+        _digests(backend, {_image(pulled[name]) for name in kept if mode == "default"}, registries),
+    )
+    notes = list(project.notes)
+    for name, one in kept.items():
+        tag, newest = _image(pulled[name]), current.get(_image(pulled[name]))
+        if newest and _image(one).partition("@")[2] not in ("", newest["Descriptor"]["digest"]):
+            place, path = fields[name].locate([["image"]])
+            advice = "to pull it, use --resolve-image always, or resolve_image: always in Ansible"
+            text = f"{tag} has a new image, but a service with data keeps its digest: {advice}"
+            notes.append(Remark(*place, path, text))
+    pinned = {name: kept.get(name) or _with_digest(one, found[_image(one)]) for name, one in pulled.items()}
+    services = tuple(pinned.get(one.name or "", one) for one in project.spec.services)
+    spec = msgspec.structs.replace(project.spec, services=services)
+    return msgspec.structs.replace(project, spec=spec, notes=tuple(notes)), warnings
 
 
 def _is_admin(request: Request) -> bool:
@@ -173,11 +231,12 @@ def _image(service: ServiceSpec) -> str:
 
 
 async def _digests(
-    backend: Reader, images: set[str], registries: Mapping[str, Json]
+    backend: Reader, images: set[str], registries: Mapping[str, Json], absent: set[str] | None = None
 ) -> tuple[dict[str, Json | None], list[str]]:
     """Look up each image in its registry. A failed lookup gives None and a warning.
 
-    Clients without a login use the swarm's.
+    Clients without a login use the swarm's. ``absent`` receives the images that a registry lacks or denies:
+    Docker Hub does not distinguish the two.
     """
     warnings = []
 
@@ -200,6 +259,8 @@ async def _digests(
                 headers={"X-Registry-Auth": login} if login else {},
             )
         except (EngineError, EngineUnreachable) as err:
+            if absent is not None and err.http_status in _NOT_OFFERED:
+                absent.add(image)
             result = "was not found" if err.http_status == HTTPStatus.NOT_FOUND else "could not be looked up"
             warnings.append(
                 f"image {image} {result} in a registry, so hosts may run different images under this tag: {err}"

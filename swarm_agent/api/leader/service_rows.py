@@ -49,6 +49,7 @@ from swarm_agent.objects.stored.records import (
     UpdateStatus,
 )
 from swarm_agent.policy.admission import prefer_violations
+from swarm_agent.recommended import table
 from swarm_agent.store import Delete, Put, View
 from swarm_agent.store.uniqueness import ingress_network
 
@@ -206,14 +207,14 @@ def _runs_again(now: Service, spec: ServiceSpec) -> bool:
     if not defaults.is_job(spec):
         return False
     if options(spec.labels).schedule is None:
-        return not _changes_only_paths(now.spec, spec)
+        return not _changes_only_implied_labels(now.spec, spec)
     return spec.task_template.force_update != now.spec.task_template.force_update
 
 
-def _changes_only_paths(old: ServiceSpec, new: ServiceSpec) -> bool:
-    """An unchanged Compose file gains these labels after an upgrade, which must not run its jobs again."""
+def _changes_only_implied_labels(old: ServiceSpec, new: ServiceSpec) -> bool:
+    """An unchanged Compose file gains these after an upgrade or with other defaults, and its jobs stay done."""
     changed = {label for label, _ in old.labels.items() ^ new.labels.items()}
-    if not changed or changed - {host_paths.CREATE, host_paths.REQUIRE}:
+    if not changed or changed - {host_paths.CREATE, host_paths.REQUIRE, *table.LABELS}:
         return False
     return not service_diff(old, msgspec.structs.replace(new, labels=old.labels))
 

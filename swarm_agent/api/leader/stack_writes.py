@@ -15,6 +15,7 @@ from swarm_agent.api.leader.questions import MAX_TASKS, shown_step
 from swarm_agent.api.leader.secret_writes import removal, version_of
 from swarm_agent.api.leader.stack_draft import StackDraft, find_named, list_of_stack
 from swarm_agent.api.leader.writes import check_shared_data
+from swarm_agent.api.recommended_defaults import fill_stack
 from swarm_agent.api.resolve import content_of
 from swarm_agent.control.plan import forecast
 from swarm_agent.http.server import HttpError, Response, json_response
@@ -39,7 +40,8 @@ async def apply(backend: Leader, command: ApplyStack) -> Response:
     """The changes, made or, with ``dry_run``, forecast."""
     await backend.read_barrier()
     with locate_errors(command.spec.origins or {}):
-        return await _apply(backend, command)
+        spec = await fill_stack(backend, command.spec, is_plan=command.dry_run)
+        return await _apply(backend, msgspec.structs.replace(command, spec=spec))
 
 
 async def _apply(backend: Leader, command: ApplyStack) -> Response:

@@ -18,17 +18,20 @@ from swarm_agent.objects import features
 from swarm_agent.objects.commands import BackUpState, UpdateSwarm
 from swarm_agent.objects.errors import FailedPrecondition, Unimplemented
 from swarm_agent.objects.labels import encryption
-from swarm_agent.objects.labels.options import ENCRYPTED, KEEP_IMAGES, swarm_label
+from swarm_agent.objects.labels.options import ENCRYPTED, KEEP_IMAGES, RECOMMENDED_DEFAULTS, swarm_label
 from swarm_agent.objects.spec import validate, without_effect
 from swarm_agent.objects.spec.defaults import cluster_defaults
 from swarm_agent.objects.stored.records import Cluster, UnlockKey
 from swarm_agent.store import Delete, Put
 
+_LABEL_LEVELS = {KEEP_IMAGES: features.LEVEL_8, RECOMMENDED_DEFAULTS: features.LEVEL_11}
+
 
 async def update(backend: Leader, command: UpdateSwarm) -> Response:
     validate.cluster(command.spec)
-    if KEEP_IMAGES in (command.spec.labels or {}) and backend.store.feature_level < features.LEVEL_8:
-        raise Unimplemented(f"the label {KEEP_IMAGES} needs feature level 8: upgrade all managers")
+    for label, level in _LABEL_LEVELS.items():
+        if label in (command.spec.labels or {}) and backend.store.feature_level < level:
+            raise Unimplemented(f"the label {label} needs feature level {level}: upgrade all managers")
     record = the_cluster(backend.store)
     wanted = external.checked(command.spec.ca_config, record.root_ca)
     filled = cluster_defaults(command.spec)

@@ -37,7 +37,10 @@ def register(commands: Any) -> None:
 
 def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
     command.add_argument(
-        "stack", metavar="STACK", nargs="?", help="name of the stack (default: name: in the files)"
+        "stack",
+        metavar="STACK",
+        nargs="?",
+        help="name of the stack (default: name: in the files, or COMPOSE_PROJECT_NAME)",
     )
     command.add_argument(
         "-c",
@@ -45,7 +48,8 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
         action="append",
         metavar="FILE",
         help="a Compose file, - for stdin; later files override earlier ones "
-        "(default: compose.yaml or docker-compose.yml, and its override file)",
+        "(default: compose.yaml or docker-compose.yml, and its override file; "
+        "with the recommended defaults, COMPOSE_FILE comes first)",
     )
     command.add_argument(
         "--env-file",
@@ -70,9 +74,9 @@ def _files(command: argparse.ArgumentParser, *, waits: bool) -> None:
     )
     command.add_argument(
         "--resolve-image",
-        choices=("always", "never"),
-        default="always",
-        help="resolve image tags to digests at the registry (default %(default)s)",
+        choices=("always", "changed", "never"),
+        help="resolve image tags to digests at the registry; changed: only tags that differ from the "
+        "deployed ones (default: always, but changed for services with data and the recommended defaults)",
     )
     command.add_argument(
         "--with-registry-auth", action="store_true", help="send registry credentials to the nodes"

@@ -12,6 +12,7 @@ from pathlib import Path
 from swarm_agent.cli.client import Failed, call
 from swarm_agent.cli.docker_logins import find_logins
 from swarm_agent.cli.images.stack_builds import build_images
+from swarm_agent.cli.stacks import file_choice
 from swarm_agent.cli.stacks.project_files import read_mounts
 from swarm_agent.compose.budget import ExpansionBudget, ProjectTooLarge
 from swarm_agent.compose.env_file import parse_env_file
@@ -20,27 +21,19 @@ from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.text_files import decode_text
 
 STACK_PATIENCE_S = 300.0  # the largest stack takes a busy manager tens of seconds
-DEFAULT_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
-OVERRIDES = {"compose": "compose.override", "docker-compose": "docker-compose.override"}
+_TARGET = "/swarm-agent/compose"
 
 
 def load_project(path: str, arguments: argparse.Namespace) -> Json:
     """The stack's specs, as the agent reads them from the files, with the images that they build."""
-    files = [
-        _standard_input() if name == "-" else Path(name).absolute()
-        for name in arguments.compose_file or _default_files()
-    ]
+    names, unread = (arguments.compose_file, "") if arguments.compose_file else _choose_files(path, arguments)
     warnings: list[str] = []
-    env_files = [Path(name).absolute() for name in arguments.env_file or [files[0].parent / ".env"]]
-    body: Json = {
-        "Files": [os.path.normpath(file) for file in files],
-        "Contents": {os.path.normpath(file): _content(file) for file in files},
-        "Environment": _environment(arguments, files[0].parent, warnings),
-        "Profiles": arguments.profile,
-        "Name": arguments.stack or "",
-        "Digests": arguments.resolve_image == "always",
-    }
-    target = f"/swarm-agent/compose?build={'all' if arguments.build else 'missing'}&mounts=1"
+    body = _build_request(names, arguments, warnings)
+    folders = [Path(body["Files"][0]).parent, *(() if arguments.compose_file else [Path.cwd()])]
+    env_files = [Path(name).absolute() for name in arguments.env_file or [one / ".env" for one in folders]]
+    target = f"{_TARGET}?build={'all' if arguments.build else 'missing'}&mounts=1"
+    if body["Digests"]:
+        target += f"&resolve={arguments.resolve_image or 'default'}"
     try:
         if arguments.with_registry_auth:
             # A credential store cannot list its registries, so the images come first.
@@ -53,6 +46,13 @@ def load_project(path: str, arguments: argparse.Namespace) -> Json:
         raise
     finally:  # an error may come from a file that the user did not name
         _print_files(body, env_files)
+    if arguments.resolve_image == "changed" and "Defaults" not in answer:
+        raise Failed("--resolve-image changed needs swarm-agent 0.9.0 or later on the managers")
+    if unread and answer.get("Defaults") == "recommended":  # the next deployment would read other files
+        raise Failed(
+            "the recommended defaults need the files that docker compose reads here: "
+            "check that they are readable and that x-swarm-defaults is in one of them, or pass -c"
+        )
     for note in answer.get("Notes", ()):
         print(f"note: {_shorten_positions(note)}", file=sys.stderr)
     warnings += answer["Warnings"]
@@ -86,24 +86,48 @@ def _read_files(path: str, target: str, body: Json) -> Json:
             return answer
 
 
-def _default_files() -> list[str]:
-    for name in DEFAULT_FILES:
-        if Path(name).exists():
-            stem, _, suffix = name.partition(".")
-            override = f"{OVERRIDES[stem]}.{suffix}"
-            if Path(override).exists():
-                return [name, override]
-            _warn_of_unread_overrides(name, override)
-            return [name]
-    raise Failed(f"there is none of {', '.join(DEFAULT_FILES)} here: name a file with -c")
+def _build_request(names: list[str], arguments: argparse.Namespace, warnings: list[str]) -> Json:
+    files = [_standard_input() if name == "-" else Path(name).absolute() for name in names]
+    environment = _environment(arguments, files[0].parent, warnings)
+    if not (arguments.compose_file or arguments.env_file) and files[0].parent != Path.cwd():
+        # This .env may have named the files, and Compose prefers it.
+        environment |= _environment(arguments, Path.cwd(), warnings)
+    return {
+        "Files": [os.path.normpath(file) for file in files],
+        "Contents": {os.path.normpath(file): _content(file) for file in files},
+        "Environment": environment,
+        "Profiles": arguments.profile,
+        "Name": arguments.stack or "",
+        "Digests": arguments.resolve_image != "never",
+    }
 
 
-def _warn_of_unread_overrides(name: str, expected: str) -> None:
-    """docker compose accepts any spelling. Reading such a file would change stacks that run without it."""
-    for other in (f"{stem}.{suffix}" for stem in OVERRIDES.values() for suffix in ("yml", "yaml")):
-        if Path(other).exists():
-            advice = f"rename it to {expected}, or pass -c {name} to leave it out"
-            print(f"warning: {other} is not read, unlike by docker compose: {advice}", file=sys.stderr)
+def _choose_files(path: str, arguments: argparse.Namespace) -> tuple[list[str], str]:
+    """Return the default files, and why they differ from those of docker compose, if they do."""
+    variables = _environment(arguments, Path.cwd(), [])
+    plain, of_compose = file_choice.list_plain_files(), file_choice.list_compose_files(variables)
+    if not of_compose:
+        raise Failed(f"there is none of {', '.join(file_choice.DEFAULT_FILES)} here: name a file with -c")
+    if list(map(os.path.abspath, plain)) == list(map(os.path.abspath, of_compose)):
+        return plain, ""
+    try:
+        if _is_recommended(path, of_compose, arguments):
+            return of_compose, ""
+    except Failed:  # files that the stack may not read must not stop its deployment
+        if not plain:
+            raise
+    unread = file_choice.describe_unread(variables)
+    if not plain:
+        raise Failed(unread)
+    print(f"warning: {unread}", file=sys.stderr)
+    return plain, unread
+
+
+def _is_recommended(path: str, names: list[str], arguments: argparse.Namespace) -> bool:
+    if "-" in names:
+        raise Failed("COMPOSE_FILE cannot name standard input: pass -c -")
+    body = {**_build_request(names, arguments, []), "Digests": False}
+    return _read_files(path, f"{_TARGET}?only=defaults", body).get("Defaults") == "recommended"
 
 
 def _standard_input() -> Path:

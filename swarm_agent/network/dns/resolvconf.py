@@ -61,7 +61,7 @@ def of_host(host: Path = _HOST_FILE, behind_stub: Path = _BEHIND_STUB, engine: P
     found = parse(_text(host))
     if found.servers == (_STUB,):
         found = parse(_text(behind_stub))
-    configured = _read_settings(engine)
+    configured = read_engine_settings(engine)
     return Resolv(
         _words(configured.get("dns-search")) or found.search,
         _words(configured.get("dns-opts")) or found.options,
@@ -71,12 +71,13 @@ def of_host(host: Path = _HOST_FILE, behind_stub: Path = _BEHIND_STUB, engine: P
 
 def read_host_gateway(engine: Path = _ENGINE_FILE) -> tuple[str, ...]:
     """The addresses that the engine's configuration gives ``host-gateway``; none if it has the default."""
-    configured = _read_settings(engine)
+    configured = read_engine_settings(engine)
     single = configured.get("host-gateway-ip")
     return _words(configured.get("host-gateway-ips")) or ((str(single),) if single else ())
 
 
-def _read_settings(engine: Path) -> dict[str, object]:
+def read_engine_settings(engine: Path = _ENGINE_FILE) -> dict[str, object]:
+    """Return the engine's configuration file; nothing if it is missing or invalid."""
     try:
         configured = json.loads(_text(engine) or "{}")
     except ValueError:

@@ -168,6 +168,7 @@ _ROUTE_OPTIONS = LabelLevel(
 _AUTOSCALING = LabelLevel(8, "autoscaling", applies=lambda labels: autoscale_options.MAX_LABEL in labels)
 _HOST_PATHS = LabelLevel(10)
 _PORT_ADDRESSES = LabelLevel(11, "a port with an IPv6 address, or with another address than the other ports,")
+_LEVEL_11 = LabelLevel(11)
 _VERIFICATIONS = LabelLevel(10, "scheduling verifications")
 
 _FREE, _LISTED = LabelRule.FREE, LabelRule.LISTED
@@ -334,6 +335,10 @@ OPTIONS = {
         "The init container uses it instead of the task's."),
     "pre-start.timeout": ServiceLabel("pre_start.timeout", _POSITIVE_DURATION, _FIRST, _FREE,
         "The init container fails then."),
+    "defaults": ServiceLabel("defaults", one_of("recommended", "docker"), _LEVEL_11, _FREE,
+        "Records which [defaults](../defaults.md) `swarmctl stack` and the modules fill in."),
+    "logs": ServiceLabel("logs", one_of("rotate", "engine"), _LEVEL_11, _FREE,
+        "`rotate` [limits the logs](../defaults.md#logs) of new tasks, unless they are configured."),
     "secrets": ServiceLabel("secrets", one_of("pin", "track"), _FIRST, _FREE,
         "With `track`, a new version of a secret updates the service."),
     "configs": ServiceLabel("configs", one_of("pin", "track"), _FIRST, _FREE,

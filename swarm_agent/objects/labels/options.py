@@ -26,13 +26,17 @@ from swarm_agent.objects.spec.defaults import SECOND
 
 PREFIX = "swarm-agent."
 SERVICE_LABELS = tuple(PREFIX + key for key in OPTIONS)
+DEFAULTS = f"{PREFIX}defaults"
+LOGS = f"{PREFIX}logs"
 EXEC = f"{PREFIX}exec"
 ENCRYPTED = f"{PREFIX}encrypted"
 KEEP_IMAGES = f"{PREFIX}keep-images"
+RECOMMENDED_DEFAULTS = f"{PREFIX}recommended-defaults"
 SWARM_LABELS = {
     EXEC: "`true` allows `swarmctl exec` in every task.",
     ENCRYPTED: "`true` [encrypts](../networking.md) all networks between hosts.",
     KEEP_IMAGES: "`true` has managers [keep a copy](../images.md#survive-a-registry-outage) of each deployed image.",
+    RECOMMENDED_DEFAULTS: "`true` gives new stacks and services the [recommended defaults](../defaults.md).",
 }
 """Labels of the swarm, not of a service, with their descriptions; "true" or "false"."""
 SOCKET_LABEL = "swarm-agent-socket"
@@ -101,6 +105,8 @@ class Options(NamedTuple):
     min_healthy: MinHealthy | None = None
     depends_on: tuple[Dependency, ...] = ()
     pre_start: PreStart | None = None
+    defaults: str = "docker"
+    logs: str = "engine"
     secrets: str = "pin"  # default for references without a label of their own: pin or track
     configs: str = "pin"
     versions: tuple[tuple[str, str], ...] = ()  # ("secret/NAME" or "config/NAME", "track" | "pin" | a number)

@@ -201,6 +201,7 @@ class NodeDescription(Part, frozen=True, kw_only=True):
     tunnel_port: int = 0  # where it is reached for these, UDP
     other_swarm: str = ""  # the state of the engine's own swarm mode; "" if it is not used
     port_handover: dict[str, PortHandover] = {}  # by service id (feature level 5)
+    unlimited_logs: bool = False  # the engine does not rotate them (feature level 11)
 
 
 class NodeStatus(Part, frozen=True, kw_only=True):

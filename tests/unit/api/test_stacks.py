@@ -58,16 +58,19 @@ class Shop:
         (self.folder / name).write_text(text)
 
     async def ctl(self, *words: str, file: str = "compose.yaml") -> str:
-        """What ``swarmctl stack`` prints, errors included. The line about the files goes to ``files``."""
-        self._capsys.readouterr()
         files = (
             ["-c", str(self.folder / file), "--resolve-image", "never"]
             if words[0] in ("plan", "deploy")
             else []
         )
+        return await self.run(*words, *files)
+
+    async def run(self, *words: str) -> str:
+        """What ``swarmctl stack`` prints, errors included. The line about the files goes to ``files``."""
+        self._capsys.readouterr()
         code = 0
         try:
-            await asyncio.to_thread(cli.main, ["--socket", self.home.path, "stack", *words, *files])
+            await asyncio.to_thread(cli.main, ["--socket", self.home.path, "stack", *words])
         except SystemExit as err:
             code = int(err.code or 0)
         told = self._capsys.readouterr()

@@ -34,6 +34,11 @@ def parse_refusal(error: ApiError) -> list[Missing]:
     return [(found[1], name) for name in found[2].split(", ")] if found else []
 
 
+def lacks_only_volumes(error: ApiError) -> bool:
+    """Return whether a project was refused only for external volumes that no node has."""
+    return all("no node has the external volume" in line for line in str(error).splitlines())
+
+
 def tolerate_missing_file(module: Any, run: Callable[[], Json], empty: Json) -> Json:
     """Return the result of ``run``. In check mode, a missing file gives a warning and ``empty``."""
     try:

@@ -28,6 +28,7 @@ from ansible_collections.swarm.cluster.plugins.module_utils import (
     _recovery,
     _revisions,
     _service,
+    _service_defaults,
     _service_options,
 )
 from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
@@ -66,6 +67,7 @@ class ServiceModule:
         }.get(resolve, resolve)
         # What an earlier task may have created, had this not been check mode.
         self.missing: list[str] = []
+        self.level = 1  # the swarm's feature level
         self.recovery = _recovery.Recovery(self.client, self.params["resume"])
         # In check mode: the kind and name of each secret and config that would have a new version by now.
         self.renewed: set[tuple[str, str]] = set()
@@ -96,7 +98,7 @@ class ServiceModule:
                 publish=self.params["publish"] or [],
             )
         _service.assignments(self.params, _ANY_IDS)  # refuse invalid values before calling the API
-        _client.require_manager(self.client)
+        self.level = _client.require_manager(self.client)["Swarm"].get("FeatureLevel", 1)
         if self.params["revision"] is not None and self.params["state"] != "rolled_back":
             raise Invalid("revision", "needs state: rolled_back")
         step = (
@@ -204,7 +206,7 @@ class ServiceModule:
 
     def update(self, service: Json) -> Json:
         before = service["Spec"]
-        wanted, reset = self.add_omitted(self.wanted(before), before)
+        wanted, reset = self.add_omitted(self.add_defaults(self.wanted(before), before), before)
         changed = _service.without_live_count(before, _compare.difference(before, wanted))
         if self.params["exclusive"] and not changed:
             changed = [
@@ -258,7 +260,7 @@ class ServiceModule:
         if self.params["image"] is None:
             raise Invalid("image", f"service {self.name} does not exist yet, and creating it needs an image")
         base = _service.new_spec(self.name, self.params)
-        wanted = self.add_omitted(self.wanted(base), base)[0]
+        wanted = self.add_omitted(self.add_defaults(self.wanted(base), base, is_new=True), base)[0]
         spec = _service.complete(base, _compare.apply(base, wanted))
         result = {
             "changed": True,
@@ -388,9 +390,8 @@ class ServiceModule:
         if not previous or not resume.get("changes"):
             return ""
         wanted = _service.assignments(dict(self.params, mode=_service.mode_of(previous)), self.ids())
-        wanted = self.add_omitted(
-            _port_addresses.assign_label(wanted, self.params["publish"], service["Spec"]), service["Spec"]
-        )[0]
+        wanted = _port_addresses.assign_label(wanted, self.params["publish"], service["Spec"])
+        wanted = self.add_omitted(self.add_defaults(wanted, service["Spec"]), service["Spec"])[0]
         differing = _service.without_live_count(service["Spec"], _compare.difference(service["Spec"], wanted))
         # The previous spec shows that a value was applied, but stays as it is if a service is scaled
         # during an update.
@@ -426,6 +427,14 @@ class ServiceModule:
             return found
         path = ("TaskTemplate", "ContainerSpec", "Image")
         return [_compare.Assignment(path, resolved, None) if a.path == path else a for a in found]
+
+    def add_defaults(self, wanted: list[Any], before: Json, *, is_new: bool = False) -> list[Any]:
+        after = _service.complete(before, _compare.apply(before, self.add_omitted(wanted, before)[0]))
+        has_choice = any(_service_defaults.LABEL in (spec.get("Labels") or {}) for spec in (before, after))
+        if self.level < _service_defaults.LEVEL or not (is_new or has_choice):
+            return wanted
+        is_partial = not (is_new or self.params["exclusive"])
+        return _service_defaults.add(self.client, wanted, before, after, is_partial=is_partial)
 
     def add_omitted(self, wanted: list[Any], before: Json) -> tuple[list[Any], list[str]]:
         """With exclusive, the assignments for the whole specification, and the paths that they reset."""

@@ -27,10 +27,13 @@ _RESOLVED = (("TaskTemplate", "ContainerSpec", "Image"), ("TaskTemplate", "Place
 SETTLED_S = 5.0  # so long all services must stay as declared before a deployment has succeeded
 
 
-def read(client, compose, environment, with_logins=False, folder="", build="", env_files=None, **more):
+def read(client, compose, environment, with_logins=False, folder="", build="", env_files=None, resolve=None, **more):
     """The stack's specs, as the swarm reads them from ``compose``: paths of files on this host, their texts, and mappings. It asks for further files until it
-    has all. On the controller, ``folder`` is the project's directory, and ``build`` selects the services to build."""
+    has all. On the controller, ``folder`` is the project's directory, and ``build`` selects the services to build.
+    ``resolve`` is the option ``resolve_image``."""
     target = "/swarm-agent/compose?mounts=1" + (build and "&build=" + build)
+    if resolve is None:  # the stack's defaults decide
+        target += "&resolve=default"
     files, contents, inline = [], {}, set()
     for number, item in enumerate(_list_entries(compose)):
         if _is_text(item) and not os.path.exists(os.path.join(folder, item)):

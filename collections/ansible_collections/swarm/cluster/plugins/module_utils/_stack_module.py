@@ -138,12 +138,19 @@ class StackModule:
             Name=self.params["name"],
             Profiles=self.params["profiles"],
             Digests=self.params["resolve_image"] != "never",
+            resolve=self.params["resolve_image"],
             env_files=self.params["env_files"],
             with_logins=self.params["with_registry_auth"],
         )
 
     def present(self) -> Json:
-        project = self.read_project()
+        try:
+            project = self.read_project()
+        except ApiError as error:
+            if not (self.module.check_mode and _missing.lacks_only_volumes(error)):
+                raise
+            self.module.warn(MISSING % error)
+            return {"changed": True, "changes": [], "services": [], "files": [], "changed_variables": {}}
         if self.params["strict"] and project["Warnings"]:
             raise Invalid("compose", "; ".join(project["Warnings"]))
         self.warn(project.get("Notes", []) + project["Warnings"])
@@ -357,7 +364,7 @@ def build_argument_spec() -> Json:
         profiles={"type": "list", "elements": "str", "default": []},
         prune={"type": "bool", "default": False},
         follow_external={"type": "bool", "default": False},
-        resolve_image={"type": "str", "choices": ["always", "changed", "never"], "default": "always"},
+        resolve_image={"type": "str", "choices": ["always", "changed", "never"]},
         with_registry_auth={"type": "bool", "default": False},
         strict={"type": "bool", "default": False},
         detach={"type": "bool", "default": False},

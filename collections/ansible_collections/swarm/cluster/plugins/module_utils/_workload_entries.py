@@ -215,8 +215,9 @@ class _ListedStack(_stack_module.StackModule):
         self.params["secret_variables"] = {**self.params["environment"], **(secret or {})}
         try:
             self.project = super().read_project()
-        except _missing.MissingFile as error:
-            if self.needs_files:
+        except (_missing.MissingFile, _client.ApiError) as error:
+            is_missing = isinstance(error, _missing.MissingFile) or _missing.lacks_only_volumes(error)
+            if self.needs_files and is_missing:
                 raise EntryFailed(str(error)) from error
             raise
         finally:

@@ -73,6 +73,13 @@ options:
       - Needs feature level 6.
     type: dict
     version_added: 0.4.0
+  defaults:
+    description:
+      - The defaults of new stacks and services from C(swarmctl stack) and this collection. Deployed ones keep theirs.
+      - With V(recommended), for example, a task waits for its data and logs rotate. It needs feature level 11.
+    type: str
+    choices: [recommended, docker]
+    version_added: 0.9.0
   dispatcher_heartbeat_period:
     description:
       - Heartbeat period, such as V(5s). A node is marked down after 0.7 periods without a heartbeat.
@@ -267,6 +274,7 @@ ROTATE = {"rotate_worker_token": "rotateWorkerToken", "rotate_manager_token": "r
 
 
 SWITCHES = {"encrypt_networks": "swarm-agent.encrypted", "keep_images": "swarm-agent.keep-images"}
+RECOMMENDED = "swarm-agent.recommended-defaults"
 TARGET = "swarm-agent.backup-target."
 NOTIFICATIONS_LEVEL = 7
 POLICIES_LEVEL = 8
@@ -274,6 +282,7 @@ QUOTAS_LEVEL = 10
 LATER_QUOTAS = ("max_pids", "max_networks", "max_addresses", "max_routes", "max_certificates")
 ACME_LEVEL = 8
 FRONTS_LEVEL = 10
+DEFAULTS_LEVEL = 11
 LEVEL_TIMEOUT_S = 15
 
 
@@ -304,6 +313,8 @@ def wanted(params, labels=None):
     if params["autolock_managers"] is not None:
         found.append(_compare.Assignment(("EncryptionConfig", "AutoLockManagers"), params["autolock_managers"]))
     switches = {label: params[option] for option, label in SWITCHES.items() if params.get(option) is not None}
+    if params.get("defaults") == "recommended" or (params.get("defaults") and RECOMMENDED in (labels or {})):
+        switches[RECOMMENDED] = params["defaults"] == "recommended"
     if params["labels"] is not None or params["backup_targets"] is not None:
         stated = dict(labels or {})
         if params["labels"] is not None:
@@ -452,6 +463,8 @@ def apply(module):
     _client.require_manager(client)
     if module.params["resume"]:  # an earlier run has changed the root CA, and this one goes on waiting
         return _client.undisturbed(lambda: settle(module, client, {"changed": False, "changes": [], "settings": client.get("/swarm")["Spec"]}))
+    if module.params["defaults"] == "recommended":
+        reach_level(client, DEFAULTS_LEVEL, "the recommended defaults", True)
     rotated = [option for option in ROTATE if module.params[option]]
     declared = configure_notifications(client, module.params) + declare_policies(module, client)
     declared += configure_acme(client, module.params["acme"]) + configure_fronts(module, client)
@@ -498,6 +511,7 @@ def main():
         },
         autolock_managers={"type": "bool"},
         backup_targets={"type": "dict"},
+        defaults={"type": "str", "choices": ["recommended", "docker"]},
         dispatcher_heartbeat_period={"type": "str"},
         encrypt_networks={"type": "bool"},
         keep_images={"type": "bool"},

@@ -136,9 +136,9 @@ options:
     description:
       - Whether to resolve image tags to digests, so that all nodes run the same image.
       - V(changed) keeps the digest of a service whose image is named as before. It cannot be combined with O(project_dir).
+      - The default is V(always), but with the recommended defaults, a service with data keeps the digest of an unchanged tag.
     type: str
     choices: [always, changed, never]
-    default: always
   with_registry_auth:
     description:
       - Send this host's C(docker login) credentials to the nodes. C(DOCKER_AUTH_CONFIG) and credential helpers count, too.

@@ -147,7 +147,8 @@ def prepare_project(action: Any, params: Json, task_vars: Json) -> str:
             build="all" if params["build"] else "missing",
             Name=params["name"],
             Profiles=params["profiles"],
-            Digests=params["resolve_image"] == "always",
+            Digests=params["resolve_image"] in (None, "always"),
+            resolve=params["resolve_image"],
         )
         variables |= project.pop("BuildVariables", {})
         if params["strict"] and project["Warnings"]:

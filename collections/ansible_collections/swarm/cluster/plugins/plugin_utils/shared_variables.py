@@ -31,6 +31,7 @@ OF_SWARM = (
     "swarm_acme_eab_key_id",
     "swarm_acme_email",
     "swarm_backup_targets",
+    "swarm_defaults",
     "swarm_identities",
     "swarm_keep_images",
     "swarm_notification_heartbeat_url",

@@ -61,6 +61,12 @@ argument_specs:
           Have managers keep a copy of each deployed image that comes from a registry, and install skopeo on
           them. If this is unset, the swarm's setting stays.
         type: bool
+      swarm_defaults:
+        description: >-
+          The defaults of new stacks and services from C(swarmctl stack) and the modules. Deployed ones keep
+          theirs. If this is unset, the swarm's setting stays, which is C(docker) at first.
+        type: str
+        choices: [recommended, docker]
       swarm_backup_targets:
         description: >-
           Backup targets for volumes, by name, as the option C(backup_targets) of the module C(swarm_settings)

@@ -72,6 +72,15 @@
     - swarm_manager_seed != ''
     - inventory_hostname == ansible_play_hosts | first
 
+- name: Declare the defaults of new stacks and services
+  swarm.cluster.swarm_settings:
+    defaults: "{{ swarm_defaults }}"
+  delegate_to: "{{ swarm_manager_seed or inventory_hostname }}"
+  when:
+    - swarm_defaults is defined
+    - swarm_manager_seed != ''
+    - inventory_hostname == ansible_play_hosts | first
+
 - name: Declare the backup targets
   swarm.cluster.swarm_settings:
     backup_targets: "{{ swarm_backup_targets }}"

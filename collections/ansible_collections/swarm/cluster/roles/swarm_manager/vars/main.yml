@@ -15,5 +15,5 @@ swarm_manager_working: >-
 swarm_manager_has_settings: >-
   {{ swarm_notification_urls is defined or swarm_notification_heartbeat_url is defined or swarm_identities is defined
      or swarm_stack_policies is defined or swarm_acme_directory is defined or swarm_keep_images is defined
-     or swarm_backup_targets is defined or swarm_trusted_fronts is defined
+     or swarm_backup_targets is defined or swarm_trusted_fronts is defined or swarm_defaults is defined
      or swarm_trusted_fronts_proxy_protocol is defined }}

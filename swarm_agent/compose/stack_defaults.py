@@ -1,0 +1,59 @@
+"""Reads which defaults a project has (``recommended.choice``), and applies them to its networks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from msgspec.structs import replace
+
+from swarm_agent.compose.fields import ComposeFields
+from swarm_agent.compose.sources import Reading, Sources
+from swarm_agent.objects.labels.options import DEFAULTS
+from swarm_agent.objects.spec.specs import STACK_LABEL, NetworkCreate, ServiceSpec
+from swarm_agent.recommended import choice
+
+KEY = "x-swarm-defaults"
+
+
+def _list_deployed(sources: Sources, stack: str) -> list[ServiceSpec]:
+    return [spec for spec in sources.deployed.values() if spec.labels.get(STACK_LABEL) == stack]
+
+
+def read_choice(project: ComposeFields, stack: str) -> str:
+    sources, stated = project.reading.sources, project.text(KEY)
+    if stated is not None and stated not in choice.CHOICES:
+        project.error(KEY, f"{stated!r} is not one of {', '.join(choice.CHOICES)}")
+        stated = None
+    return choice.choose(stated, _list_deployed(sources, stack), sources.swarm_defaults)
+
+
+def record_choice(
+    services: Mapping[str, ComposeFields], specs: Mapping[str, ServiceSpec], chosen: str
+) -> dict[str, ServiceSpec]:
+    """Return the specs with the label of the choice. Both mappings have the services' keys."""
+    recorded = {}
+    for key, spec in specs.items():
+        if spec.labels.get(DEFAULTS, chosen) != chosen:
+            advice = f"remove the label, and write {KEY}: at the top level of the file"
+            services[key].error("deploy", f"{DEFAULTS} differs from the stack's, which is {chosen}: {advice}")
+        stored = services[key].reading.sources.deployed.get(spec.name or "")
+        recorded[key] = choice.record(spec, chosen, stored)
+    return recorded
+
+
+def make_attachable(
+    reading: Reading, stack: str, networks: Iterable[NetworkCreate]
+) -> tuple[NetworkCreate, ...]:
+    """Let containers join new networks, as they can join a bridge.
+
+    An existing network cannot change, so it keeps its value through every switch.
+    """
+    had_choice = any(DEFAULTS in spec.labels for spec in _list_deployed(reading.sources, stack))
+    if not (reading.is_recommended or had_choice):
+        return tuple(networks)
+    return tuple(
+        replace(one, attachable=True)
+        if one.attachable is None and reading.sources.attachable.get(one.name or "", reading.is_recommended)
+        else one
+        for one in networks
+    )

@@ -1,0 +1,1 @@
+"""The recommended defaults of ``swarmctl stack`` and the Ansible modules. Pure."""

@@ -1,0 +1,40 @@
+"""Decides whether a deployment keeps the digest of a service's tag. The first rule that applies decides:
+
+1. A new service or a changed ``image:`` is resolved, and so is every tag with ``always``.
+2. With ``changed``, the digest is kept.
+3. With ``default``, a service with data and the recommended defaults keeps the digest of a registry's image,
+   unless it has ``pull_policy: always``. Uploading an image to the swarm is a request to use it.
+"""
+
+from __future__ import annotations
+
+from swarm_agent.objects.images import complete_image, is_uploaded
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import IMAGE_LABEL, ServiceSpec
+from swarm_agent.recommended.choice import is_recommended
+
+MODES = ("always", "changed", "default")
+
+
+def keeps_digest(spec: ServiceSpec, stored: ServiceSpec | None, mode: str, pull_policy: str | None) -> bool:
+    if stored is None or mode == "always" or not _has_same_tag(spec, stored):
+        return False
+    if mode == "changed":
+        return True
+    is_pulled = pull_policy == "always" or is_uploaded(get_image(spec))
+    return is_recommended(spec) and _has_data(spec) and not is_pulled
+
+
+def get_image(spec: ServiceSpec) -> str:
+    return defaults.container(spec.task_template).image or ""
+
+
+def _has_same_tag(spec: ServiceSpec, stored: ServiceSpec) -> bool:
+    """Compare with the last file's image, and with the running one, which somebody may have updated."""
+    earlier = stored.labels.get(IMAGE_LABEL, ""), get_image(stored).partition("@")[0]
+    return all(complete_image(name) == complete_image(get_image(spec)) for name in earlier)
+
+
+def _has_data(spec: ServiceSpec) -> bool:
+    mounts = defaults.container(spec.task_template).mounts or ()
+    return any(not mount.read_only and mount.type != "tmpfs" for mount in mounts)

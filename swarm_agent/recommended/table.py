@@ -1,0 +1,130 @@
+"""Fills the recommended defaults into a service's spec, wherever that states no value.
+
+No row changes the task template. Switching the defaults therefore replaces no task, and so loses no
+anonymous volume.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from swarm_agent.objects.labels.options import DEFAULTS, LOGS, PREFIX, options
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import Mount, ServiceSpec, UpdateConfig
+from swarm_agent.objects.volumes import classify_mount, list_mounts
+from swarm_agent.recommended.choice import is_recommended
+
+_AFFINITY = f"{PREFIX}volume-affinity"
+_START_FIRST = "start-first"
+LABELS = (DEFAULTS, _AFFINITY, LOGS)
+"""The labels that switching the defaults may change."""
+
+
+class ServiceFacts(NamedTuple):
+    """What the rows need besides the spec."""
+
+    stored: ServiceSpec | None = None
+    image_volumes: tuple[str, ...] | None = None  # the image's VOLUME paths; None: unknown
+
+
+def fill(spec: ServiceSpec, facts: ServiceFacts) -> ServiceSpec:
+    """Return the spec with the defaults that its label selects. Raises InvalidSpec for an invalid label."""
+    spec = _keep_waiting(spec, facts.stored)
+    if is_recommended(spec):
+        for row in ROWS:
+            spec = row(spec, facts)
+    return spec
+
+
+def _wait_for_data(spec: ServiceSpec, _facts: ServiceFacts) -> ServiceSpec:
+    """A replica that alone writes a named volume never starts on an empty one."""
+    wanted = options(spec.labels)
+    if not defaults.is_replicated(spec) or wanted.volume is not None:  # volume labels imply it
+        return spec
+    is_single = defaults.replicas(spec) <= 1 and wanted.autoscaling is None
+    is_only_writer = any(is_single or ".Task.Slot" in (one.source or "") for one in _list_local_data(spec))
+    return _add_label(spec, _AFFINITY, "require") if is_only_writer else spec
+
+
+def _rotate_logs(spec: ServiceSpec, _facts: ServiceFacts) -> ServiceSpec:
+    """A label, because only each node knows whether its engine limits logs."""
+    return _add_label(spec, LOGS, "rotate") if spec.task_template.log_driver is None else spec
+
+
+def _start_first(spec: ServiceSpec, facts: ServiceFacts) -> ServiceSpec:
+    """A routed service without a ``rollback_config`` rolls back in its update order."""
+    update, rollback = spec.update_config or UpdateConfig(parallelism=1), spec.rollback_config
+    if facts.image_volumes != () or not may_start_first(spec) or update.order == "stop-first":
+        return spec
+    if rollback is not None and not rollback.order:
+        rollback = replace(rollback, order=_START_FIRST)
+    update = replace(update, order=update.order or _START_FIRST)
+    return replace(spec, update_config=update, rollback_config=rollback)
+
+
+ROWS: tuple[Callable[[ServiceSpec, ServiceFacts], ServiceSpec], ...] = (
+    _wait_for_data,
+    _rotate_logs,
+    _start_first,
+)
+
+
+def may_start_first(spec: ServiceSpec) -> bool:
+    """Return whether the service has a route, and its spec lets a new task run beside the old one."""
+    wanted, template = options(spec.labels), spec.task_template
+    if not wanted.routes or defaults.is_job(spec):
+        return False
+    ports = (spec.endpoint_spec.ports if spec.endpoint_spec else None) or ()
+    reserved = template.resources and template.resources.reservations
+    obstacles = (
+        any(not mount.read_only for mount in defaults.container(template).mounts or ()),
+        any(defaults.publish_mode(port) == "host" for port in ports),
+        any(network.target == "host" for network in template.networks or ()),
+        wanted.singleton or wanted.volume is not None,
+        wanted.devices or (reserved and reserved.generic_resources),
+        template.placement and template.placement.max_replicas,
+        any(one.hard and not one.together for one in wanted.affinities),
+    )
+    return not any(obstacles)
+
+
+def _keep_waiting(spec: ServiceSpec, stored: ServiceSpec | None) -> ServiceSpec:
+    """Keep ``require`` through scaling and a switch back, or a waiting task would start without its data."""
+    if stored is None or DEFAULTS not in stored.labels or DEFAULTS not in spec.labels:
+        return spec
+    is_kept = stored.labels.get(_AFFINITY) == "require" and _list_local_data(spec)
+    return _add_label(spec, _AFFINITY, "require") if is_kept else spec
+
+
+def _list_local_data(spec: ServiceSpec) -> list[Mount]:
+    mounts = list_mounts(spec.task_template)
+    return [mount for mount in mounts if not mount.read_only and not classify_mount(mount).shared]
+
+
+def _add_label(spec: ServiceSpec, label: str, value: str) -> ServiceSpec:
+    return spec if label in spec.labels else replace(spec, labels={**spec.labels, label: value})
+
+
+def keep_orders(spec: ServiceSpec, facts: ServiceFacts) -> ServiceSpec:
+    """Complete a partial update with the stored orders, except those that the table has chosen.
+
+    ``facts`` describe the stored service. The table then chooses again, so a new mount ends ``start-first``.
+    """
+    stored = facts.stored
+    if stored is None:
+        return spec
+    was_chosen = is_recommended(stored) and facts.image_volumes == () and may_start_first(stored)
+
+    def keep(config: UpdateConfig | None, old: UpdateConfig | None) -> UpdateConfig | None:
+        if config is None or config.order or old is None or (was_chosen and old.order == _START_FIRST):
+            return config
+        return replace(config, order=old.order)
+
+    return replace(
+        spec,
+        update_config=keep(spec.update_config, stored.update_config),
+        rollback_config=keep(spec.rollback_config, stored.rollback_config),
+    )

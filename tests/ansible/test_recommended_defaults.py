@@ -1,0 +1,131 @@
+"""The modules apply the recommended defaults, and a second run changes nothing, in a simulated swarm."""
+
+import pytest
+
+from tests.ansible import test_outcomes
+from tests.ansible.test_workloads import Lists, service, stack
+from tests.lib.sim_images import MadeImage, make_layer, push
+from tests.sim.test_sim_outcomes import ROUTE
+
+DATA = [{"type": "volume", "source": "data", "target": "/data"}]
+FILLED = {"defaults": "recommended", "logs": "rotate", "volume-affinity": "require"}
+
+started = test_outcomes.swarm
+
+
+@pytest.fixture
+def swarm(started):
+    store = started.cluster.store
+    started.sim.run(started.cluster.until("level 11", lambda: "" if store.feature_level >= 11 else "lower"))
+    assert started.run("swarm_settings", defaults="recommended")["changed"]
+    return started
+
+
+def list_labels(swarm, name="web"):
+    labels = swarm.cluster.service(name).spec.labels
+    return {key.removeprefix("swarm-agent."): labels[key] for key in labels if key.startswith("swarm-agent.")}
+
+
+def list_orders(swarm):
+    spec = swarm.cluster.service("web").spec
+    configs = spec.update_config, spec.rollback_config
+    return [(config and config.order) or "stop-first" for config in configs]
+
+
+def declare_twice(swarm, image, **options):
+    result = swarm.declare(image, **options)
+    assert (result.get("failed", False), result["changed"]) == (False, True), result
+    again = swarm.declare(image, **options)
+    assert (again["changed"], again["reset"]) == (False, []), again
+    return result
+
+
+def upload(swarm, seed=1):
+    return swarm.sim.run(push(swarm.cluster["m1"], "swarm.internal/web:1", MadeImage(make_layer(seed))))
+
+
+@pytest.mark.parametrize("options", [{}, {"labels": {"team": "a"}}])
+def test_setting_is_idempotent(swarm, options):
+    for choice in ("docker", "recommended"):
+        results = [swarm.run("swarm_settings", defaults=choice, **options) for _ in range(2)]
+        assert [result["changed"] for result in results] == [True, False]
+        label = swarm.cluster.store.cluster.spec.labels.get("swarm-agent.recommended-defaults")
+        assert (label == "true") == (choice == "recommended")
+
+
+@pytest.mark.parametrize("options", [{}, {"labels": {"team": "a"}}, {"exclusive": True}])
+def test_new_service_gets_the_defaults_and_keeps_them(swarm, options):
+    assert swarm.declare("web:1", mounts=DATA, check=True, **options)["changed"]
+    declare_twice(swarm, "web:1", mounts=DATA, **options)
+    assert list_labels(swarm) == FILLED
+    swarm.run("swarm_settings", defaults="docker")
+    assert declare_twice(swarm, "web:2", mounts=DATA, **options)["reset"] == []
+    assert list_labels(swarm) == FILLED
+
+
+@pytest.mark.parametrize("exclusive", [False, True])
+def test_service_of_the_docker_api_is_switched_only_by_its_label(swarm, exclusive):
+    swarm.sim.run(swarm.cluster.create("web"))
+    declare_twice(swarm, "web:1", mounts=DATA, exclusive=exclusive)
+    assert list_labels(swarm) == {}
+    task = swarm.cluster.running("web")[0].id
+    for choice, labels in (("recommended", FILLED), ("docker", {"volume-affinity": "require"})):
+        declare_twice(
+            swarm, "web:1", mounts=DATA, exclusive=exclusive, labels={"swarm-agent.defaults": choice}
+        )
+        assert list_labels(swarm) == {**labels, "defaults": choice}
+        assert swarm.cluster.running("web")[0].id == task
+
+
+@pytest.mark.parametrize("exclusive", [False, True])
+@pytest.mark.parametrize(
+    "policy", [{}, {"update_config": {"delay": "1s"}, "rollback_config": {"delay": "1s"}}]
+)
+def test_start_first_ends_with_a_writable_mount(swarm, exclusive, policy):
+    image, options = upload(swarm), {"labels": ROUTE, "exclusive": exclusive, **policy}
+    declare_twice(swarm, image, **options)
+    assert list_orders(swarm) == ["start-first", "start-first" if policy else "stop-first"]
+    assert swarm.cluster.service("web").spec.update_config.parallelism == 1
+    declare_twice(swarm, image, mounts=DATA, **options)
+    assert list_orders(swarm) == ["stop-first", "stop-first"]
+    declare_twice(swarm, image, mounts=[], **options)
+    assert list_orders(swarm)[0] == "start-first"
+
+
+@pytest.mark.parametrize("order", ["stop-first", "start-first"])
+def test_partial_update_keeps_a_stated_order(swarm, order):
+    images = [upload(swarm, 1), upload(swarm, 2)] if order == "stop-first" else ["web:1", "web:2"]
+    declare_twice(swarm, images[0], labels=ROUTE, update_config={"order": order})
+    declare_twice(swarm, images[1])
+    assert list_orders(swarm)[0] == order
+
+
+def test_stack_gets_the_defaults(swarm):
+    compose = {"services": {"db": {"image": "web:1", "volumes": ["data:/data"]}}, "volumes": {"data": {}}}
+    results = [swarm.run("swarm_stack", name="shop", compose=[compose], resolve_image="never") for _ in "12"]
+    assert [result["changed"] for result in results] == [True, False]
+    assert list_labels(swarm, "shop_db") == FILLED
+
+
+def test_missing_external_volume_fails_only_a_real_run(swarm):
+    compose = {
+        "services": {"db": {"image": "web:1", "volumes": ["old:/data"]}},
+        "volumes": {"old": {"external": True}},
+    }
+    options = {"name": "shop", "compose": [compose], "resolve_image": "never"}
+    predicted = swarm.run("swarm_stack", check=True, **options)
+    assert (predicted.get("failed", False), predicted["changed"]) == (False, True), predicted
+    assert "no node has the external volume old" in swarm.run("swarm_stack", **options)["msg"]
+
+
+def test_lists_get_the_defaults_and_converge(swarm):
+    stacks = [stack({"db": {"image": "web:1", "volumes": ["data:/data"]}}, volumes={"data": {}})]
+    Lists(swarm).converge(services=[service(mounts=DATA)], stacks=stacks)
+    assert [list_labels(swarm, name) for name in ("web", "shop_db")] == [FILLED, FILLED]
+
+
+def test_lists_refuse_a_missing_external_volume_before_any_change(swarm):
+    stacks = [
+        stack({"db": {"image": "web:1", "volumes": ["old:/data"]}}, volumes={"old": {"external": True}})
+    ]
+    assert "no node has the external volume old" in Lists(swarm).refuse(services=[service()], stacks=stacks)

@@ -1,0 +1,105 @@
+"""What the recommended defaults do to tasks."""
+
+import asyncio
+
+import pytest
+
+from tests.lib.sim_checks import ClusterChecks
+from tests.lib.sim_cluster import simulation
+from tests.lib.sim_images import MadeImage, make_layer, push
+from tests.sim.test_sim_outcomes import ROUTE, STACK, release, service
+
+RECOMMENDED = {"swarm-agent.defaults": "recommended"}
+ROTATING = {"Type": "json-file", "Config": {"max-size": "10m", "max-file": "3"}}
+WEB = "swarm.internal/shop/web:latest"
+
+
+def play(story, workers=0):
+    async def run(c):
+        await c.start(1, workers)
+        await c.until("level 11", lambda: "" if c.store.feature_level >= 11 else "lower")
+        await story(c)
+
+    with simulation(1) as sim:
+        sim.loop.after_step = ClusterChecks(sim.cluster)
+        sim.run(run(sim.cluster))
+
+
+def list_log_configs(host):
+    running = [one for one in host.engine.containers.values() if one.status == "running"]
+    return [one.body["HostConfig"].get("LogConfig") for one in running]
+
+
+def test_logs_rotate_only_where_the_engine_does_not_limit_them():
+    async def story(c):
+        c["w1"].engine.settings = {"log-opts": {"max-size": "1g"}}
+        c["w2"].engine.settings = {"log-driver": "journald"}
+        await asyncio.sleep(45)  # nodes describe themselves every 20 seconds
+        await release(c, service("web", "web:1", RECOMMENDED, replicas=3))
+        assert [list_log_configs(c[name]) for name in ("m1", "w1", "w2")] == [[ROTATING], [None], [None]]
+
+    play(story, workers=2)
+
+
+def test_switch_keeps_the_task_and_rotates_the_logs_of_the_next():
+    async def story(c):
+        await release(c, service("web", "web:1"))
+        before = c.running("shop_web")[0].id
+        assert (await release(c, service("web", "web:1", RECOMMENDED)))["State"] == "succeeded"
+        assert ([task.id for task in c.tasks("shop_web")], list_log_configs(c["m1"])) == ([before], [None])
+        await c.scale("shop_web", 2)
+        await c.until_running("shop_web", 2)
+        assert list_log_configs(c["m1"]) == [None, ROTATING]
+
+    play(story)
+
+
+@pytest.mark.parametrize(("labels", "waits"), [(RECOMMENDED, True), ({}, False)])
+def test_database_waits_through_a_power_cut_and_a_switch_back(labels, waits):
+    def database(labels):
+        spec = service("db", "web:1", labels)
+        mount = {"Type": "volume", "Source": "shop_data", "Target": "/data"}
+        spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = [mount]
+        spec["TaskTemplate"]["Placement"] = {"Constraints": ["node.role == worker"]}
+        return spec
+
+    async def story(c):
+        await release(c, database(labels))
+        host = c.host_of(c.running("shop_db")[0].node_id)
+        await host.power_cut()
+        await asyncio.sleep(60)
+        switched = database({"swarm-agent.defaults": "docker"})
+        await c.api("POST", f"{STACK}/deploy", {"Spec": {"Services": [switched]}})
+        await asyncio.sleep(60)
+        host.start()
+        await asyncio.sleep(60)
+        assert [task.node_id == host.node_id for task in c.running("shop_db")] == [waits]
+
+    play(story, workers=2)
+
+
+@pytest.mark.parametrize("is_index", [False, True])
+def test_order_follows_the_volumes_of_an_uploaded_image(is_index):
+    async def upload(c, seed, **config):
+        image = MadeImage(make_layer(seed), config=config)
+        return await push(c["m1"], WEB, image.wrap_in_index(MadeImage(make_layer(9))) if is_index else image)
+
+    async def deploy(c, image):
+        await release(c, service("web", image, {**ROUTE, **RECOMMENDED}))
+        config = c.service("shop_web").spec.update_config
+        return config and config.order
+
+    async def plan_build(c):
+        """Return the changed paths of a build that is not uploaded."""
+        spec = service("web", f"{WEB}@sha256:{'a' * 64}", {**ROUTE, **RECOMMENDED})
+        plan = await c.api("POST", f"{STACK}/plan", {"Spec": {"Services": [spec]}})
+        return [change["Path"] for change in plan["Changes"][0]["Changes"]]
+
+    async def story(c):
+        assert await deploy(c, "web:1") is None
+        assert await deploy(c, await upload(c, 1, Volumes=None)) == "start-first"
+        assert await plan_build(c) == ["TaskTemplate.ContainerSpec.Image"]
+        assert await deploy(c, await upload(c, 2, Volumes={"/data": {}})) is None
+        assert await plan_build(c) == ["TaskTemplate.ContainerSpec.Image"]
+
+    play(story)

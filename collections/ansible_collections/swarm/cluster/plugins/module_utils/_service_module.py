@@ -129,7 +129,7 @@ class ServiceModule:
     # -- absent
 
     def absent(self, *, is_replaced: bool = False) -> Json:
-        """A replaced service is always awaited, because its successor may write to the same data."""
+        """A replaced service with data is always awaited: its successor may write to the same data."""
         service = self.find()
         result = {"changed": service is not None, "service": {}, "changes": []}
         if service is None:
@@ -140,7 +140,9 @@ class ServiceModule:
         except ApiError as error:
             if error.status != 404:
                 raise
-        if (self.params["wait"] or is_replaced) and not self.module.check_mode:
+        mounts = service["Spec"]["TaskTemplate"]["ContainerSpec"].get("Mounts") or ()
+        has_data = any(mount.get("Type") != "tmpfs" for mount in mounts)
+        if (self.params["wait"] or (is_replaced and has_data)) and not self.module.check_mode:
             self.wait_gone(service["ID"])
         return result
 

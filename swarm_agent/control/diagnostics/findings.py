@@ -63,7 +63,8 @@ CODES: Final[dict[str, Code]] = {
     "UPDATE_PAUSED": Code(
         WARNING,
         "Too many new tasks failed",
-        "old and new tasks run side by side until the update is resumed or rolled back",
+        "the update waits until it is resumed or rolled back; "
+        "only old tasks that it has not stopped keep running",
         "swarmctl why {service}; then fix the spec and update again, resume with docker service update {service}, "
         "or docker service rollback {service}",
     ),
@@ -94,7 +95,7 @@ CODES: Final[dict[str, Code]] = {
     "SERVICE_SHORT": Code(
         WARNING,
         "Replicas fail, have no node, or take over five minutes to start",
-        "the missing replicas are pending, failing or being replaced",
+        "the affected replicas are pending, failing or being replaced",
         "fix the cause; swarmctl why {service} shows each task and its log",
     ),
     "AUTOSCALE_AT_MAXIMUM": Code(

@@ -33,8 +33,9 @@ NODE_CODES: Final[dict[str, Code]] = {
     # nodes
     "NODE_DOWN": Code(
         CRITICAL,
-        "The node is down; its tasks are rescheduled",
-        "its tasks are rescheduled on other nodes, if they have capacity",
+        "The node is down; its tasks are rescheduled, or wait for their data",
+        "its tasks are rescheduled on other nodes, if they have capacity; a task with a volume there may "
+        "wait for the node, or start elsewhere without its data (swarmctl why SERVICE shows which)",
         "on {node}: systemctl status docker swarm-agent; if the host is permanently lost: {demote}docker "
         "node rm {reference}",
     ),

@@ -41,13 +41,15 @@ def _find_missing(view: View, service: Service, state: ServiceState, now: int) -
     missing = [slot for slot in state.slots if slot.working is None]
     given_up = [slot.task for slot in missing if slot.reason == StateReason.GIVEN_UP]
     faults = list_due((slot for slot in missing if slot.reason != StateReason.GIVEN_UP), now)
-    running, desired, taken = len(state.slots) - len(missing), state.desired, len(state.slots)
+    working, desired, taken = len(state.slots) - len(missing), state.desired, len(state.slots)
     if taken < desired and now - service.updated_at >= GRACE:
         faults += [SlotFault(service.updated_at, "no task was created for a slot")] * (desired - taken)
-    if running >= desired:
+    if working >= desired:
         return
     name = service.spec.name or ""
-    count = f"service {name} has {running} of {desired} tasks running"
+    count = f"service {name} has {state.running} of {desired} tasks running"
+    if looping := state.running - working:
+        count += f", {looping} of them in a crash loop"
     if given_up:
         last = max(given_up, key=ended_at)
         what = f"{count}, and its restart policy allows no further attempt: {slots.describe_exit(view, last)}"
@@ -58,11 +60,11 @@ def _find_missing(view: View, service: Service, state: ServiceState, now: int) -
             what,
             degree=len(given_up),
             since=min(map(ended_at, given_up)),
-            severity=None if running else CRITICAL,
+            severity=None if working else CRITICAL,
             service=name,
         )
     if faults:
-        yield summarize("SERVICE_SHORT", name, count, faults, critical=not running)
+        yield summarize("SERVICE_SHORT", name, count, faults, critical=not working)
 
 
 def summarize(code: str, name: str, what: str, faults: list[SlotFault], *, critical: bool = False) -> Finding:

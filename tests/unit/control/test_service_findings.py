@@ -5,6 +5,8 @@ from msgspec.structs import replace
 
 from swarm_agent.control.diagnostics import doctor, ranking
 from swarm_agent.control.diagnostics.redaction import redact
+from swarm_agent.control.orchestrator.retry import retry_slot
+from swarm_agent.control.transaction import Transaction
 from swarm_agent.objects.causes.sentences import PULL_STALLED
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.samples import NodeSample, UsageSample
@@ -91,11 +93,46 @@ def test_crash_loop_is_reported_while_its_task_runs(c):
     for _ in range(8):
         c.advance(5)
         if c.running(service_id):
-            assert "failed 2 times in a row" in find(c)["SERVICE_SHORT"].what
+            short = find(c)["SERVICE_SHORT"]
+            assert short.what.startswith(
+                "service web has 1 of 1 tasks running, 1 of them in a crash loop: a task failed 2 times"
+            )
+            assert short.severity == "critical"
     assert c.running(service_id)
     c.advance(30)
     assert find(c) == {}
     assert not doctor.depends_on_time(c.store, c.service(service_id))
+
+
+def test_retry_of_a_waiting_task_ends_the_crash_loop(c):
+    service_id = c.create(a_spec())
+    for _ in range(2):
+        c.advance(40)
+        crash(c, service_id)
+    assert find(c)["SERVICE_SHORT"].what.startswith("service web has 0 of 1 tasks running: a task failed 2 ")
+    p = Transaction(c.store, c.controllers.memory, c.now, c.id)
+    p.view.group("retry")
+    assert retry_slot(p, c.service(service_id), 1)
+    c.commit(p.finish())
+    c.settle()
+    assert c.running(service_id)
+    assert find(c) == {}
+
+
+def test_paused_update_without_a_running_task_claims_none(c):
+    service_id = c.create(a_spec())
+    c.advance(10)
+    c.outcome = lambda _task: TaskState.FAILED
+    c.update(service_id, a_spec(image="broken"))
+    c.advance(10)
+    assert not c.running(service_id)
+    assert find(c)["UPDATE_PAUSED"].means.endswith("only old tasks that it has not stopped keep running")
+
+
+def test_down_node_warns_that_a_task_may_wait_for_its_volume(c):
+    c.set_node("n1", state=NodeState.DOWN)
+    c.settle()
+    assert "a task with a volume there may wait for the node" in find(c)["NODE_DOWN"].means
 
 
 @pytest.mark.parametrize(

@@ -108,6 +108,28 @@ def test_dead_release_fails_with_its_cause_also_at_the_second_try(swarm, module,
     assert not release("web:1").get("failed")
 
 
+@pytest.mark.parametrize(
+    ("replicas", "order", "count"),
+    [
+        (2, "start-first", "0 of 2 new tasks run, 2 old tasks still run"),
+        (1, "start-first", "0 of 1 new tasks run, 1 old task still runs"),
+        (1, "stop-first", "0 of 1 tasks run"),
+    ],
+)
+def test_failed_release_counts_the_old_tasks(swarm, replicas, order, count):
+    settings = {"replicas": replicas, "labels": ROUTE, "update_config": {"order": order}}
+    swarm.declare("late:1", **settings)
+    result = swarm.declare("crashes:1", **settings)
+    assert f"cannot converge: {count}; " in result["msg"]
+
+
+def test_timeout_of_a_stack_counts_the_old_tasks(swarm):
+    settings = {"labels": ROUTE, "update_config": {"order": "start-first"}}
+    swarm.deploy({"web": "late:1"}, settings)
+    result = swarm.deploy({"web": "silent:1"}, settings, wait_timeout=5)
+    assert "shop_web is updating, 0 of 1 new tasks run, 1 old task still runs" in result["msg"]
+
+
 def test_superseded_deployment_names_its_successor_after_a_resume(swarm):
     options = {"secret_variables": {"TAG": "1"}}  # Ansible masks this text in the result
     resume = swarm.deploy({"web": "large:1"}, wait_timeout=0, **options)["resume"]

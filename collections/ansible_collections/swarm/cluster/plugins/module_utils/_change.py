@@ -94,12 +94,20 @@ def to_verdict_state(progress: Json) -> str:
     return {"succeeded": "done", "pending": "waiting"}.get(progress["Outcome"]["State"], "failed")
 
 
+def format_running(progress: Json, running: int) -> str:
+    """Return how many tasks run. ``running`` leaves out those of older revisions, which may still serve."""
+    count, old = f"{running} of {progress['Wanted']}", progress.get("Outdated", 0)
+    if not old:
+        return f"{count} tasks run"
+    return f"{count} new tasks run, {old} old {'task still runs' if old == 1 else 'tasks still run'}"
+
+
 def format_count(progress: Json) -> str:
     if job := progress["Job"]:
         return f"{job['Completed']} of {job['Total']} tasks are complete"
     wanted = progress["Wanted"]
     complete = f", {wanted} are complete" if progress["Reason"] == "completed" and wanted else ""
-    return f"{min(progress['Running'], wanted)} of {wanted} tasks run{complete}"
+    return format_running(progress, min(progress["Running"], wanted)) + complete
 
 
 def format_state(progress: Json) -> str:

@@ -9,7 +9,7 @@ import json
 import os
 import re
 
-from ansible_collections.swarm.cluster.plugins.module_utils import _env_files, _hidden_values
+from ansible_collections.swarm.cluster.plugins.module_utils import _change, _env_files, _hidden_values
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply, difference
 from ansible_collections.swarm.cluster.plugins.module_utils._logins import find_logins
@@ -171,7 +171,7 @@ def halves(changes, show_values=False, has_secrets=False):
 
 def format_progress(services):
     return "; ".join(
-        "%s is %s, %d of %d tasks run%s" % (s["Name"], s["State"], s["Running"], s["Wanted"], ": " + s["Message"] if s["Message"] else "")
+        "%s is %s, %s%s" % (s["Name"], s["State"], _change.format_running(s, s["Running"]), ": " + s["Message"] if s["Message"] else "")
         for s in services
     )
 

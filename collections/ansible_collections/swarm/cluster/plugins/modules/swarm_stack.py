@@ -250,7 +250,7 @@ awaited:
   description: The condition that was still pending at the timeout.
   returned: on timeout
   type: str
-  sample: "stack shop has converged: shop_web is updating, 1 of 2 tasks run"
+  sample: "stack shop has converged: shop_web is updating, 1 of 2 new tasks run, 1 old task still runs"
 resume:
   description: Pass this as O(resume) to wait for this change later.
   returned: on timeout, and with O(detach=true) outside check mode

@@ -140,9 +140,9 @@ class ServiceModule:
         except ApiError as error:
             if error.status != 404:
                 raise
-        mounts = service["Spec"]["TaskTemplate"]["ContainerSpec"].get("Mounts") or ()
-        has_data = any(mount.get("Type") != "tmpfs" for mount in mounts)
-        if (self.params["wait"] or (is_replaced and has_data)) and not self.module.check_mode:
+        mounts = service["Spec"]["TaskTemplate"]["ContainerSpec"].get("Mounts") if is_replaced else None
+        has_data = any(mount.get("Type") != "tmpfs" for mount in mounts or ())
+        if (self.params["wait"] or has_data) and not self.module.check_mode:
             self.wait_gone(service["ID"])
         return result
 

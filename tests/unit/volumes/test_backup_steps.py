@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from swarm_agent.cli import backups
 from swarm_agent.cli.client import Failed
-from swarm_agent.control.volumes.backups import DAMAGED
 from swarm_agent.objects.labels.volume_options import BackupPolicy
 from swarm_agent.objects.spec.defaults import SECOND
 from swarm_agent.objects.volume_steps import VolumeStep
@@ -154,7 +153,7 @@ def test_damaged_repository_is_reported_and_not_pruned(node):
     node.run("backup")
     packs = [key for key in node.s3.objects if key.startswith("db/data/")]
     del node.s3.objects[min(packs, key=lambda key: len(node.s3.objects[key]))]
-    with pytest.raises(VolumeError, match=f"the backup was stored, .*{DAMAGED}"):
+    with pytest.raises(VolumeError, match=r"the backup was stored, .* is damaged: "):
         node.run("forget", check_number=54)
     assert len(node.list_ids()) == 2
 

@@ -17,7 +17,7 @@ def test_user_is_named_only_within_its_stack():
 
         def explain(labels):
             waiting = replace(user, id="waiting", slot=2, service_labels=labels)
-            return volume_affinity._find_obstacle(store, service, waiting, world.record)
+            return volume_affinity._find_obstacle(store, service, waiting, world.record).text
 
         assert explain({}) == 'volume "data" is still in use by db.1'
         assert explain({STACK_LABEL: "shop"}).endswith("in use by a service outside stack shop")

@@ -74,9 +74,9 @@ class TaskProcess(NamedTuple):
     service: str
 
 
-def wait_until(check, what):
+def wait_until(check, what, timeout_s=TIMEOUT_S):
     """Return the first true result of ``check``. An API that is between leaders counts as not yet."""
-    deadline, last = time.monotonic() + TIMEOUT_S, None
+    deadline, last = time.monotonic() + timeout_s, None
     while time.monotonic() < deadline:
         try:
             if last := check():

@@ -56,6 +56,7 @@ def test_database_that_survives_its_exit_while_the_agent_is_down_gets_no_second_
         return lab.find_running("writer").keys() - {task_id}
 
     lab.via = ENGINE_26 if host == ENGINE_20 else ENGINE_20
+    wait_until(lambda: not list_writers(), "the end of an earlier case's database")
     lab.create("writer", [f"node.id=={lab.node_ids[host]}"], **DATABASE)
     try:
         (task_id,) = wait_until(list_writers, "the database")
@@ -63,7 +64,8 @@ def test_database_that_survives_its_exit_while_the_agent_is_down_gets_no_second_
         lab.run(host, f"systemctl stop swarm-agent; {RUNC_MISSING.inject}")
         lab.run(host, f"{DOCKER} {command} {name} || true; {RUNC_MISSING.repair}")
         assert not lab.run(host, f"{DOCKER} ps -q -f name={name}")
-        wait_until(lambda: lab.read_status(host)["State"] == "down", "the node to be down")
+        # A stopped agent has announced a restart, whose grace is up to 90 s on a slow host.
+        wait_until(lambda: lab.read_status(host)["State"] == "down", "the node to be down", timeout_s=150)
         assert list_writers() == [task_id]
         lab.run(host, "systemctl start swarm-agent")
         wait_until(is_replaced, "a healthy replacement")

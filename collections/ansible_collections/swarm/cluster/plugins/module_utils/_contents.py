@@ -66,7 +66,8 @@ class ContentModule:
                 with open(self.params["data_src"], "rb") as file:
                     return file.read()
             except OSError as error:
-                raise (_missing.MissingFile if isinstance(error, FileNotFoundError) else Invalid)("data_src", "cannot read %s on this host: %s" % (self.params["data_src"], error.strerror)) from error
+                kind = _missing.MissingFile if isinstance(error, FileNotFoundError) else Invalid
+                raise kind("data_src", "cannot read %s on this host: %s" % (self.params["data_src"], error.strerror)) from error
         if self.params["data"] is None:
             return None
         if not self.params["data_is_b64"]:
@@ -179,7 +180,9 @@ def build_argument_spec(kind):
 
 def main(kind):
     """The module ``swarm_secret`` or ``swarm_config``."""
-    module = _community_options.CompatibleModule((), {}, argument_spec=build_argument_spec(kind), supports_check_mode=True, mutually_exclusive=MUTUALLY_EXCLUSIVE)
+    module = _community_options.CompatibleModule(
+        (), {}, argument_spec=build_argument_spec(kind), supports_check_mode=True, mutually_exclusive=MUTUALLY_EXCLUSIVE
+    )
     _outcome.finish(module, "swarm_%s %s" % (kind, module.params["name"]), ContentModule(module, kind).run)
 
 

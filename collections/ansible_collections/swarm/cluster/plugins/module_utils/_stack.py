@@ -44,7 +44,8 @@ def read(client, compose, environment, with_logins=False, folder="", build="", e
             path = os.path.abspath(os.path.join(folder, os.path.expanduser(item)))
             contents[path] = _content(path)
             if contents[path] is None:
-                raise (Invalid if folder else MissingFile)("compose[%d]" % number, "there is no file %s on %s" % (path, "the controller" if folder else "this host"))
+                kind = Invalid if folder else MissingFile
+                raise kind("compose[%d]" % number, "there is no file %s on %s" % (path, "the controller" if folder else "this host"))
         elif isinstance(item, dict):
             _warn_about_numbers(item, "compose[%d]" % number)
             path = "%s/compose[%d]" % (folder, number)

@@ -262,7 +262,7 @@ class EntryRun:
         except _client.ApiError as error:
             self.error, self.is_refused = self._name_option(error), bool(error.status)
         for text in getattr(runner, "missing", ()):
-            kind, _, name = text.rpartition(" ")
+            kind, name = text.rsplit(" ", 1)
             self.missing.add((kind, name.lower()))
         self.project = getattr(runner, "project", None)
         if self.project:

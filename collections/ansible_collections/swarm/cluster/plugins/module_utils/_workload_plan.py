@@ -142,7 +142,7 @@ class Plan:
         if run.error:
             return "exists, but was not created from this list: set adopt: true to replace its specification"
         return rules.find_adoption_problem(
-            run.entry.kind, run.result, {name for _, name in existing.difference(record.owned)}
+            run.entry.kind, run.result, {key[1] for key in existing.difference(record.owned)}
         )
 
     def _find_user(self, run: EntryRun, pruned: set[Key]) -> str:

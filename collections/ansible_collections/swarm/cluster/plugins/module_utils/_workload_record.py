@@ -90,7 +90,7 @@ class Record:
         stored = objects.get(("config", self.name))
         self._rows = _parse_rows(stored) if stored else []
         self.owned = _map_existing(self._rows, objects)
-        self.begun = {(kind, name) for kind, name, id_, _ in self._rows if not id_}
+        self.begun = {(kind, name) for kind, name, id_, _source in self._rows if not id_}
         self.shared: dict[Key, str] = {}
         for one in objects.values():
             if one.kind == "config" and one.name.startswith(RECORD_PREFIX) and one is not stored:

@@ -59,7 +59,7 @@ class Workloads:
         else:
             objects = fetch_objects(self._client)
             services = [one.spec for one in objects.values() if one.kind == "service"]
-            self._clean_up(objects, {(kind, name) for kind, name in state["undeclared"]}, services)
+            self._clean_up(objects, set(map(tuple, state["undeclared"])), services)
 
     def _start(self) -> Json | None:
         """Apply the entries, and return the state of the wait. Returns None if the run has ended."""

@@ -27,7 +27,8 @@ def in_steps(run, timeout, say, clock=time.monotonic):
         awaited = done.get("awaited")
         if not awaited or clock() >= deadline:
             # only the first run has changed anything
-            return {**done, **{key: first[key] for key in ("changed", "changes", "changed_variables", "diff", "files", "warnings", "reset", "rebuilt") if key in first}}
+            kept = ("changed", "changes", "changed_variables", "diff", "files", "warnings", "reset", "rebuilt")
+            return {**done, **{key: first[key] for key in kept if key in first}}
         if awaited != told:
             say(awaited)
             told = awaited

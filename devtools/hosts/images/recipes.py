@@ -65,7 +65,7 @@ def _pack_layer(root: Path, recipe: Recipe) -> bytes:
         for path, source in zip(paths, sources, strict=True):
             tar.add(f"{root}{source}", path)
         for path, text in files.items():
-            add(path, tarfile.REGTYPE, 0o644, text.encode())
+            add(path, tarfile.REGTYPE, 0o755 if text.startswith("#!") else 0o644, text.encode())
         for applet in _APPLETS:
             add(f"/bin/{applet}", tarfile.SYMTYPE, 0o777, link="busybox")
     return layer.getvalue()

@@ -1,5 +1,7 @@
 ---
 # The project of docs/getting-started.md. IMAGE_PREFIX selects a registry other than Docker Hub.
+x-swarm-defaults: recommended
+
 x-app: &app
   build:
     context: app

@@ -61,6 +61,7 @@ def format_inventory(logins: Sequence[SshLogin], *, lets_encrypt: bool) -> str:
         "[all:vars]",
         "ansible_python_interpreter=auto_silent",
         "swarm_agent_open_ports=true",
+        "swarm_defaults=recommended",
     ]
     if lets_encrypt:
         lines += [f"swarm_acme_directory={_LETS_ENCRYPT}", "swarm_acme_agree_to_terms=true"]

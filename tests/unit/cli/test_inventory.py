@@ -24,12 +24,13 @@ def test_ansible_reads_the_inventory():
     assert listed["swarm_proxies"]["children"] == ["managers"]
     first, second = map(listed["_meta"]["hostvars"].get, listed["managers"]["hosts"])
     assert second == first | {"ansible_user": "admin", "ansible_become": "true", "ansible_port": 2222}
+    assert first["swarm_defaults"] == "recommended"
     assert first["swarm_acme_directory"] == "https://acme-v02.api.letsencrypt.org/directory"
 
 
-def test_one_server_takes_ten_lines(capsys):
+def test_one_server_takes_eleven_lines(capsys):
     main(["init", "--letsencrypt", "admin@server:2222"])
-    assert len(Path("hosts.ini").read_text().splitlines()) <= 10
+    assert len(Path("hosts.ini").read_text().splitlines()) <= 11
     assert "ssh://admin@server:2222 sudo usermod -aG docker admin" in capsys.readouterr().out
 
 

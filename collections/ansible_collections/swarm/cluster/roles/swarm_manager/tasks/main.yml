@@ -48,6 +48,16 @@
   vars:
     swarm_manager_first: "{{ ansible_play_hosts | first }}"
 
+- name: Suggest the recommended defaults
+  ansible.builtin.debug:
+    msg: >-
+      The new swarm has Docker Swarm's defaults: a database may restart on an empty volume, and logs do not rotate.
+      Set swarm_defaults to recommended before you deploy anything; docs/defaults.md lists what that changes.
+  when:
+    - swarm_manager_begun is changed
+    - swarm_defaults is not defined
+    - cluster_playbook | default('site') == 'site'
+
 - name: Find the new swarm
   ansible.builtin.include_tasks: begun.yml
   when:

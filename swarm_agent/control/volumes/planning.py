@@ -268,6 +268,8 @@ class VolumePlanner:
         changed = []
         for member in members:
             self._check_source(member, "restic")
+            if backup.needs_level_11 and self._usage.rows[member.owner].feature_level < features.LEVEL_11:
+                raise FailedPrecondition(f"node {member.hostname} is below feature level 11: upgrade it")
             begun = self._begin(member, target=member.owner, **fields)
             changed.append(backups.assign_history(self._view, begun, self._blank.id))
         return changed

@@ -223,7 +223,7 @@ class VolumePolicyPass:
         tasks = (*managed.list_tasks(tx.view, volume), *(t for t in slots if live(t) and not t.node_id))
         starting = any(not task.ready for task in tasks)
         busy = any(other.operation for other in self._planner.list_backed_up(self._name))
-        if busy or volume.lost_at or (starting and backup.consistency == "dump"):
+        if busy or volume.lost_at or (starting and backup.consistency in ("dump", "auto")):
             return self._is_due(tx.now + RETRY)
         return True
 

@@ -169,6 +169,12 @@ _AUTOSCALING = LabelLevel(8, "autoscaling", applies=lambda labels: autoscale_opt
 _HOST_PATHS = LabelLevel(10)
 _PORT_ADDRESSES = LabelLevel(11, "a port with an IPv6 address, or with another address than the other ports,")
 _LEVEL_11 = LabelLevel(11)
+_LIVE_BACKUPS = LabelLevel(
+    11,
+    "a backup whose consistency is not snapshot, stop or dump",
+    prefixes=(f"{volume_options.PREFIX}backup.",),
+    applies=volume_options.is_live,
+)
 _VERIFICATIONS = LabelLevel(10, "scheduling verifications")
 
 _FREE, _LISTED = LabelRule.FREE, LabelRule.LISTED
@@ -242,7 +248,13 @@ OPTIONS = {
         "Sets the time zone of the schedule."),
     "volume.backup.consistency": ServiceLabel("backup.consistency", one_of(*volume_options.CONSISTENCIES),
         _LEVEL_5, _FREE,
-        "Chooses what is stored, and is required."),
+        "Chooses what is stored. The default is `auto`, or `dump` with a command."),
+    "volume.backup.database": ServiceLabel("backup.database", one_of(*volume_options.DATABASES),
+        _LIVE_BACKUPS, _FREE,
+        "Names a database that is not recognized. With `none`, all files are copied as they are."),
+    "volume.backup.exclude": ServiceLabel("backup.exclude",
+        LabelValue(volume_options.parse_exclusions, "`/cache, *.tmp`"), _LEVEL_11, _FREE,
+        "Leaves these paths of each volume out of its backups."),
     # Both commands are free, because they run in containers.
     "volume.backup.command": ServiceLabel("backup.command", _COMMAND, _LEVEL_5, _FREE,
         "Writes the dump to its standard output."),

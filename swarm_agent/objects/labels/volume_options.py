@@ -30,7 +30,9 @@ TARGET_SETTINGS = (
     STATE_SECRET,
 )
 MAX_STANDBYS = 4
-CONSISTENCIES = ("snapshot", "stop", "dump")
+CONSISTENCIES = ("auto", "live", "snapshot", "stop", "dump")
+LIVE_CONSISTENCIES = ("auto", "live")  # level 11: the node reads the volume while its tasks write
+DATABASES = ("postgresql", "mariadb", "mysql", "redis", "valkey", "sqlite", "none")
 _BACKENDS = ("sftp:", "rest:", "s3:", "b2:", "azure:", "gs:", "swift:", "rclone:")
 _RETENTION = re.compile(r"(last|hourly|daily|weekly|monthly|yearly)=([1-9][0-9]{0,5})")
 
@@ -48,6 +50,12 @@ class BackupPolicy(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     timeout: int = 3600 * SECOND  # of a backup, and so of the stop that it may need
     volumes: tuple[str, ...] = ()  # with or without the stack's prefix; empty: all
     verify: int = 7 * 24 * 3600 * SECOND  # between verifications of the newest backup; 0: only on request
+    database: str = ""  # level 11, like the next: one of DATABASES; "": the node recognizes it
+    exclude: tuple[str, ...] = ()  # patterns; those that begin with a slash match from the volume's root
+
+    @property
+    def needs_level_11(self) -> bool:
+        return self.consistency in LIVE_CONSISTENCIES or bool(self.exclude)
 
 
 class VolumePolicy(NamedTuple):
@@ -128,6 +136,25 @@ def parse_retention(value: str) -> tuple[tuple[str, int], ...]:
     return tuple(rules)
 
 
+def parse_exclusions(value: str) -> tuple[str, ...]:
+    """As in ``.gitignore``, a pattern with a slash before its end matches from the volume's root."""
+    patterns = []
+    for text in map(str.strip, value.split(",")):
+        parts = [part for part in text.split("/") if part not in ("", ".")]
+        if not text.isprintable() or ".." in parts or text.startswith("!") or set(text) & set("[]\\"):
+            raise ValueError(f"{text!r} is not a path in the volume, with only *, ? and ** as wildcards")
+        if not "".join(parts).strip("*"):
+            raise ValueError(f"{text!r} is empty or excludes everything: write it like /cache, *.tmp")
+        patterns.append("/" * ("/" in text.rstrip("/")) + "/".join(parts))
+    return tuple(patterns)
+
+
+def is_live(labels: Mapping[str, str]) -> bool:
+    """Whether a service's backups have a consistency of level 11, or leave it to the default."""
+    is_backed_up = TARGET_LABEL in labels or f"{PREFIX}backup.repository" in labels
+    return is_backed_up and labels.get(f"{PREFIX}backup.consistency", "auto") in LIVE_CONSISTENCIES
+
+
 def build_policy(given: dict[str, Any], backup: dict[str, Any], *, singleton: bool) -> VolumePolicy:
     """Combine the parsed labels. Raises InvalidSpec if they are incomplete or contradict each other."""
     if "standbys" in given:
@@ -161,11 +188,13 @@ def _check_failover(policy: VolumePolicy, *, singleton: bool) -> None:
 
 
 def _build_backup(given: dict[str, Any], policy: VolumePolicy) -> BackupPolicy:
-    for name in ("repository", "secret", "consistency"):
+    for name in ("repository", "secret"):
         if name not in given:
-            choices = f": {', '.join(CONSISTENCIES)}" if name == "consistency" else ""
-            raise _reject(f"backup.{name}", f"is required for backups{choices}")
+            raise _reject(f"backup.{name}", "is required for backups")
+    if given.get("consistency", "auto") == "auto":
+        given = {**given, "consistency": "dump" if "command" in given else "auto"}
     backup = BackupPolicy(**given)
+    _check_method(backup)
     if bool(backup.command) != (backup.consistency == "dump"):
         raise _reject("backup.command", "is required with consistency dump, and allowed only with it")
     if backup.restore_command and not backup.command:
@@ -175,6 +204,14 @@ def _build_backup(given: dict[str, Any], policy: VolumePolicy) -> BackupPolicy:
     if "timezone" in given and not backup.schedule:
         raise _reject("backup.schedule", "is required by the time zone")
     return backup
+
+
+def _check_method(backup: BackupPolicy) -> None:
+    allowed = LIVE_CONSISTENCIES if backup.database in ("sqlite", "none") else ("auto",)
+    if backup.database and backup.consistency not in allowed:
+        raise _reject("backup.database", f"has no effect with consistency {backup.consistency}: remove one")
+    if backup.exclude and backup.consistency == "dump":
+        raise _reject("backup.exclude", "has no effect on the output of a command")
 
 
 def _reject(key: str, text: str) -> InvalidSpec:

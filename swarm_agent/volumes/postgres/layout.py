@@ -19,6 +19,7 @@ from collections.abc import Collection, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import Any, NamedTuple
 
+from swarm_agent.backup_methods.servers import combine_settings, locate, normalize
 from swarm_agent.objects.spec.specs import ContainerSpec, Mount
 from swarm_agent.volumes.processes import VolumeError
 
@@ -43,42 +44,19 @@ class DatabaseMove(NamedTuple):
 
 def describe_server(spec: ContainerSpec, image: Mapping[str, Any]) -> PostgresServer:
     """Combine a service's settings with its image's ``Config``, as the engine does."""
-    env = dict(line.partition("=")[::2] for line in (*(image.get("Env") or ()), *(spec.env or ())))
-    words = _build_command(spec, image)
+    settings = combine_settings(spec, image)
+    env, words = settings.env, [*settings.entrypoint, *settings.arguments]
     programs = [posixpath.basename(word) if word[:1] != "-" else "postgres" for word in words[:2]]
     is_official = programs == ["docker-entrypoint.sh", "postgres"]
     options = _DIRECTORY_OPTION.findall("\0".join(words)) if is_official or words[:1] == ["postgres"] else []
     directory = options[-1] if options else env.get("PGDATA", "")
-    anonymous = [Mount(type="volume", target=path) for path in image.get("Volumes") or ()]
     return PostgresServer(
-        directory=_normalize(spec.dir or image.get("WorkingDir") or "", directory) if directory else None,
+        directory=normalize(settings.workdir, directory) if directory else None,
         major=env.get("PG_MAJOR", ""),
         user=spec.user or image.get("User") or "",
         is_official=is_official,
-        mounts={_normalize(mount.target or ""): mount for mount in (*anonymous, *(spec.mounts or ()))},
+        mounts=settings.mounts,
     )
-
-
-def _build_command(spec: ContainerSpec, image: Mapping[str, Any]) -> list[str]:
-    if spec.command:
-        return [*spec.command, *(spec.args or ())]
-    return [*(image.get("Entrypoint") or ()), *(spec.args or image.get("Cmd") or ())]
-
-
-def _normalize(*parts: str) -> PurePosixPath:
-    return PurePosixPath("/", posixpath.normpath(posixpath.join("/", *parts)).lstrip("/"))
-
-
-def get_subpath(mount: Mount) -> PurePosixPath:
-    return _normalize((mount.volume_options and mount.volume_options.subpath) or "").relative_to("/")
-
-
-def locate(server: PostgresServer, directory: PurePosixPath) -> tuple[str, PurePosixPath]:
-    """Return the source of the mount that stores a directory, or "" if none does, and the path within it."""
-    for point in (directory, *directory.parents):
-        if (mount := server.mounts.get(point)) is not None:
-            return mount.source or "", get_subpath(mount) / directory.relative_to(point)
-    return "", ROOT
 
 
 def plan_move(
@@ -99,7 +77,7 @@ def plan_move(
             target = next(iter(present))
             return DatabaseMove(_choose_source(server, restored, target), target)
         return None
-    store, target = locate(server, server.directory)
+    store, target = locate(server.mounts, server.directory)
     if not (server.is_official or is_unplaced or (store == volume and target in present)):
         return None
     if store != volume:

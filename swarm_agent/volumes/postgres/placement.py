@@ -18,6 +18,7 @@ from typing import Any
 
 from swarm_agent.agent.engine.engine_client import Engine
 from swarm_agent.agent.engine.images import Images
+from swarm_agent.backup_methods.servers import get_subpath
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.spec.project_files import parse_user
 from swarm_agent.objects.volume_steps import VolumeStep
@@ -151,8 +152,8 @@ def _check_free(path: Path, root: Path) -> None:
 
 def _check_subpaths(root: Path, server: PostgresServer, volume: str) -> None:
     for mount in server.mounts.values():
-        if mount.source == volume and not os.path.lexists(root / layout.get_subpath(mount)):
+        if mount.source == volume and not os.path.lexists(root / get_subpath(mount)):
             raise VolumeError(
-                f"the restored data lacks the subpath {layout.get_subpath(mount)}, which the service mounts "
+                f"the restored data lacks the subpath {get_subpath(mount)}, which the service mounts "
                 f"at {mount.target}: remove that mount, then restore again"
             )

@@ -1,0 +1,134 @@
+"""Chooses the method that backs up one volume of a service. The rules, in order:
+
+1. The consistencies ``stop``, ``snapshot`` and ``dump`` are taken as they are.
+2. With ``live``, or with the database ``sqlite`` or ``none``, the files are copied while they are in use.
+3. The server is the one that the label ``database`` names, or else the one that the container runs.
+4. A server that has no recipe, or a setup that its recipe cannot copy, needs ``stop``.
+5. The volume with the server's data directory gets the recipe's dump. So does the only volume of a server
+   that the label names.
+6. All other volumes are copied while they are in use.
+
+A plan applies these rules to the service's spec, and the node applies them to the running container. Only the
+node sees the files, so it can still refuse a live copy.
+"""
+
+from __future__ import annotations
+
+from pathlib import PurePosixPath
+from typing import Literal, NamedTuple
+
+from swarm_agent.backup_methods import servers
+from swarm_agent.backup_methods.servers import PRODUCTS, ContainerSettings, DatabaseServer, ImageConfig
+from swarm_agent.objects.labels.volume_options import DATABASES, PREFIX, BackupPolicy
+from swarm_agent.objects.spec.specs import ContainerSpec
+
+STOP = f"set the label {PREFIX}backup.consistency to stop"
+_LABELLED = {
+    "stop": "files, while the task is stopped",
+    "snapshot": "files, from a snapshot",
+    "dump": "the output of the service's backup command",
+}
+
+
+class BackupMethod(NamedTuple):
+    kind: Literal["labels", "recipe", "live", "unsafe"]  # unsafe: there is no backup until the labels change
+    text: str  # the method for a user, or what an unsafe volume needs
+    reason: str
+    recipe: str = ""  # a key of ``recipes.RECIPES``
+    server: DatabaseServer | None = None
+    place: PurePosixPath | None = None  # of the recipe's data directory in the volume; None if unknown
+
+
+def choose_method(
+    backup: BackupPolicy, volume: str, spec: ContainerSpec, image: ImageConfig | None
+) -> BackupMethod:
+    """``volume``: the source of one of the spec's mounts. ``image``: None if it is unknown."""
+    if backup.consistency in _LABELLED:
+        return BackupMethod("labels", _LABELLED[backup.consistency], f"consistency is {backup.consistency}")
+    if backup.database in ("sqlite", "none"):
+        return _copy_live(f"database is {backup.database}")
+    if backup.consistency == "live":
+        return _copy_live("consistency is live")
+    server = servers.recognize(spec, image)
+    if backup.database:
+        server = DatabaseServer(backup.database, server.arguments if server else ())
+    if server is None:
+        return _copy_live("the service runs no known database server")
+    settings, title = servers.combine_settings(spec, image or {}), PRODUCTS[server.product].title
+    if server.product in DATABASES and server.is_standard:
+        return _choose_for_recipe(server, settings, volume, is_labelled=bool(backup.database))
+    if _may_have_data(settings, volume, image or {}):
+        layout = " in this image" if server.product in DATABASES else ""
+        return _refuse(f"there is no recipe for {title}{layout}")
+    return _copy_live(f"{title} keeps its data elsewhere")
+
+
+def _copy_live(reason: str) -> BackupMethod:
+    return BackupMethod("live", "files, while they are in use", reason)
+
+
+def _refuse(reason: str) -> BackupMethod:
+    return BackupMethod("unsafe", f"no live method is safe: {STOP}", reason)
+
+
+def _may_have_data(settings: ContainerSettings, volume: str, image: ImageConfig) -> bool:
+    """Whether the volume is at, above or below one that the image declares. Without those, any may be."""
+    declared = [servers.normalize(path) for path in image.get("Volumes") or ()]
+    targets = [target for target, mount in settings.mounts.items() if mount.source == volume]
+    if not declared:
+        return not all(target.is_relative_to("/var/log") for target in targets)
+    return any(a.is_relative_to(b) or b.is_relative_to(a) for a in targets for b in declared)
+
+
+def _choose_for_recipe(
+    server: DatabaseServer, settings: ContainerSettings, volume: str, *, is_labelled: bool
+) -> BackupMethod:
+    title, directory = PRODUCTS[server.product].title, servers.find_directory(server, settings)
+    store, place = servers.locate(settings.mounts, directory)
+    written = {m.source for m in settings.mounts.values() if m.type == "volume" and not m.read_only}
+    is_only = is_labelled and not store and written - {None} == {volume}
+    parts = _list_other_stores(settings, directory) - {store}
+    if parts and volume in (store, *parts):
+        return _refuse(f"the data of {title} is spread over several mounts")
+    if store != volume and not is_only:
+        return _copy_live(f"{title} keeps its data in {directory}, outside this volume")
+    if obstacle := _find_obstacle(server, settings):
+        return _refuse(obstacle)
+    reason = f"database is {server.product}" if is_labelled else f"the service runs {title}"
+    recipe = server.product
+    if recipe in ("mariadb", "mysql") and _hides_root(settings):
+        recipe += "-user"
+        reason += ", whose root password is unknown, so the dump has only the application's account"
+    return BackupMethod("recipe", f"a dump of {title}", reason, recipe, server, None if is_only else place)
+
+
+def _list_other_stores(settings: ContainerSettings, directory: PurePosixPath) -> set[str]:
+    """Return the sources of the mounts that have a part of the database."""
+    stores = {
+        mount.source or ""
+        for target, mount in settings.mounts.items()
+        if directory in target.parents and not mount.read_only and not target.suffix  # not a single file
+    }
+    if log := settings.env.get("POSTGRES_INITDB_WALDIR"):
+        stores.add(servers.locate(settings.mounts, servers.normalize(log))[0])
+    return stores - {""}
+
+
+def _find_obstacle(server: DatabaseServer, settings: ContainerSettings) -> str:
+    if server.product == "postgresql":
+        is_minimal = servers.find_option(server.arguments, "--wal[-_]level") == "minimal"
+        if is_minimal or servers.find_option(server.arguments, "--max[-_]wal[-_]senders") == "0":
+            return "pg_basebackup does not work with wal_level=minimal or max_wal_senders=0"
+    has_account = _is_set(settings, "USER") and _is_set(settings, "PASSWORD")
+    if server.product in ("mariadb", "mysql") and _hides_root(settings) and not has_account:
+        return f"the service has no password with which to log in to {PRODUCTS[server.product].title}"
+    return ""
+
+
+def _hides_root(settings: ContainerSettings) -> bool:
+    return _is_set(settings, "RANDOM_ROOT_PASSWORD") or _is_set(settings, "ROOT_PASSWORD_HASH")
+
+
+def _is_set(settings: ContainerSettings, name: str) -> bool:
+    names = (f"{prefix}_{name}{suffix}" for prefix in ("MARIADB", "MYSQL") for suffix in ("", "_FILE"))
+    return any(map(settings.env.get, names))

@@ -53,6 +53,7 @@ from swarm_agent.objects.errors import (
 )
 from swarm_agent.objects.findings import FindingSet
 from swarm_agent.objects.ids import new_id
+from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.stored.path_records import PathSurvey
 from swarm_agent.objects.underlay import Underlay
@@ -327,6 +328,13 @@ class Daemon:
 
     def logs(self, query: LogQuery) -> AsyncGenerator[list[LogLine], None]:
         return self.manager.read_logs(query)
+
+    async def read_registry_facts(self, image: str, logins: Sequence[str]) -> ImageFacts:
+        from swarm_agent.images.upstream import registry_client, selection  # noqa: PLC0415
+
+        read = self._environment.read_registry_facts or registry_client.read_facts
+        info = await self.engine.call("GET", "/info", timeout_s=5.0)
+        return await read(image, logins, selection.list_platforms(self.store), info)
 
     async def engine_of(self, node_id: str) -> socket.socket:
         return await self.manager.tunnels.open(node_id)

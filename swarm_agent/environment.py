@@ -45,6 +45,7 @@ from swarm_agent.system.addresses import own_address, read_boot_id
 from swarm_agent.system.state_writer import StateWriter
 
 if TYPE_CHECKING:
+    from swarm_agent.images.upstream.registry_client import ReadFacts
     from swarm_agent.notifications.sender import Transmit
     from swarm_agent.raft import Disk, LoopHost
     from swarm_agent.reverse_proxy.certificates.jobs import RunJob
@@ -80,6 +81,9 @@ class Environment:
 
     listen_on_loopback: Listen = listen_on_loopback
     """Serves an image to the engine."""
+
+    read_registry_facts: ReadFacts | None = None
+    """Reads an image's configuration from its registry."""
 
     transmit: Transmit | None = None
     """Sends a notification."""

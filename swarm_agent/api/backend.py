@@ -18,6 +18,7 @@ from swarm_agent.ca.ca import Source
 from swarm_agent.network.model.contract import NetworkView
 from swarm_agent.objects.data_surveys import DataQuery, DataReport
 from swarm_agent.objects.findings import FindingSet
+from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.spec.specs import InitRequest, JoinRequest, RecoverOptions
 from swarm_agent.objects.stored.path_records import PathSurvey
@@ -257,6 +258,9 @@ class Backend(Leader, Protocol):
 
     def network_view(self) -> NetworkView | None:
         """What managers last told this node of the swarm's networks; None if it is no member."""
+
+    async def read_registry_facts(self, image: str, logins: Sequence[str]) -> ImageFacts:
+        """Read an image's configuration from its registry, trying each login. Raises SwarmError."""
 
     async def engine_of(self, node_id: str) -> socket.socket:
         """A connection with the engine of another node. Raises SwarmError."""

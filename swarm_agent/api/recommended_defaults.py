@@ -6,8 +6,8 @@ from msgspec.structs import replace
 
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.identities.scoped_backend import ScopedBackend
+from swarm_agent.api.service_images.facts import read_image_facts
 from swarm_agent.compose.sources import Sources
-from swarm_agent.images import catalog, manifests
 from swarm_agent.objects.images import is_uploaded
 from swarm_agent.objects.labels.options import DEFAULTS
 from swarm_agent.objects.spec.specs import ServiceSpec, StackSpec
@@ -75,15 +75,5 @@ async def read_image_volumes(backend: Reader, spec: ServiceSpec) -> tuple[str, .
     name = get_image(spec)
     if not (choice.is_recommended(spec) and is_uploaded(name) and table.may_start_first(spec)):
         return None
-    image = catalog.find_image(backend.store, name)
-    if image is None:
-        return None
-    paths: set[str] = set()
-    pending = [image.digest]
-    for digest in pending:  # grows by the manifests of an index
-        manifest = manifests.parse_manifest(digest, await backend.images.read_document(digest))
-        pending += [child.digest for child in manifest.manifests if child.digest in image.blobs]
-        if manifest.config is not None and not manifest.is_artifact:
-            config = manifest.config.digest
-            paths.update(manifests.parse_volumes(config, await backend.images.read_document(config)))
-    return tuple(sorted(paths))
+    facts = (await read_image_facts(backend, [spec])).get(name)
+    return None if facts is None else facts.volumes

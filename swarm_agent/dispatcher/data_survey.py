@@ -61,7 +61,9 @@ class DataSurveyor:
         if waiting is not None and not waiting.done():
             writers = tuple(map(_limit_texts, report.writers[:MAX_REPORTED]))
             folders = tuple(map(_limit_texts, report.folders[:MAX_REPORTED]))
-            waiting.set_result(DataReport(writers=writers, folders=folders, error=claims.line(report.error)))
+            waiting.set_result(
+                replace(report, writers=writers, folders=folders, error=claims.line(report.error))
+            )
 
 
 def _limit_texts(part: P) -> P:

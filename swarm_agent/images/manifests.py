@@ -9,7 +9,7 @@ from typing import Annotated, TypeVar
 import msgspec
 
 from swarm_agent.http.server import HttpError
-from swarm_agent.objects import limits
+from swarm_agent.objects import image_facts, limits
 from swarm_agent.objects.errors import UNDECODABLE
 from swarm_agent.objects.stored.image_records import ImagePlatform
 from swarm_agent.objects.units import format_bytes
@@ -20,6 +20,7 @@ OCI_MANIFEST = "application/vnd.oci.image.manifest.v1+json"
 OCI_INDEX = "application/vnd.oci.image.index.v1+json"
 _MANIFESTS = (OCI_MANIFEST, "application/vnd.docker.distribution.manifest.v2+json")
 _INDEXES = (OCI_INDEX, "application/vnd.docker.distribution.manifest.list.v2+json")
+MEDIA_TYPES = (*_INDEXES, *_MANIFESTS)
 _CONFIGS = (
     "application/vnd.oci.image.config.v1+json",
     "application/vnd.docker.container.image.v1+json",
@@ -36,12 +37,8 @@ class _Platform(msgspec.Struct, frozen=True):
     variant: _Word | None = None
 
 
-class _Execution(msgspec.Struct, frozen=True, rename="pascal"):
-    volumes: dict[str, object] | None = None
-
-
 class _Configuration(msgspec.Struct, frozen=True):
-    config: _Execution | None = None
+    config: dict[str, object] | None = None
 
 
 class OciDescriptor(msgspec.Struct, frozen=True, rename="camel"):
@@ -121,10 +118,11 @@ def parse_platform(digest: str, config: bytes) -> ImagePlatform:
     return ImagePlatform(os=found.os, architecture=found.architecture, variant=found.variant or "")
 
 
-def parse_volumes(digest: str, config: bytes) -> list[str]:
-    """Return the paths of an image's ``VOLUME`` instructions."""
-    found = _decode(digest, config, _Configuration, "configuration").config
-    return list(found.volumes or ()) if found else []
+def parse_facts(digest: str, config: bytes) -> image_facts.ImageFacts:
+    try:
+        return image_facts.parse_facts(_decode(digest, config, _Configuration, "configuration").config)
+    except UNDECODABLE as err:
+        raise HttpError(400, f"{digest} is not an image configuration: {err}") from err
 
 
 def _decode(digest: str, data: bytes, kind: type[T], what: str) -> T:

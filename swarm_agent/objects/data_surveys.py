@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Literal
 
 from swarm_agent.objects.base import Part
+from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL, TaskTemplate
 
@@ -31,12 +32,14 @@ class DataQuery(Part, frozen=True, kw_only=True):
     """Asks who else writes to ``mounts``, and where the relative ``paths`` of ``projects`` have data.
 
     ``folder`` is the client's project folder, which counts as one of the first project.
+    A query with ``images`` asks only for the facts of those that the node's engine has.
     """
 
     mounts: tuple[WritableMount, ...] = ()
     projects: tuple[str, ...] = ()
     paths: tuple[str, ...] = ()
     folder: str = ""
+    images: tuple[str, ...] = ()
 
     @property
     def timeout_s(self) -> float:
@@ -81,6 +84,7 @@ class ProjectFolder(Part, frozen=True, kw_only=True):
 class DataReport(Part, frozen=True, kw_only=True):
     writers: tuple[OtherWriter, ...] = ()
     folders: tuple[ProjectFolder, ...] = ()
+    images: dict[str, ImageFacts] = {}
     error: str = ""  # why the node could not check
 
 

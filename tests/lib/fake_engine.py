@@ -32,6 +32,8 @@ from swarm_agent.agent.engine.engine_client import (
 )
 from swarm_agent.agent.engine.engine_health import EngineHealth
 from swarm_agent.http.client import EngineUnreachable
+from swarm_agent.objects.errors import Unavailable
+from swarm_agent.objects.image_facts import ImageFacts, parse_facts
 from tests.lib.sim_images import SimLoopback
 
 GiB = 1 << 30
@@ -56,6 +58,8 @@ class Program(msgspec.Struct, frozen=True, kw_only=True):
     """When it first accepts connections."""
     pull_s: float = 0.2
     size: int = 1 << 20
+    config: dict[str, Any] = {}
+    """As the image's configuration has it, such as ``Volumes`` and ``Env``."""
 
 
 class EngineFaults(msgspec.Struct, kw_only=True):
@@ -173,6 +177,11 @@ class FakeEngine:
 
     def client(self) -> FakeEngineClient:
         return FakeEngineClient(self)
+
+    async def read_registry_facts(self, image: str, *_: Any) -> ImageFacts:
+        if (program := self.registry.get(_tagged(image))) is None:
+            raise Unavailable("HTTP Error 404: Not Found")
+        return parse_facts(program.config)
 
     # --- what happens to it -----------------------------------------------------------------------------------------
     def go_down(self) -> None:
@@ -311,6 +320,7 @@ class FakeEngine:
                 _tagged(match[1]) in self.images,
                 {"Id": match[1], "RepoTags": [_tagged(match[1])]},
             )
+            inspected["Config"] = self.images[_tagged(match[1])].config if found else None
             return _json(200, inspected) if found else _message(404, f"No such image: {match[1]}")
         if path == "/volumes" or path.startswith("/volumes/"):
             return self._volume(method, path.removeprefix("/volumes").strip("/"), query, body)

@@ -399,6 +399,7 @@ class Process:
             listen_on_loopback=host.engine.loopback.listen,
             files=host.files,
             folders=host.folders,
+            read_registry_facts=host.engine.read_registry_facts,
             engine_settings=lambda: host.engine.settings,
             inspect_path=host.inspect_path,
             transmit=lambda request: host.transmit(request),  # noqa: PLW0108 - replaced while it runs

@@ -10,10 +10,11 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
-from swarm_agent.agent.engine.engine_client import Engine, EngineError, json_lines
+from swarm_agent.agent.engine.engine_client import Engine, EngineError, json_lines, missing_is_fine
 from swarm_agent.agent.engine.pulled_images import PulledImages
 from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.causes.sentences import PULL_STALLED
+from swarm_agent.objects.image_facts import ImageFacts, parse_facts
 from swarm_agent.objects.images import is_image_id, is_uploaded, parse_image, to_local_name, to_pinned_name
 from swarm_agent.objects.labels.handover import MIGRATION
 from swarm_agent.objects.stored.records import Task
@@ -325,6 +326,17 @@ class Images:
             raise EngineError(
                 504, f"the pull made no progress for {PULL_SILENCE_S / 60:g} minutes and was cancelled"
             ) from err
+
+
+async def read_local_facts(engine: Engine, images: Sequence[str]) -> dict[str, ImageFacts]:
+    """Return the facts of the images that the engine has, under their own name or as the managers' copy."""
+    found = {}
+    for image in filter(parse_image, images):
+        for name in dict.fromkeys((image, to_local_name(image))):
+            with missing_is_fine():
+                found[image] = parse_facts((await engine.call("GET", f"/images/{name}/json")).get("Config"))
+                break
+    return found
 
 
 def _find_cause(error: EngineError) -> str:

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 
 from swarm_agent.agent.containers.host_containers import HostContainers
 from swarm_agent.agent.engine.engine_client import EngineError
+from swarm_agent.agent.engine.images import read_local_facts
 from swarm_agent.agent.foreign_data.host_files import HostFolders
 from swarm_agent.agent.foreign_data.postgres_servers import find_data_directory, find_server_command
 from swarm_agent.agent.foreign_data.relations import (
@@ -56,10 +57,12 @@ class DataChecker:
     ) -> DataReport:
         """Return the report, which has an error if the engine or a disk fails or hangs."""
         mounts = [one for one in query.mounts if not is_system_path(one.source)]
-        if not (mounts or query.paths):
+        if not (mounts or query.paths or query.images):
             return DataReport()
         try:
             async with slowness.timeout(timeout_s or query.timeout_s):
+                if query.images:
+                    return DataReport(images=await read_local_facts(self._engine, query.images))
                 listed = await self._list_all()
                 containers = self._parse_outside(listed, starting)
                 writers = await self._find_writers(mounts, containers) if mounts and containers else []

@@ -85,7 +85,9 @@ def has_holder(view: View, name: str) -> bool:
     return any(node.status.state != NodeState.DOWN for node in holders)
 
 
-def choose_parts(digest: str, document: bytes, platforms: AbstractSet[tuple[str, str]]) -> list[str]:
+def choose_parts(
+    digest: str, document: bytes, platforms: AbstractSet[tuple[str, str]], *, with_attestations: bool = True
+) -> list[str]:
     """Return the digests of the manifests to copy.
 
     Raises HttpError if the document is invalid, or has nothing for these platforms.
@@ -104,4 +106,4 @@ def choose_parts(digest: str, document: bytes, platforms: AbstractSet[tuple[str,
     if not required:
         raise HttpError(400, f"it has no image for {', '.join(sorted(map('/'.join, platforms)))}")
     attestations = [child.digest for child in children if (child.annotations or {}).get(_ATTESTS) in required]
-    return list(dict.fromkeys(required + attestations))
+    return list(dict.fromkeys(required + attestations if with_attestations else required))

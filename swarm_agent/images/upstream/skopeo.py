@@ -79,15 +79,32 @@ async def _is_insecure(registry: str, config: Mapping[str, Any]) -> bool:
     return any(ipaddress.ip_address(entry[4][0]) in subnet for entry in found for subnet in subnets)
 
 
-def build_auth_file(source: RegistrySource) -> bytes:
+def parse_login(login: str) -> tuple[str, str]:
+    """Return the base64 of ``user:password`` and the identity token of an X-Registry-Auth header."""
     try:
-        given = msgspec.json.decode(base64.urlsafe_b64decode(source.login + "=="), type=_Credentials)
+        given = msgspec.json.decode(base64.urlsafe_b64decode(login + "=="), type=_Credentials)
     except (ValueError, *UNDECODABLE):  # the engine ignores such a header too
         given = _Credentials()
     if given == _Credentials():
-        return b'{"auths": {}}'
+        return "", ""
     auth = given.auth or base64.b64encode(f"{given.username}:{given.password}".encode()).decode()
-    entry = {"auth": auth, "identitytoken": given.identitytoken}
+    return auth, given.identitytoken
+
+
+def list_proxies(info: Mapping[str, Any]) -> dict[str, str]:
+    """The engine masks the password of a proxy, so the agent's own variables take precedence."""
+    proxies = {
+        name: os.environ.get(name) or os.environ.get(name.lower()) or info.get(key)
+        for name, key in _PROXIES.items()
+    }
+    return {name: value for name, value in proxies.items() if value}
+
+
+def build_auth_file(source: RegistrySource) -> bytes:
+    auth, identity_token = parse_login(source.login)
+    if not auth:
+        return b'{"auths": {}}'
+    entry = {"auth": auth, "identitytoken": identity_token}
     return msgspec.json.encode({"auths": {registry_of(source.repository): entry}})
 
 
@@ -96,12 +113,7 @@ class Skopeo:
 
     def __init__(self, source: RegistrySource, info: Mapping[str, Any]) -> None:
         self._source = source
-        # The engine masks the password of a proxy, so the agent's own variables take precedence.
-        proxies = {
-            name: os.environ.get(name) or os.environ.get(name.lower()) or info.get(key)
-            for name, key in _PROXIES.items()
-        }
-        self._environment = {name: value for name, value in proxies.items() if value}
+        self._environment = list_proxies(info)
 
     async def read_manifest(self, digest: str) -> bytes:
         with _memory_file(b"") as output:

@@ -39,7 +39,9 @@ from swarm_agent.objects import features
 from swarm_agent.objects.commands import AnyCommand
 from swarm_agent.objects.data_surveys import DataQuery, DataReport
 from swarm_agent.objects.enums import NodeState, TaskState
+from swarm_agent.objects.errors import Unavailable
 from swarm_agent.objects.findings import FindingSet
+from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import (
@@ -96,6 +98,8 @@ class BackendDouble:
         self.transmit_error = ""
         self.notifier_context = NotifierContext(self.store, NODE_ID, self.now, self._transmit)
         self.paths = {}
+        self.registry: dict[str, ImageFacts | None] = {}  # by tag; None: unreadable; others have no facts
+        self.registry_reads: list[tuple[str, tuple[str, ...]]] = []
         self.usage = UsageResponse()
         self.stale_s = 0.0
         self.join_warnings: tuple[str, ...] = ()
@@ -168,6 +172,12 @@ class BackendDouble:
 
     async def survey_data(self, query: DataQuery) -> dict[str, DataReport]:
         return {}
+
+    async def read_registry_facts(self, image: str, logins: Sequence[str]) -> ImageFacts:
+        self.registry_reads.append((image, tuple(logins)))
+        if (facts := self.registry.get(image.partition("@")[0], ImageFacts())) is None:
+            raise Unavailable("the registry did not respond in time")
+        return facts
 
     async def query_usage(self, query: UsageQuery) -> UsageResponse:
         if query.history:

@@ -1,0 +1,1 @@
+"""What deployments and plans learn from the images of their services."""

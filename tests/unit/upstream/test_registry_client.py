@@ -1,0 +1,131 @@
+"""Reading an image's configuration from a registry on the loopback interface."""
+
+import asyncio
+import base64
+import json
+import socket
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+
+from swarm_agent.images.builds.manifests import compute_digest
+from swarm_agent.images.upstream import registry_client
+from swarm_agent.objects.errors import Unavailable
+from swarm_agent.objects.image_facts import ImageFacts
+from swarm_agent.objects.registries import header
+
+INFO = {"RegistryConfig": {"InsecureRegistryCIDRs": ["127.0.0.0/8"]}, "NoProxy": "127.0.0.1"}
+PLATFORMS = frozenset({("linux", "amd64"), ("linux", "arm64")})
+LOGIN = header({"username": "ann", "password": "secret"})
+BASIC = "Basic " + base64.b64encode(b"ann:secret").decode()
+CONFIG = {"Volumes": {"/data": {}}, "Env": ["A=1"], "Cmd": ["serve"], "Healthcheck": {"Test": ["CMD", "ok"]}}
+FACTS = ImageFacts(volumes=("/data",), env=("A=1",), cmd=("serve",), has_healthcheck=True)
+
+
+class Handler(BaseHTTPRequestHandler):
+    """Like Docker Hub, it redirects requests for blobs to a storage service that rejects its tokens."""
+
+    def do_GET(self):
+        server, given = self.server, self.headers.get("Authorization")
+        name = self.path.rpartition("/")[2]
+        if self.path.startswith("/token?service=test&scope=repository%3Aapp%3Apull"):
+            self.respond(200 if given == BASIC else 401, b'{"token": "t"}')
+        elif self.path.startswith("/storage/"):
+            self.respond(400 if given else 200, server.documents[name])
+        elif server.challenge and given != ("Bearer t" if "Bearer" in server.challenge else BASIC):
+            self.respond(401, b"", ("WWW-Authenticate", server.challenge))
+        elif "/blobs/" in self.path:
+            self.respond(307, b"", ("Location", f"/storage/{name}"))
+        else:
+            self.respond(200 if name in server.documents else 404, server.documents.get(name, b""))
+
+    def respond(self, status, body, *headers):
+        self.send_response(status)
+        for name, value in (*headers, ("Content-Length", str(len(body)))):
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(body)
+
+    def parse_request(self):
+        return self.raw_requestline.startswith(b"GET") and super().parse_request()
+
+    def handle(self):
+        if self.connection.recv(1, socket.MSG_PEEK) == b"G":  # otherwise a TLS handshake
+            super().handle()
+
+    def log_message(self, *_):
+        pass
+
+
+class Registry(ThreadingHTTPServer):
+    def __init__(self):
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.documents, self.challenge = {}, ""
+        self.host = f"127.0.0.1:{self.server_port}"
+
+    def add(self, document, tag=""):
+        data = json.dumps(document).encode()
+        self.documents[compute_digest(data)] = self.documents[tag] = data
+        return {"digest": compute_digest(data), "size": len(data)}
+
+    def add_image(self, config, tag=""):
+        return self.add({"schemaVersion": 2, "config": self.add({"config": config})}, tag)
+
+
+@pytest.fixture
+def registry():
+    with Registry() as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        yield server
+        server.shutdown()
+
+
+def read(image, *logins, info=INFO):
+    return asyncio.run(registry_client.read_facts(image, logins, PLATFORMS, info))
+
+
+def test_tag_and_digest_are_read(registry):
+    digest = registry.add_image(CONFIG, "latest")["digest"]
+    assert read(f"{registry.host}/app") == read(f"{registry.host}/app:other@{digest}") == FACTS
+    with pytest.raises(Unavailable, match="404"):
+        read(f"{registry.host}/app:other")
+
+
+@pytest.mark.parametrize("challenge", ['Basic realm="x"', 'Bearer realm="http://{}/token",service="test"'])
+def test_private_image_needs_one_valid_login(registry, challenge):
+    registry.add_image(CONFIG, "1")
+    registry.challenge = challenge.format(registry.host)
+    wrong = header({"username": "ann", "password": "wrong"})
+    assert read(f"{registry.host}/app:1", wrong, LOGIN) == FACTS
+    with pytest.raises(Unavailable, match="401"):
+        read(f"{registry.host}/app:1", wrong)
+
+
+def test_index_has_the_volumes_of_the_platforms_of_the_nodes(registry):
+    children = [
+        registry.add_image({"Volumes": {f"/{name}": {}}})
+        | {"platform": {"os": "linux", "architecture": name}}
+        for name in ("amd64", "s390x", "arm64")
+    ]
+    registry.add({"schemaVersion": 2, "manifests": children}, "1")
+    assert read(f"{registry.host}/app:1").volumes == ("/amd64", "/arm64")
+
+
+def test_changed_document_is_rejected(registry):
+    digest = registry.add_image(CONFIG)["digest"]
+    registry.add_image({}, digest)
+    with pytest.raises(Unavailable, match="another document"):
+        read(f"{registry.host}/app@{digest}")
+
+
+def test_plain_http_needs_an_insecure_registry(registry):
+    registry.add_image(CONFIG, "1")
+    with pytest.raises(Unavailable):
+        read(f"{registry.host}/app:1", info={"NoProxy": "127.0.0.1"})
+
+
+def test_hung_registry_times_out(monkeypatch):
+    monkeypatch.setattr(registry_client, "TIMEOUT_S", 0.2)
+    with socket.create_server(("127.0.0.1", 0)) as silent, pytest.raises(Unavailable, match="in time"):
+        read(f"127.0.0.1:{silent.getsockname()[1]}/app:1")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import json
 import os
 import shlex
 import signal
@@ -14,7 +15,7 @@ import time
 from collections.abc import Iterator
 from http import HTTPStatus
 from typing import Any
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 from swarm_agent.cli import services, tasks
 from swarm_agent.cli.client import AgentUnavailable, Failed, add_command, call
@@ -40,7 +41,7 @@ def run(path: str, arguments: argparse.Namespace) -> None:
     if arguments.force:
         raise Failed("--force replaces the active run of a job, and cannot be used with a command")
     has_terminal = sys.stdin.isatty() and sys.stdout.isatty() and not arguments.no_tty
-    service, body = _build_request(arguments)
+    service, body = _build_request(path, arguments)
     try:
         with _exit_on_signals():
             code = _run_task(path, service, {**body, "Tty": has_terminal})
@@ -49,10 +50,21 @@ def run(path: str, arguments: argparse.Namespace) -> None:
     sys.exit(code)
 
 
-def _build_request(arguments: argparse.Namespace) -> tuple[str, Json]:
-    service, dot, slot = arguments.service.partition(".")
-    if dot and not (slot.isdecimal() and int(slot)):
-        raise Failed(f"{arguments.service} is neither a service nor one of its replicas, such as {service}.2")
+def _split_slot(path: str, wanted: str) -> tuple[str, int]:
+    """Return the service and the slot, or 0. A service's own name may end in a dot and a number."""
+    service, dot, slot = wanted.rpartition(".")
+    if not dot:
+        return wanted, 0
+    listed = call(path, "GET", f"/services?{urlencode({'filters': json.dumps({'name': [wanted]})})}")
+    if any(one["Spec"]["Name"] == wanted for one in listed):
+        return wanted, 0
+    if not (slot.isdecimal() and int(slot)):
+        raise Failed(f"{wanted} is neither a service nor one of its replicas, such as {service}.2")
+    return service, int(slot)
+
+
+def _build_request(path: str, arguments: argparse.Namespace) -> tuple[str, Json]:
+    service, slot = _split_slot(path, arguments.service)
     try:
         entrypoint = None if arguments.entrypoint is None else shlex.split(arguments.entrypoint)
     except ValueError as error:
@@ -63,7 +75,7 @@ def _build_request(arguments: argparse.Namespace) -> tuple[str, Json]:
         "Env": [f"{one}={os.environ[one]}" if one in os.environ else one for one in arguments.env or ()],
         "User": arguments.user,
         "WorkingDir": arguments.workdir,
-        "Slot": int(slot or 0),
+        "Slot": slot,
     }
 
 

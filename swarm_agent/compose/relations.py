@@ -19,6 +19,7 @@ from collections.abc import Collection, Mapping
 from msgspec.structs import replace
 
 from swarm_agent.compose.fields import ComposeFields
+from swarm_agent.objects.labels.options import NAMES
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import RestartPolicy, ServiceSpec
 
@@ -120,6 +121,10 @@ def _clear_entrypoint(given: ComposeFields, spec: ServiceSpec) -> ServiceSpec:
     return replace(spec, task_template=template)
 
 
+def _has_compose_names(given: ComposeFields, spec: ServiceSpec) -> bool:
+    return spec.labels.get(NAMES, "compose" if given.reading.is_recommended else "") == "compose"
+
+
 def _resolve_own_name(given: ComposeFields, spec: ServiceSpec) -> ServiceSpec:
     """Make the name that a health check connects to the host name, which leads to the task itself.
 
@@ -135,6 +140,8 @@ def _resolve_own_name(given: ComposeFields, spec: ServiceSpec) -> ServiceSpec:
     deployed = given.reading.sources.deployed.get(spec.name or "")
     is_new_name = deployed is not None and _get_hostname(deployed) != name
     if container.hostname or is_new_name or len(names) > 1 or not is_single or not _HOSTNAME.fullmatch(name):
+        if _has_compose_names(given, spec):
+            return spec
         given.note("healthcheck", f"{name} leads only to tasks that are already healthy: write localhost")
         return spec
     template = replace(spec.task_template, container_spec=replace(container, hostname=name))

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from swarm_agent.control.scheduler.usage import bare
-from swarm_agent.dispatcher import attachments, view_fields
+from swarm_agent.dispatcher import attachments, compose_names, view_fields
 from swarm_agent.dispatcher.assignments import holds_addresses, kept
 from swarm_agent.dispatcher.hostnames import derive_hostnames
 from swarm_agent.dispatcher.proxy_part import ProxyPart, is_proxy_host
@@ -479,7 +479,11 @@ class ClusterNetworkState:
         if task is None or not address:
             return None
         ready = task.ready or kept(self._store, task)
-        hostnames = [HOSTNAME_MARK + name for name in derive_hostnames(self._store, task)] if ready else []
+        rules = compose_names.read_rules(self._store.services.get(task.service_id))
+        starting = rules.is_starting(task)
+        hostnames = (
+            [HOSTNAME_MARK + n for n in derive_hostnames(self._store, task)] if ready or starting else []
+        )
         hidden = hides_names(self._store, task.service_labels, network_id)
         return Endpoint(
             network_id=network_id,
@@ -492,6 +496,8 @@ class ClusterNetworkState:
             aliases=() if hidden else (*self._aliases(task.revision_id, network_id), *hostnames),
             ready=ready,
             stack=self._get_stack(task.service_labels),
+            starting=starting,
+            service_address=rules.get_service_address(network_id),
         )
 
     def _vip(self, network_id: str, service_id: str) -> VirtualIP | None:

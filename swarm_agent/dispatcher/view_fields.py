@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from swarm_agent.dispatcher.assignments import holds_addresses, may_be_placed
+from swarm_agent.dispatcher.compose_names import read_rules
 from swarm_agent.dispatcher.published_ports import published
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.labels.options import options
@@ -33,6 +34,7 @@ def select_of_task(task: Task) -> tuple[object, ...]:
     state = task.status.state
     return (
         state == TaskState.RUNNING,
+        state == TaskState.STARTING,
         state.terminal,
         task.desired_state,
         task.node_id,
@@ -40,7 +42,7 @@ def select_of_task(task: Task) -> tuple[object, ...]:
         task.networks,
         task.status.ports,
         task.status.addresses,
-        state == TaskState.RUNNING and task.status.container,
+        state in (TaskState.STARTING, TaskState.RUNNING) and task.status.container,
         task.cause,
         task.displaced,
         not task.node_id and may_be_placed(task),
@@ -54,7 +56,8 @@ def select_of_service(service: Service) -> tuple[object, ...]:
     chosen = options(service.spec.labels)
     routing = (chosen.balance, chosen.publish_tasks, map_addresses(service.spec), chosen.publish_handover)
     names = (service.spec.name, service.spec.labels.get(STACK_LABEL), list_service_networks(service))
-    return (service.endpoint, service.revision_id, names, defaults.is_job(service.spec), routing)
+    is_job = defaults.is_job(service.spec)
+    return (service.endpoint, service.revision_id, names, is_job, routing, read_rules(service))
 
 
 def select_for_tasks(service: Service) -> tuple[object, ...]:
@@ -63,6 +66,7 @@ def select_for_tasks(service: Service) -> tuple[object, ...]:
         published(service, "host"),
         map_addresses(service.spec),
         defaults.is_job(service.spec),
+        read_rules(service),
     )
 
 

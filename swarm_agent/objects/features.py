@@ -158,7 +158,9 @@ LEVELS: dict[int, Level] = {
             "restores that leave the volume of an unrelated container alone",
             "the recommended defaults, and the rotation of logs",
             "cause codes of tasks, updates, nodes and attachments, and the time of a slot's recovery",
-        )
+            "dots in the names of services and networks, names as under Compose, and start timeouts",
+        ),
+        in_spec=lambda spec: "a name with a dot" if "." in (spec.name or "") else "",
     ),
 }
 _LABEL_LEVELS = dict.fromkeys(label.level for label in (SOCKET, *OPTIONS.values(), *VERSIONS.values()))

@@ -11,15 +11,15 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.objects.labels.options import DEFAULTS, LOGS, PREFIX, options
+from swarm_agent.objects.labels.options import DEFAULTS, LOGS, NAMES, PREFIX, START_TIMEOUT, options
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.specs import Mount, ServiceSpec, UpdateConfig
+from swarm_agent.objects.spec.specs import STACK_LABEL, Mount, ServiceSpec, UpdateConfig
 from swarm_agent.objects.volumes import classify_mount, list_mounts
 from swarm_agent.recommended.choice import is_recommended
 
 _AFFINITY = f"{PREFIX}volume-affinity"
 _START_FIRST = "start-first"
-LABELS = (DEFAULTS, _AFFINITY, LOGS)
+LABELS = (DEFAULTS, _AFFINITY, NAMES, START_TIMEOUT, LOGS)
 """The labels that switching the defaults may change."""
 
 
@@ -54,6 +54,13 @@ def _rotate_logs(spec: ServiceSpec, _facts: ServiceFacts) -> ServiceSpec:
     return _add_label(spec, LOGS, "rotate") if spec.task_template.log_driver is None else spec
 
 
+def _connect_as_compose(spec: ServiceSpec, _facts: ServiceFacts) -> ServiceSpec:
+    """Under Compose, health decides neither about a container's names nor whether its start may go on."""
+    if STACK_LABEL not in spec.labels or defaults.is_job(spec):
+        return spec
+    return _add_label(_add_label(spec, NAMES, "compose"), START_TIMEOUT, "5m")
+
+
 def _start_first(spec: ServiceSpec, facts: ServiceFacts) -> ServiceSpec:
     """A routed service without a ``rollback_config`` rolls back in its update order."""
     update, rollback = spec.update_config or UpdateConfig(parallelism=1), spec.rollback_config
@@ -68,6 +75,7 @@ def _start_first(spec: ServiceSpec, facts: ServiceFacts) -> ServiceSpec:
 ROWS: tuple[Callable[[ServiceSpec, ServiceFacts], ServiceSpec], ...] = (
     _wait_for_data,
     _rotate_logs,
+    _connect_as_compose,
     _start_first,
 )
 

@@ -9,6 +9,7 @@ from tests.sim.test_sim_outcomes import ROUTE
 
 DATA = [{"type": "volume", "source": "data", "target": "/data"}]
 FILLED = {"defaults": "recommended", "logs": "rotate", "volume-affinity": "require"}
+IN_STACK = {**FILLED, "names": "compose", "health.start-timeout": "5m"}
 
 started = test_outcomes.swarm
 
@@ -104,7 +105,7 @@ def test_stack_gets_the_defaults(swarm):
     compose = {"services": {"db": {"image": "web:1", "volumes": ["data:/data"]}}, "volumes": {"data": {}}}
     results = [swarm.run("swarm_stack", name="shop", compose=[compose], resolve_image="never") for _ in "12"]
     assert [result["changed"] for result in results] == [True, False]
-    assert list_labels(swarm, "shop_db") == FILLED
+    assert list_labels(swarm, "shop_db") == IN_STACK
 
 
 def test_missing_external_volume_fails_only_a_real_run(swarm):
@@ -121,7 +122,7 @@ def test_missing_external_volume_fails_only_a_real_run(swarm):
 def test_lists_get_the_defaults_and_converge(swarm):
     stacks = [stack({"db": {"image": "web:1", "volumes": ["data:/data"]}}, volumes={"data": {}})]
     Lists(swarm).converge(services=[service(mounts=DATA)], stacks=stacks)
-    assert [list_labels(swarm, name) for name in ("web", "shop_db")] == [FILLED, FILLED]
+    assert [list_labels(swarm, name) for name in ("web", "shop_db")] == [FILLED, IN_STACK]
 
 
 def test_lists_refuse_a_missing_external_volume_before_any_change(swarm):

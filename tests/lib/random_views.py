@@ -65,6 +65,8 @@ def _generate_entry(rng, kind, encrypted):
         task = Endpoint(
             network, f"t{number}", f"T{number}", *owner, *place, aliases, rng.random() < 0.7, stack
         )
+        if owner[0] and number % 2:
+            task = replace(task, starting=not task.ready, service_address=f"10.0.{net}.{40 + node}")
         return (net, number), [task]
     if kind == "vips":
         address = f"10.0.{net}.{rng.randint(28, 45)}"

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from swarm_agent.control.scheduler.usage import bare
 from swarm_agent.dispatcher.assignments import draining, kept
+from swarm_agent.dispatcher.compose_names import read_rules
 from swarm_agent.dispatcher.hostnames import derive_hostnames
 from swarm_agent.dispatcher.view_fields import addresses
 from swarm_agent.network.model.contract import (
@@ -170,7 +171,9 @@ class WholeView:
             for task in tasks:
                 aliases = self._aliases(task.revision_id)
                 ready = task.ready or kept(self._store, task)
-                hostnames = [f"@{name}" for name in derive_hostnames(self._store, task) if ready]
+                rules = read_rules(self._store.services.get(task.service_id))
+                starting = rules.is_starting(task)
+                hostnames = [f"@{name}" for name in derive_hostnames(self._store, task) if ready or starting]
                 assigned = {part.network_id: part.address for part in task.status.addresses}
                 for part in task.networks:
                     address = part.address or assigned.get(part.network_id)
@@ -189,6 +192,8 @@ class WholeView:
                             if hides_names(self._store, task.service_labels, part.network_id)
                             else (*aliases.get(part.network_id, ()), *hostnames),
                             ready=ready,
+                            starting=starting,
+                            service_address=rules.get_service_address(part.network_id),
                             stack=self._get_stack(task.service_labels),
                         )
                     )

@@ -72,6 +72,8 @@ LABELS: tuple[dict[str, str], ...] = (
     {STACK_LABEL: "shop"},
     {STACK_LABEL: "bank"},
     {"swarm-agent.balance": "source"},
+    {"swarm-agent.names": "compose"},
+    {"swarm-agent.names": "compose", STACK_LABEL: "shop"},
     {"swarm-agent.http.hosts": "a.test", "swarm-agent.http.port": "80"},
     {"swarm-agent.http.hosts": "a.test,b.test", "swarm-agent.http.port": "80", "swarm-agent.http.path": "/x"},
     {"swarm-agent.publish.handover": "none"},
@@ -118,7 +120,9 @@ def a_port(rng: random.Random, mode: str) -> PortConfig:
 def a_service(rng: random.Random, id_: str) -> Service:
     job = rng.random() < 0.1
     mode = (
-        ServiceMode(replicated_job=ReplicatedJob()) if job else ServiceMode(replicated=Replicated(replicas=1))
+        ServiceMode(replicated_job=ReplicatedJob())
+        if job
+        else ServiceMode(replicated=Replicated(replicas=rng.randint(1, 2)))
     )
     ports = tuple(a_port(rng, mode) for mode in ("ingress", "host") if rng.random() < 0.6)
     vips = tuple(

@@ -17,7 +17,7 @@ from swarm_agent.agent.tasks.container import container_name
 from swarm_agent.agent.tasks.container_setup import ContainerSetup, Shared
 from swarm_agent.agent.tasks.container_words import end_of, health_of
 from swarm_agent.agent.tasks.draining import drained
-from swarm_agent.agent.tasks.health_verdict import HealthVerdict
+from swarm_agent.agent.tasks.health_verdict import HealthVerdict, StartTimeout
 from swarm_agent.agent.tasks.lease import ENDED
 from swarm_agent.agent.tasks.pre_start import PreStartStep, StepFailed
 from swarm_agent.agent.tasks.route_port import RoutePort
@@ -190,7 +190,7 @@ class ContainerController:
         self._release_lease(step.container.state.id)
 
     async def _wait_until_ready(self, reporter: _HealthReporter) -> None:
-        soon = False
+        soon, timeout = False, StartTimeout(self.task.service_labels)
         while True:
             self._news.clear()
             state = await self._supervise_run()
@@ -200,12 +200,13 @@ class ContainerController:
             if not state.is_alive:
                 await self._finish(state)
                 return
-            await self._check_health(state)
+            if (left_s := timeout.left_s) is None:
+                await self._check_health(state, timeout.error)
             reporter.report(health_of(state.details))
             if healthy and self._route is not None:
                 await self._route.wait(state.pid, self._news, self.report_not_listening)
             else:
-                soon = await wait_for_event(self._news, RESULT_S if soon else None)
+                soon = await wait_for_event(self._news, RESULT_S if soon else left_s)
 
     # --- wait ----------------------------------------------------------------------------------------------------
     async def wait(self, runs: Callable[[str], None] = lambda _trouble: None) -> None:
@@ -250,14 +251,15 @@ class ContainerController:
             cause = Cause.OUT_OF_MEMORY if state.details.get("OOMKilled") else ""
             raise TaskFailed(end_of(state.details, memory), code).with_cause(cause)
 
-    async def _check_health(self, state: ContainerState) -> None:
+    async def _check_health(self, state: ContainerState, timeout_error: str = "") -> None:
         """Stop an unhealthy container, and raise TaskFailed."""
         if not await self._verdict.is_unhealthy(state.details):
             return
         await self.shutdown()
         code, said = self.container.exit_code, health_of(state.details)
         text = f"task: non-zero exit ({code}): {UNHEALTHY}" if code else UNHEALTHY
-        raise TaskFailed(f"{text}: {said}" if said else text, code)
+        cause = Cause.START_TIMEOUT if timeout_error else Cause.UNHEALTHY
+        raise TaskFailed(": ".join(filter(None, (text, timeout_error, said))), code).with_cause(cause)
 
     def _always_restarts(self) -> bool:
         policy = self.revision.template.restart_policy

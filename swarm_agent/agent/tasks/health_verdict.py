@@ -7,6 +7,26 @@ import math
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
+from swarm_agent.objects.durations import duration_text, parse_duration
+from swarm_agent.objects.labels.options import START_TIMEOUT
+from swarm_agent.objects.spec.defaults import SECOND
+
+
+class StartTimeout:
+    """The time during which a new container may be unhealthy, as under Compose. It begins now."""
+
+    def __init__(self, service_labels: Mapping[str, str]) -> None:
+        # Only this label is parsed, because a newer manager may have accepted others.
+        timeout = parse_duration(service_labels.get(START_TIMEOUT, "0"))
+        self.error = f"not healthy within {duration_text(timeout)}" if timeout else ""
+        self._end = asyncio.get_running_loop().time() + timeout / SECOND
+
+    @property
+    def left_s(self) -> float | None:
+        """None once it is over."""
+        left = self._end - asyncio.get_running_loop().time()
+        return left if left > 0 else None
+
 
 class HealthVerdict:
     """Of one container. A check that timed out or could not run may be the fault of the host's runtime.

@@ -14,8 +14,9 @@ from swarm_agent.api.leader.writes import must_be_free, write_until
 from swarm_agent.api.resolve import resolve, the_cluster
 from swarm_agent.control import subnets
 from swarm_agent.http.server import HttpError, Response, json_response
+from swarm_agent.objects import features
 from swarm_agent.objects.commands import CreateNetwork, PruneNetworks, RemoveNetwork
-from swarm_agent.objects.errors import AlreadyExists, FailedPrecondition, InvalidSpec
+from swarm_agent.objects.errors import AlreadyExists, FailedPrecondition, InvalidSpec, Unimplemented
 from swarm_agent.objects.labels import encryption
 from swarm_agent.objects.spec import defaults, driver_options, validate
 from swarm_agent.objects.spec.specs import NetworkCreate
@@ -43,6 +44,10 @@ async def create(backend: Leader, command: CreateNetwork) -> Response:
 def created(view: View, id_: str, spec: NetworkCreate) -> Network:
     """A new network as it would be stored. Raises if the spec is invalid or conflicts with other objects."""
     validate.network(spec)
+    if "." in (spec.name or "") and (level := the_cluster(view).feature_level) < features.LEVEL_11:
+        raise Unimplemented(
+            f"a name with a dot needs feature level 11, and this swarm is at level {level}: upgrade every manager"
+        )
     predefined = (spec.name or "").lower() in ("bridge", "host", "none")
     if predefined or name_is_taken(view.networks, spec.name or ""):
         raise HttpError(409, f"network with name {spec.name} already exists")

@@ -7,7 +7,8 @@ It has failed as soon as one service has, and has succeeded once all have. For e
 3. A job that it waits for has failed: failed.
 4. Its update is in progress or was paused on request, or its volume needs a decision: pending.
 5. All slots have failed, or more than its ``max_failure_ratio`` allows: failed. A slot fails when its restart
-   policy gives up, after ``MAX_FAILURES`` early exits in a row, or if it does not run by its deadline.
+   policy gives up, after ``MAX_FAILURES`` early exits in a row or one start timeout, or if it does not run
+   by its deadline.
 6. Its new tasks have run for its ``monitor`` period or, in a job, have completed: succeeded.
 
 Programs often exit until their database is up, so a new service's exits count once the others have started.
@@ -216,7 +217,8 @@ def _judge_slot(
         pending = once or (is_new and not _is_steady(service, task, now))
         return DeploymentVerdict(pending=pending, started_at=task.status.started_at)
     limited = defaults.restart(service.spec.task_template).max_attempts
-    loops = slot.failures >= MAX_FAILURES and not limited and slot.running is None
+    timed_out = last is not None and last.status.err_cause == Cause.START_TIMEOUT and ended_at(last) >= since
+    loops = (slot.failures >= MAX_FAILURES or timed_out) and not limited and slot.running is None
     # The change, such as new credentials, may end an earlier crash loop.
     is_recent = last is not None and (ended_at(last) >= since or now >= since + MIN_MONITOR)
     if last is not None and (slot.reason == StateReason.GIVEN_UP or (loops and is_recent)):

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from swarm_agent.control import impairment
 from swarm_agent.control.admission import held_ingress
-from swarm_agent.control.diagnostics import autoscaling, managed_volumes, volumes
+from swarm_agent.control.diagnostics import autoscaling, first_health, managed_volumes, volumes
 from swarm_agent.control.diagnostics.service_state import (
     ServiceState,
     classify_service,
@@ -181,6 +181,7 @@ def _service(view: View, service: Service, state: ServiceState, tasks: list[Task
         if failure and not any(failure in note for note in out):
             out.append(failure)
     out += held_ingress(view, service)
+    out += first_health.list_notes(view, service)
     out += volumes.list_warnings(view, service)
     out += managed_volumes.list_notes(view, service, now)
     alive = [t for t in tasks if at_work(t)]

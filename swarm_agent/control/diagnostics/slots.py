@@ -19,6 +19,7 @@ from __future__ import annotations
 from enum import StrEnum
 from typing import NamedTuple
 
+from swarm_agent.control.diagnostics.first_health import suggest_longer_start
 from swarm_agent.control.diagnostics.redaction import redact
 from swarm_agent.control.orchestrator import dependencies, recovery
 from swarm_agent.control.orchestrator.restart import carry_failures, ended_at, has_exited, has_failed
@@ -209,7 +210,8 @@ def describe_exit(view: View, task: Task, failures: int = 0) -> str:
     verb = "ended" if task.status.state == TaskState.COMPLETE else "failed"
     often = f" {failures} times in a row" if failures > 1 else ""
     error = task.status.err or ("exited with code 0" if verb == "ended" else task.status.message)
-    return f"a task {verb}{often}: {redact(error)} (on {get_host(view, task)})"
+    advice = suggest_longer_start(task)
+    return f"a task {verb}{often}{advice and f' ({advice})'}: {redact(error)} (on {get_host(view, task)})"
 
 
 def get_host(view: View, task: Task) -> str:

@@ -17,7 +17,7 @@ from typing import TypeVar
 
 from swarm_agent.network.dns import dnswire
 from swarm_agent.network.dns.dnswire import Question
-from swarm_agent.network.model.stack_keys import qualify_name
+from swarm_agent.network.model.stack_keys import qualify_address, qualify_name
 from swarm_agent.network.state_files import NamesEntry, StateFiles, TaskEntry
 from swarm_agent.network.state_log import StateLogReader
 from swarm_agent.objects.ipv6 import Subnets6, ipv4_on, ipv6_on
@@ -50,7 +50,7 @@ class Zone:
         self._tasks: dict[str, TaskEntry] = {}
         self._askers: dict[str, tuple[str, ...]] = {}
         self._servers: dict[str, tuple[str, ...]] = {}
-        self._stacks: dict[str, str] = {}
+        self._by_address: dict[str, TaskEntry] = {}
         self._internal: frozenset[str] = frozenset()
         self._seen: dict[type, dict[str, _Signature]] = {NamesEntry: {}, TaskEntry: {}}
 
@@ -63,7 +63,7 @@ class Zone:
         if self._refresh(TaskEntry, self._tasks):
             self._askers = {task.address: task.networks for task in self._tasks.values()}
             self._servers = {task.address: task.servers for task in self._tasks.values() if task.servers}
-            self._stacks = {task.address: task.stack for task in self._tasks.values()}
+            self._by_address = {task.address: task for task in self._tasks.values()}
             self._internal = frozenset(task.address for task in self._tasks.values() if task.internal)
 
     def replay(self, network: str) -> None:
@@ -122,10 +122,10 @@ class Zone:
 
     def answer_task(self, question: Question, asker: str, limit: int) -> bytes | None:
         """The answer for the task with this node address, or None if its networks do not have the name."""
-        return self.answer_on(question, self.get_networks(asker), limit, self._stacks.get(asker, ""))
+        return self.answer_on(question, self.get_networks(asker), limit, self._by_address.get(asker))
 
     def answer_on(
-        self, question: Question, networks: Sequence[str], limit: int, stack: str = ""
+        self, question: Question, networks: Sequence[str], limit: int, task: TaskEntry | None = None
     ) -> bytes | None:
         """The answer for a client on these networks, or None if they do not have the name."""
         if question.klass not in {dnswire.IN, dnswire.ANY}:
@@ -137,7 +137,9 @@ class Zone:
             wanted = question.kind in {dnswire.PTR, dnswire.ANY}
             records = [(dnswire.PTR, dnswire.pack_name(pointer))] if wanted else []
             return dnswire.answer(question, records, ttl=TTL, limit=limit)
-        found = (stack and self.find(question.name, networks, stack)) or self.find(question.name, networks)
+        stack, task_id = (task.stack, task.task) if task is not None else ("", "")
+        in_stack = self.find(question.name, networks, stack, task_id) if stack else None
+        found = in_stack or self.find(question.name, networks, task_id=task_id)
         if found is None:
             return None
         addresses = list(found.addresses)
@@ -150,10 +152,10 @@ class Zone:
             records += [(dnswire.AAAA, dnswire.pack_address(address)) for address in known]
         return dnswire.answer(question, records, ttl=TTL, limit=limit)
 
-    def find(self, name: str, networks: Sequence[str], stack: str = "") -> Resolved | None:
+    def find(self, name: str, networks: Sequence[str], stack: str = "", task_id: str = "") -> Resolved | None:
         """Look up ``name`` or ``name.<network>``. The first of the client's networks that has the name wins.
 
-        ``stack``: consider only the services and tasks of this stack.
+        ``stack``: consider only the services and tasks of this stack. ``task_id``: the client's.
         """
         for network in networks:
             records = self._names.get(network)
@@ -164,7 +166,8 @@ class Zone:
             for spelling in (name, short, name.removesuffix(f".swarm-{network}")):
                 key = qualify_name(spelling, stack) if stack else spelling
                 if key in records.names:
-                    return Resolved(tuple(records.names[key]), records.subnets6)
+                    own = (records.names.get(qualify_address(a, task_id), (a,)) for a in records.names[key])
+                    return Resolved(tuple(addresses[0] for addresses in own), records.subnets6)
         return None
 
     def _pointer(self, name: str, networks: Sequence[str]) -> str | None:

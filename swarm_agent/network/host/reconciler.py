@@ -66,6 +66,7 @@ from swarm_agent.network.model.changes import (
     SetPeers,
     SetPorts,
     SetRemotes,
+    SetSources,
     SetTasks,
     SetVips,
     changes,
@@ -488,10 +489,10 @@ class HostNetwork:
                 self._journal.drop(NetworkEntry, network_id)
             case SetRemotes(network_id, more, less):
                 links.set_remotes(self._s, netns_of(network_id), more, less, self._subnets6(network_id))
-            case SetLocals(network_id, here, gone):
-                self._s.get(netns_of(network_id)).nft.run(
-                    rules.update_self(here, gone, self._subnets6(network_id))
-                )
+            case SetLocals(id_, here, gone):
+                self._s.get(netns_of(id_)).nft.run(rules.update_self(here, gone, self._subnets6(id_)))
+            case SetSources(id_, sources, gone):
+                self._s.get(netns_of(id_)).nft.run(rules.update_sources(sources, gone, self._subnets6(id_)))
             case SetVips():
                 self._set_vips(change)
             case SetNames(network_id, names):

@@ -96,12 +96,13 @@ def _delete(
 ) -> list[TrackedFlow]:
     """Delete matching flows in one pass over a namespace's table (None: the host's). Errors are logged.
 
-    Clients that wait on a translated connection are reset. Returns the TCP flows that were still open.
+    Whoever waits on a translated address is reset. Returns the TCP flows that were still open.
     """
     were_open = []
     try:
         with _enter(netns), Netlink(NETLINK_NETFILTER) as kernel:
-            found = [(flow, entry) for flow, entry in _list_flows(kernel, subnets6) if matches(flow)]
+            flows = _list_flows(kernel, subnets6, has_egress=netns is None)
+            found = [(flow, entry) for flow, entry in flows if matches(flow)]
             if only_unanswered:
                 found = [(flow, entry) for flow, entry in found if not ctnetlink.is_answered(entry)]
             kernel.do(*(ctnetlink.build_deletion(entry) for _, entry in found))
@@ -109,6 +110,9 @@ def _delete(
             were_open = [flow for flow, _ in found]
             waiting = (entry for flow, entry in found if flow.backend and ctnetlink.awaits_server(entry))
             resets.prompt_clients([ctnetlink.read_tuples(entry)[0] for entry in waiting])
+            if netns is not None:
+                tuples = (ctnetlink.read_tuples(e) for _, e in found if ctnetlink.awaits_client(e))
+                resets.prompt_clients([reply for first, reply in tuples if reply.destination != first.source])
     except OSError as error:
         log.warning(f"cannot end connections to stopped tasks (needs nf_conntrack_netlink): {error}")
     return were_open
@@ -173,7 +177,9 @@ def _enter(netns: str | None) -> contextlib.AbstractContextManager[None]:
     return contextlib.nullcontext() if netns is None else namespaces.entered(netns)
 
 
-def _list_flows(kernel: Netlink, subnets6: Subnets6) -> Iterator[tuple[TrackedFlow, bytes]]:
+def _list_flows(
+    kernel: Netlink, subnets6: Subnets6, *, has_egress: bool = True
+) -> Iterator[tuple[TrackedFlow, bytes]]:
     @cache
     def decode(packed: bytes) -> str:
         if len(packed) == 4:
@@ -188,7 +194,7 @@ def _list_flows(kernel: Netlink, subnets6: Subnets6) -> Iterator[tuple[TrackedFl
             continue
         (length,) = struct.unpack_from("=H", entry, 4)
         backend, client, _, backend_port, _ = unpack(entry, 4 + length)
-        if backend == destination and client != source:
+        if has_egress and backend == destination and client != source:
             continue  # masqueraded egress: the destination port is another machine's
         translated = decode(backend) if backend != destination else ""
         name = _PROTOCOLS[protocol]

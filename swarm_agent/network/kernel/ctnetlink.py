@@ -13,6 +13,7 @@ from swarm_agent.network.kernel.netlink_format import Message, attribute, attrib
 _GET, _DELETE = 0x101, 0x102
 _CTA_TUPLE_ORIG, _CTA_ID, _CTA_ZONE = 1, 12, 18
 _CTA_PROTOINFO, _CTA_PROTOINFO_TCP, _CTA_TCP_STATE, _CTA_TCP_FLAGS_REPLY = 4, 1, 1, 5
+_CTA_TCP_FLAGS_ORIGINAL = 4
 _CTA_STATUS, _IPS_SEEN_REPLY = 3, 2
 _TCP_OPEN = range(2, 6)  # SYN_RECV, ESTABLISHED, FIN_WAIT and CLOSE_WAIT
 _SENT_FIRST_FIN = 4
@@ -59,6 +60,11 @@ def is_open(entry: bytes) -> bool:
 def awaits_server(entry: bytes) -> bool:
     """Whether the entry is an open TCP connection that the server has not closed."""
     return is_open(entry) and not _read_tcp(entry).get(_CTA_TCP_FLAGS_REPLY, b"\0")[0] & _SENT_FIRST_FIN
+
+
+def awaits_client(entry: bytes) -> bool:
+    """Whether the entry is an open TCP connection that the client has not closed."""
+    return is_open(entry) and not _read_tcp(entry).get(_CTA_TCP_FLAGS_ORIGINAL, b"\0")[0] & _SENT_FIRST_FIN
 
 
 def _read_tcp(entry: bytes) -> dict[int, bytes]:

@@ -148,16 +148,31 @@ def _overlay_table(family: _Family, overlay: OverlayPlan) -> str:
     )
     ip, of, kind = family.name, family.of, family.address
     gateway = overlay.subnets[0].gateway6 if family.subnets6 else overlay.subnets[0].gateway
+    # Translated on the server's host, because every host takes the packets for a virtual IP itself.
+    sources = _list_sources(family, overlay.sources)
     return f"""{family.clear}table {ip} swarm {{
+  map sources {{ type {kind} : {kind}; {_elements(sources)}}}
   map vips {{ type {kind} : verdict; {_elements(f"{of(vip)} : goto {_vip_chain(vip)}" for vip in live)}}}
   set self {{ type {kind} . {kind}; {_elements(_pair(family, a) for a in overlay.locals)}}}
 {chains}
   chain prerouting {{ type nat hook prerouting priority -105; policy accept;
     meta l4proto {{ tcp, udp, sctp }} {ip} daddr vmap @vips; }}
   chain postrouting {{ type nat hook postrouting priority 95; policy accept;
-    ct status dnat {ip} saddr . {ip} daddr @self snat to {gateway} comment "a task that picked itself"; }}
+    ct status dnat {ip} saddr . {ip} daddr @self snat to {gateway} comment "a task that picked itself";
+    meta l4proto tcp {ip} daddr . {ip} daddr @self snat to {ip} saddr map @sources comment "a single replica"; }}
 }}
 """
+
+
+def _list_sources(family: _Family, sources: Mapping[str, str]) -> list[str]:
+    return [f"{family.of(address)} : {family.of(vip)}" for address, vip in sources.items()]
+
+
+def update_sources(add: Mapping[str, str], remove: tuple[str, ...], subnets6: Subnets6 = ()) -> str:
+    lines = []
+    for family in _families(subnets6):
+        lines += _members(family, "sources", _list_sources(family, add), map(family.of, remove))
+    return "\n".join(lines)
 
 
 def _pair(family: _Family, address: str) -> str:

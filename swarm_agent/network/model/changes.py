@@ -91,6 +91,14 @@ class SetLocals(Struct, frozen=True, tag=True):
     remove: tuple[str, ...]
 
 
+class SetSources(Struct, frozen=True, tag=True):
+    """Entries of ``OverlayPlan.sources``. A changed one is both removed and added."""
+
+    network_id: str
+    add: dict[str, str]
+    remove: tuple[str, ...]
+
+
 class SetVips(Struct, frozen=True, tag=True):
     """A virtual IP in ``put`` without backends refuses connections. ``cut`` is applied after the rules have changed. ``by_source``: as in
     ``OverlayPlan``, after the change."""
@@ -133,6 +141,7 @@ Change = (
     | DropOverlay
     | SetRemotes
     | SetLocals
+    | SetSources
     | SetVips
     | SetPorts
     | SetNames
@@ -267,6 +276,11 @@ def _overlay_changes(old: OverlayPlan, new: OverlayPlan) -> tuple[list[Change], 
     cut = (*_vip_cuts(old, new, (*put, *gone)), *_orphans(old, new))  # together: each pass reads all flows
     if put or gone or cut:
         early.append(SetVips(new.network_id, put, gone, cut, new.by_source))
+    sources, unmapped = diff_dicts(old.sources, new.sources)
+    if sources or unmapped:  # after the virtual IPs, to which the responses go
+        early.append(
+            SetSources(new.network_id, sources, (*unmapped, *(a for a in sources if a in old.sources)))
+        )
     return early, late
 
 
@@ -295,7 +309,7 @@ def without(current: Plan, failed: Change) -> Plan:
         return msgspec.structs.replace(current, node=None)
     if isinstance(failed, MakeOverlay):
         network_id = failed.overlay.network_id
-    elif isinstance(failed, SetRemotes | SetLocals | SetVips):
+    elif isinstance(failed, SetRemotes | SetLocals | SetSources | SetVips):
         network_id = failed.network_id
     elif isinstance(failed, SetNames):
         return msgspec.structs.replace(

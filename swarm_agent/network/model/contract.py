@@ -79,6 +79,8 @@ class Endpoint(Struct, frozen=True, array_like=True):
     aliases: tuple[str, ...] = ()
     ready: bool = False  # RUNNING and not being stopped
     stack: str = ""  # from feature level 10, as in the other entries
+    starting: bool = False  # not ready yet, but used while no other task is (feature level 11)
+    service_address: str = ""  # the virtual IP from which a single replica connects (feature level 11)
 
 
 class VirtualIP(Struct, frozen=True, array_like=True):

@@ -80,6 +80,7 @@ class OverlayPlan(Struct, frozen=True):
     lacks_ipv6: str = ""  # why it has no IPv6 on this host, though the network does
     encrypted: bool = False
     guarded: bool = False  # as ``Kernel.source_guard``
+    sources: dict[str, str] = {}  # address of a single replica -> the virtual IP that its servers see
 
     @property
     def netns(self) -> str:
@@ -447,6 +448,7 @@ def _overlay_plan(
 ) -> OverlayPlan:
     remotes, local = {}, []
     backends: dict[str, list[str]] = {}
+    starting: dict[str, list[str]] = {}
     for endpoint in endpoints:
         if endpoint.node_id == view.node_id:
             local.append(endpoint.address)
@@ -454,8 +456,10 @@ def _overlay_plan(
             remotes[endpoint.address] = tunnel_ends[endpoint.node_id]
         else:
             continue  # its node is not among the peers: unreachable, so not a backend
-        if endpoint.ready:
-            backends.setdefault(endpoint.service_id, []).append(endpoint.address)
+        if endpoint.ready or endpoint.starting:
+            group = backends if endpoint.ready else starting
+            group.setdefault(endpoint.service_id, []).append(endpoint.address)
+    backends = starting | backends
     mtu, subnets = overlay.mtu or _mtu(view, encrypted=overlay.encrypted), overlay.subnets
     lacks = ""
     if ipv6_subnets(subnets) and not kernel.ipv6:
@@ -479,6 +483,7 @@ def _overlay_plan(
         lacks_ipv6=lacks,
         encrypted=overlay.encrypted,
         guarded=kernel.source_guard,
+        sources={one.address: one.service_address for one in endpoints if one.service_address},
     )
 
 

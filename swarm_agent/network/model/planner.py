@@ -238,6 +238,7 @@ def _patch_overlay(old: OverlayPlan, addresses: list[str], part: OverlayPlan) ->
         old,
         remotes=patch(old.remotes, addresses, part.remotes),
         vips=patch(old.vips, addresses, part.vips),
+        sources=patch(old.sources, addresses, part.sources),
         locals=merge(old.locals, part.locals),
         by_source=merge(old.by_source, part.by_source),
     )

@@ -19,6 +19,8 @@ class Cause(StrEnum):
     PULL_STALLED = "pull_stalled"
     # of a task's error
     CHECK_FAILED = "check_failed"  # its last health check
+    UNHEALTHY = "unhealthy"  # it was stopped for that
+    START_TIMEOUT = "start_timeout"  # it was not healthy within the time that its label allows
     OUT_OF_MEMORY = "out_of_memory"
     PATH_MISSING = "path_missing"  # a host path does not exist, or its disk is not mounted
     # of the reason why a task has no node

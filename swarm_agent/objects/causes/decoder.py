@@ -19,6 +19,7 @@ _TASK_MESSAGES = {
     "the node lacks what the task needs": Cause.NODE_UNFIT,
 }
 _OUT_OF_MEMORY = re.compile(r"task: non-zero exit \(\d+\): out of memory")
+_UNHEALTHY = re.compile(r"(?:task: non-zero exit \(\d+\): )?dockerexec: unhealthy container")
 _PATH_ERRORS = ("bind source path does not exist", "its disk is not mounted")  # of the engine and the agent
 
 _UPDATE_STOP = re.compile(
@@ -53,6 +54,8 @@ def decode_task_message(message: str) -> str:
 def decode_task_error(error: str) -> str:
     if error.startswith("the health check fails"):
         return Cause.CHECK_FAILED
+    if _UNHEALTHY.match(error):
+        return Cause.UNHEALTHY
     if _OUT_OF_MEMORY.match(error):
         return Cause.OUT_OF_MEMORY
     return Cause.PATH_MISSING if any(text in error for text in _PATH_ERRORS) else ""

@@ -84,7 +84,7 @@ def _parse_switch(value: str) -> bool:
     return bool(one_of("true", "false").parse(value) == "true")
 
 
-_AFFINITY = re.compile(r"service\s*(==|!=)\s*(~?)\s*([A-Za-z0-9][\w-]*)")
+_AFFINITY = re.compile(r"service\s*(==|!=)\s*(~?)\s*([A-Za-z0-9][\w.-]*)")
 
 
 def _affinities(value: str) -> tuple[Affinity, ...]:
@@ -196,6 +196,8 @@ OPTIONS = {
     "update.progress-deadline": ServiceLabel("progress_deadline", _DURATION_OR_0, _FIRST, _FREE,
         "An updated task that is not running by then has failed. The old task's stop does not count. "
         "Without the label, a task also fails after two minutes of waiting for its route's port."),
+    "health.start-timeout": ServiceLabel("start_timeout", _DURATION_OR_0, _LEVEL_11, _FREE,
+        "A new task has at least this long to [become healthy](../defaults.md#slow-starts)."),
     "restart.max-delay": ServiceLabel("restart_max_delay", _DURATION, _FIRST, _FREE,
         "Limits the restart delay, which doubles until a task runs for a minute. Without the label, setting "
         "both `--restart-max-attempts` and `--restart-window` keeps the delay constant."),
@@ -277,6 +279,9 @@ OPTIONS = {
         "The task is killed after 12 s without a leader ([assumptions](../design/fencing.md#assumptions))."),
     "balance": ServiceLabel("balance", one_of("round-robin", "source"), _FIRST, _FREE,
         "`source` sends each client address to the same task."),
+    "names": ServiceLabel("names", one_of("compose", "swarm"), _LEVEL_11, _FREE,
+        "With `compose`, [names lead to starting tasks](../networking.md#names-as-under-compose) while none "
+        "is ready, and a single replica connects from its service's address."),
     "publish.tasks": ServiceLabel("publish_tasks", one_of("all", "prefer-local", "local"), _FIRST, _FREE,
         "Chooses the tasks to which a host forwards."),
     "publish.addresses": ServiceLabel("publish_addresses", LabelValue(_subnets, "`127.0.0.1, 10.0.0.0/24`"),

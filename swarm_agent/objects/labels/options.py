@@ -28,6 +28,8 @@ PREFIX = "swarm-agent."
 SERVICE_LABELS = tuple(PREFIX + key for key in OPTIONS)
 DEFAULTS = f"{PREFIX}defaults"
 LOGS = f"{PREFIX}logs"
+NAMES = f"{PREFIX}names"
+START_TIMEOUT = f"{PREFIX}health.start-timeout"
 EXEC = f"{PREFIX}exec"
 ENCRYPTED = f"{PREFIX}encrypted"
 KEEP_IMAGES = f"{PREFIX}keep-images"
@@ -84,6 +86,8 @@ class Options(NamedTuple):
     drain: int = DRAIN  # how long open connections may delay the stop of a task, nanoseconds; 0: not at all
     progress_deadline: int = PROGRESS_DEADLINE  # nanoseconds; 0: none
     restart_max_delay: int | None = None  # nanoseconds; None: not set
+    start_timeout: int = 0  # nanoseconds; 0: the health check alone decides
+    names: str = "swarm"
     strategy: str = "spread"
     affinities: tuple[Affinity, ...] = ()
     volume_affinity: str = "prefer"

@@ -82,7 +82,8 @@ class BadWord(UserError):
 def dns_name(name: str | None) -> None:
     if not name:
         raise InvalidSpec("meta: name must be provided", "Name")
-    if not _NAME.fullmatch(name):
+    # Unlike Docker Swarm, and like Compose, we accept dots.
+    if not _NAME.fullmatch(name.replace(".", "-")) or ".." in name:
         raise InvalidSpec("name must be valid as a DNS name component", "Name")
     if len(name) > 63:
         raise InvalidSpec("name must be 63 characters or fewer", "Name")

@@ -413,6 +413,8 @@ class Task:
     node_address: str
     addresses: dict[str, str]  # network id -> address
     ready: bool = True
+    starting: bool = False
+    service_address: str = ""
 
     @property
     def name(self) -> str:
@@ -475,6 +477,8 @@ class Cluster:
                     address,
                     aliases.get((network, t.service), ()),
                     t.ready,
+                    starting=t.starting,
+                    service_address=t.service_address,
                 )
                 for t in self.tasks.values()
                 for network, address in t.addresses.items()

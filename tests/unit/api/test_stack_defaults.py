@@ -82,6 +82,8 @@ def test_new_stack_takes_the_setting_and_keeps_it(shop):
         assert list_labels(s, "db") == {
             "defaults": "recommended",
             "volume-affinity": "require",
+            "names": "compose",
+            "health.start-timeout": "5m",
             "logs": "rotate",
         }
         assert (await s.home.get("/networks/shop_default?scope=swarm"))["Attachable"]
@@ -92,7 +94,7 @@ def test_new_stack_takes_the_setting_and_keeps_it(shop):
         assert await s.ctl("plan", "shop", file="export.yaml") == "nothing would change\n"
         s.write("compose.yaml", FILE.replace("services:", "services:\n  mail: {image: registry.test/mail}"))
         await s.deploy()
-        assert list_labels(s, "mail") == {"defaults": "recommended", "logs": "rotate"}
+        assert list_labels(s, "mail") == list_labels(s, "web") != {}
 
     shop(story)
 

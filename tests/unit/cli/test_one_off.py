@@ -25,6 +25,8 @@ def run(monkeypatch):
         sent = []
 
         def call(path, method, target, body=None):
+            if target.startswith("/services?"):
+                return [{"Spec": {"Name": name}} for name in ("app.web", "app.1")]
             word = target.rpartition("/")[2]
             sent.append((word, body))
             response = responses[word].pop(0) if responses[word][1:] else responses[word][0]
@@ -54,6 +56,9 @@ def run(monkeypatch):
             {"Cmd": ["npm", "test", "--", "-u", "--force"], "User": "me"},
         ),
         ("-e A=1 -e LOCAL web.2 -- ls", {"Env": ["A=1", "LOCAL=here"], "Slot": 2}),
+        ("app.web -- ls", {"Slot": 0}),
+        ("app.1 -- ls", {"Slot": 0}),
+        ("app.web.2 -- ls", {"Slot": 2}),
         ("--entrypoint sh web", {"Cmd": [], "Entrypoint": ["sh"]}),
     ],
 )

@@ -22,6 +22,7 @@ from swarm_agent.network.model.changes import (
     SetPeers,
     SetPorts,
     SetRemotes,
+    SetSources,
     SetTasks,
     SetVips,
     changes,
@@ -506,6 +507,9 @@ def endpoints_strategy() -> st.SearchStrategy[tuple[Endpoint, ...]]:
         service=st.sampled_from(["web", "db", ""]),
         network=st.sampled_from(["app", "elsewhere"]),
     )
+    one = st.builds(
+        msgspec.structs.replace, one, service_address=st.sampled_from(["", "10.0.9.200", "10.0.9.201"])
+    )
     return st.lists(one, max_size=6, unique_by=lambda e: e.task_id).map(tuple)
 
 
@@ -578,6 +582,12 @@ def played(old: Plan, found: list[Change]) -> Plan:
                 here = (set(overlays[network_id].locals) - set(less)) | set(more)
                 ordered = tuple(sorted(here, key=lambda a: int(a.rpartition(".")[2])))
                 overlays[network_id] = replace(overlays[network_id], locals=ordered)
+            case SetSources(network_id, mapped, unmapped):
+                sources = dict(overlays[network_id].sources)
+                for address in unmapped:
+                    del sources[address]
+                assert sources.keys().isdisjoint(mapped), "the kernel replaces no element"
+                overlays[network_id] = replace(overlays[network_id], sources=sources | mapped)
             case SetVips(network_id, put_vips, gone_vips, _, by_source):
                 vips = {k: v for k, v in overlays[network_id].vips.items() if k not in gone_vips} | put_vips
                 overlays[network_id] = replace(overlays[network_id], vips=vips, by_source=by_source)

@@ -44,7 +44,7 @@ def build_service(name, number, networks, *, vip=True, running=True, hostname=No
     )
     if running:
         yield records.Task(
-            id=f"t-{name}",
+            id=f"t-{name}".replace(".", "-"),
             service_id=name,
             service_name=name,
             service_labels=labels,
@@ -83,7 +83,7 @@ def build_store(*rows, level=10, client="shop_web", order=("edge", "own")):
         cluster,
         node,
         *networks,
-        *build_service(client, 2, order),
+        *(build_service(client, 2, order) if client else ()),
         *build_service("bank_db", 9, ["edge"]),
     )
     store = Store()

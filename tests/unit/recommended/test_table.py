@@ -141,3 +141,16 @@ def test_docker_defaults_change_nothing(fields):
 )
 def test_file_decides_before_deployment_and_swarm(stated, deployed, of_swarm, chosen):
     assert choice.choose(stated, deployed, of_swarm) == chosen
+
+
+def test_services_of_a_stack_get_names_and_a_start_timeout():
+    stack, names, timeout = (
+        "com.docker.stack.namespace",
+        "swarm-agent.names",
+        "swarm-agent.health.start-timeout",
+    )
+    labels = fill(build({stack: "shop"})).labels
+    assert (labels[names], labels[timeout]) == ("compose", "5m")
+    stated = {stack: "shop", names: "swarm", timeout: "0"}
+    assert stated.items() <= fill(build(stated)).labels.items()
+    assert names not in fill(build()).labels

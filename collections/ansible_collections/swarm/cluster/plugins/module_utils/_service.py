@@ -22,9 +22,9 @@ _MODES = {"replicated": "Replicated", "global": "Global", "replicated-job": "Rep
 
 
 def check_name(name):
-    if len(name) > 63 or not _NAME.fullmatch(name):
+    if len(name) > 63 or not _NAME.fullmatch(name.replace(".", "-")) or ".." in name:
         raise Invalid(
-            "name", "%r is not a valid service name: use at most 63 letters, digits, - and _, beginning with a letter or digit" % name
+            "name", "%r is not a valid service name: use at most 63 letters, digits, -, _ and single dots, beginning with a letter or digit" % name
         )
 
 

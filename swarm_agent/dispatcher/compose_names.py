@@ -1,0 +1,33 @@
+"""What the label ``swarm-agent.names: compose`` adds to the endpoints of a service's tasks. Pure."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from swarm_agent.control.scheduler.usage import bare
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.labels.options import options
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.stored.records import Service, Task, VirtualAddress
+
+
+class NameRules(NamedTuple):
+    includes_starting: bool = False
+    own_vips: tuple[VirtualAddress, ...] = ()  # of a single replica
+
+    def is_starting(self, task: Task) -> bool:
+        """Return the value of ``Endpoint.starting``."""
+        is_wanted = task.desired_state <= TaskState.COMPLETE
+        return self.includes_starting and is_wanted and task.status.state == TaskState.STARTING
+
+    def get_service_address(self, network_id: str) -> str:
+        """Return the value of ``Endpoint.service_address``."""
+        return next((bare(vip.address) for vip in self.own_vips if vip.network_id == network_id), "")
+
+
+def read_rules(service: Service | None) -> NameRules:
+    if service is None or options(service.spec.labels).names != "compose":
+        return NameRules()
+    is_single = defaults.is_replicated(service.spec) and defaults.replicas(service.spec) <= 1
+    vips = service.endpoint.virtual_ips if is_single and service.endpoint is not None else ()
+    return NameRules(includes_starting=True, own_vips=vips)

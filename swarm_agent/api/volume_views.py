@@ -81,6 +81,7 @@ class VolumeBackupView(ApiAnswer, frozen=True, kw_only=True):
     ``Damaged``: in that list, whether it is known to lack data. ``Latest``: in that list, whether a restore
     of this volume alone takes it by default. ``Host``: where it was made, in that list and in ``Restored``.
     ``OtherSwarm``: in that list, whether neither this swarm made it nor one that it was restored from.
+    ``ShrunkFrom``, ``FormerSize``: if it has suddenly shrunk, the last backup that had not, and its size.
     """
 
     id: str = msgspec.field(name="ID")
@@ -91,6 +92,8 @@ class VolumeBackupView(ApiAnswer, frozen=True, kw_only=True):
     host: str = ""
     latest: bool = False
     other_swarm: bool = False
+    shrunk_from: str = ""
+    former_size: int = 0
 
 
 class BackupHealthView(ApiAnswer, frozen=True, kw_only=True):
@@ -191,7 +194,13 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
 
 def show_backup(backup: VolumeBackup) -> VolumeBackupView:
     return VolumeBackupView(
-        id=backup.id, at=time_text(backup.at), size=backup.size, history=backup.history, host=backup.host
+        id=backup.id,
+        at=time_text(backup.at),
+        size=backup.size,
+        history=backup.history,
+        host=backup.host,
+        shrunk_from=backup.shrunk_from,
+        former_size=backup.former_size,
     )
 
 

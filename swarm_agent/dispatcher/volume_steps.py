@@ -188,8 +188,15 @@ def _bound(place: OutsideData) -> OutsideData:
 
 
 def _bound_backup(backup: VolumeBackup) -> VolumeBackup:
-    texts = {field: claims.line(getattr(backup, field)) for field in ("id", "history", "host")}
+    texts = {field: claims.line(getattr(backup, field)) for field in ("id", "history", "host", "shrunk_from")}
+    backup = replace(backup, former_size=min(max(backup.former_size, 0), (1 << 63) - 1))
     return replace(backup, at=min(max(backup.at, 0), (1 << 63) - 1), **texts)
+
+
+def _limit_to_level(step: VolumeStep, backup: VolumeBackup) -> VolumeBackup:
+    """Below feature level 11, where a step has no owner, a record must not show that a backup has shrunk."""
+    is_stored = step.action != "list-backups"
+    return replace(backup, shrunk_from="", former_size=0) if is_stored and not step.owner else backup
 
 
 def _list_step_ids(volume: ManagedVolume | None) -> set[str]:
@@ -278,7 +285,7 @@ class VolumeDispatcher:
             step = (session.volume_steps or {}).get(raw.id)
             if step is None:
                 continue
-            stored = tuple(map(_bound_backup, raw.backups))
+            stored = tuple(_limit_to_level(step, _bound_backup(one)) for one in raw.backups)
             other = _bound_backup(raw.other_writer) if raw.other_writer and step.owner else None
             report = replace(raw, error=claims.line(raw.error), backups=stored)
             report = replace(report, other_writer=other and backups.summarize(other))

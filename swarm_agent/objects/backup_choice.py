@@ -28,6 +28,7 @@ import msgspec
 from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.objects.spec.defaults import HOUR, SECOND
 from swarm_agent.objects.stored.volume_records import VolumeBackup
+from swarm_agent.objects.units import format_bytes
 
 ORIGINAL = "0"
 BY_DEFAULT = "-default"
@@ -89,6 +90,24 @@ def describe(backup: VolumeBackup) -> str:
     """Return the id, time and host of a backup."""
     host = f" from host {backup.host}" if backup.host else ""
     return f"{backup.id} of {datetime.fromtimestamp(backup.at // SECOND, UTC):%FT%TZ}{host}"
+
+
+def describe_shrinking(backup: VolumeBackup) -> str:
+    """Compare a backup that has suddenly shrunk with the last one of normal size."""
+    size, former = format_bytes(backup.size), format_bytes(backup.former_size)
+    return f"backup {backup.id} has only {size}, after {former} in backup {backup.shrunk_from}"
+
+
+def check_default(name: str, backup: VolumeBackup) -> None:
+    """Raise AmbiguousBackup if the backup that a restore would take by default has suddenly shrunk.
+
+    Either choice could lose data: the backup may be incomplete, or the earlier one may be outdated.
+    """
+    if backup.shrunk_from:
+        raise AmbiguousBackup(
+            f"the latest backup of volume {name} may be incomplete: {describe_shrinking(backup)}. Choose one "
+            f"of them, as in: swarmctl volume restore {name} --backup {backup.shrunk_from}"
+        )
 
 
 def list_preferred(listing: Sequence[VolumeBackup], owner: BackupOwner) -> list[VolumeBackup]:

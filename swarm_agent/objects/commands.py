@@ -452,6 +452,7 @@ class StartVolumeOperation(Command, frozen=True):
     backup_of: str = ""
     alone: bool = False  # restore; an earlier leader restores every volume alone
     copy: str = ""  # restore: the id of a kept copy, instead of a backup (feature level 7)
+    accept_size: bool = False  # backup (feature level 11)
 
 
 class QueryVolumes(Command, frozen=True):

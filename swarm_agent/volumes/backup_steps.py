@@ -184,7 +184,9 @@ class _Runner:
             watchers = [self.repository.detect_stall()] if self._policy.consistency == "stop" else []
             async with supervise(*watchers):
                 saved = await self.repository.back_up(source, tags, self.progress)
-        backup = _describe(ResticSnapshot(saved, started, tags))
+        backup = ResticSnapshot(
+            saved, self._step.started_at or started, self.repository.stored_tags
+        ).summarize()
         other = backup_choice.find_other_writer(self.repository.preceding, self._step.get_owner(), backup.at)
         return VolumeReport(id=self._step.id, backups=(backup,), other_writer=other)
 
@@ -269,6 +271,8 @@ class _Runner:
             snapshot = await self.repository.find_snapshot(
                 self._step.backup_id or "latest", self._step.get_owner()
             )
+            if self._step.backup_id in ("", "latest"):
+                backup_choice.check_default(self._step.backup_of or self._step.volume, snapshot.describe())
             return await self._fetch(snapshot)
         except RepositoryDamaged as error:
             raise RepositoryDamaged(f"{error}{await self._name_alternatives(snapshot)}") from None
@@ -368,12 +372,3 @@ class _Runner:
             if text.endswith(("code 126", "code 127")):  # docker exec prints this cause to stdout
                 text += ": the program was not found, or is not executable"
             raise VolumeError(text) from None
-
-
-def _describe(snapshot: ResticSnapshot) -> VolumeBackup:
-    size, started = (snapshot.tags.get(key, "") for key in ("size", "started"))
-    return VolumeBackup(
-        id=snapshot.id[:8],
-        at=int(started) if started.isdecimal() else snapshot.at,
-        size=int(size) if size.isdecimal() else 0,
-    )

@@ -26,7 +26,7 @@ from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import DamagedBackup
 from swarm_agent.system import syscalls
 from swarm_agent.system.waiting import defer_cancellation, supervise
-from swarm_agent.volumes import damage, processes
+from swarm_agent.volumes import damage, processes, shrinking
 from swarm_agent.volumes.processes import ProgramFailed, VolumeError
 
 TAG = "swarm-agent"
@@ -96,6 +96,7 @@ class ResticSnapshot(NamedTuple):
 
     def describe(self) -> VolumeBackup:
         """Return its entry in a listing."""
+        shrunk_from, former_size = shrinking.read_reference(self.tags)
         return VolumeBackup(
             id=self.id[:8],
             at=self.at,
@@ -107,6 +108,15 @@ class ResticSnapshot(NamedTuple):
             lineage=self.tags.get("lineage", ""),
             order=self.order,
             since=_read_number(self.tags, "since"),
+            shrunk_from=shrunk_from,
+            former_size=former_size,
+        )
+
+    def summarize(self) -> VolumeBackup:
+        """Return what a volume's record keeps of it."""
+        full = self.describe()
+        return VolumeBackup(
+            id=full.id, at=full.at, size=full.size, shrunk_from=full.shrunk_from, former_size=full.former_size
         )
 
 
@@ -131,6 +141,7 @@ class ResticRepository:
         self.cache = cache
         self.unreadable: tuple[str, ...] = ()  # the snapshots that the last listing left out, by short id
         self.preceding: list[VolumeBackup] = []  # the listing just before the last ``back_up``
+        self.stored_tags: Mapping[str, str] = {}  # of the last ``back_up``
         self.known_damaged: Sequence[str] = ()  # short ids; a search for the latest backup may skip these
         self._damage = ""  # the first line of the latest command that shows damage
         self._password, self._former = password, [old for old in former if old != password]
@@ -253,12 +264,15 @@ class ResticRepository:
     async def _add_order(self, tags: Mapping[str, str], kind: str) -> Mapping[str, str]:
         """Make a new backup the latest, even if a wrong clock has dated another one after it.
 
-        It also records when its history began, because retention may delete the first backup.
+        It also records when its history began, because retention may delete the first backup, and whether
+        it has suddenly shrunk.
         """
         try:
-            self.preceding = [snapshot.describe() for snapshot in await self.list_snapshots(kind)]
+            snapshots = await self.list_snapshots(kind)
         except RepositoryDamaged:
             return tags
+        self.preceding = [snapshot.describe() for snapshot in snapshots]
+        tags = shrinking.mark_shrunk(tags, {snapshot.id: snapshot.tags for snapshot in snapshots})
         if since := backup_choice.find_start(self.preceding, tags.get("swarm", ""), tags.get("history", "")):
             tags = {**tags, "since": str(since)}
         last = max((backup.order for backup in self.preceding), default=0)
@@ -311,7 +325,8 @@ class ResticRepository:
         # --force reads every file: a write through mmap can leave size and times unchanged
         reading = [f"--parent={parent}", "--ignore-inode"] if parent else ["--force"]
         argv = ["backup", "--json", *reading, "--cleanup-cache", f"--tag={kind}"]
-        argv += [f"--tag={key}={value}" for key, value in (await self._add_order(tags, kind)).items()]
+        self.stored_tags = await self._add_order(tags, kind)
+        argv += [f"--tag={key}={value}" for key, value in self.stored_tags.items()]
         try:
             if isinstance(source, Path):
                 await self._run(*argv, "--", source.name, cwd=source.parent, on_line=read)

@@ -7,7 +7,9 @@ A backup stays if one of these rules keeps it:
 3. The counts select it among the scheduled backups. So an unscheduled backup displaces none of those.
 4. The counts select it among all backups except the unscheduled ones of the last two days.
 5. Rule 3 or 4 keeps it if only complete groups count. So what failed attempts left displaces none of those.
-6. Rule 3 or 4 keeps it if only intact backups count. So a damaged one displaces none of those.
+6. Rule 3 or 4 keeps it if only intact backups count. So neither a damaged one nor one that has suddenly
+   shrunk displaces any of those.
+7. The latest backup has suddenly shrunk, or that of another volume of its group has.
 
 The counts mean what restic's ``--keep-*`` options do. restic cannot apply them itself, because it
 knows only the clock of the node.
@@ -25,6 +27,7 @@ from swarm_agent.objects.spec.defaults import DAY, SECOND
 from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeStep
 from swarm_agent.volumes.restic import ResticRepository, ResticSnapshot
+from swarm_agent.volumes.shrinking import ACCEPTED, SHRUNK_FROM
 
 log = logging.getLogger(__name__)
 
@@ -37,7 +40,8 @@ _PERIODS = {"hourly": "%F %H", "daily": "%F", "weekly": "%G %V", "monthly": "%Y 
 def build_tags(step: VolumeStep) -> dict[str, str]:
     """Return the tags of a new backup that retention and restores depend on."""
     lineage = {"lineage": step.owner.lineage} if step.owner else {}
-    return _get_scope(step) | lineage | ({_UNSCHEDULED: "true"} if step.unscheduled else {})
+    accepted = {ACCEPTED: "true"} if step.accepts_size else {}
+    return _get_scope(step) | lineage | accepted | ({_UNSCHEDULED: "true"} if step.unscheduled else {})
 
 
 def _get_scope(step: VolumeStep) -> dict[str, str]:
@@ -75,12 +79,16 @@ def choose_expired(
     """
     if not backups or not policy.keep:
         return []
-    everything = (one for listing in (backups, *companions) for one in listing)
+    everything = [one for listing in (backups, *companions) for one in listing]
+    shrunken = {_get_group(one) for one in everything if SHRUNK_FROM in one.tags}
+    if _get_group(backups[-1]) in shrunken:
+        return []
     pinned = {_get_group(one) for one in everything if one.id.startswith(tuple(protected))}
     groups = [set(map(_get_group, listing)) for listing in companions]
     complete = [one for one in backups if all(_get_group(one) in theirs for theirs in groups)]
     kept = {backups[-1].id, *(one.id for one in backups if _get_group(one) in pinned)}
     intact = [one for one in complete if not one.id.startswith(tuple(damaged))]
+    intact = [one for one in intact if _get_group(one) not in shrunken]
     kept |= _select(backups, policy) | _select(complete, policy) | _select(intact, policy)
     return [one for one in backups if one.id not in kept]
 

@@ -10,7 +10,6 @@ import contextlib
 import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable
 
-from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.system.waiting import supervise
 from swarm_agent.volumes import damage, image_snapshots, processes
@@ -41,11 +40,9 @@ async def verify(repository: ResticRepository, step: VolumeStep, progress: Progr
         checks = bool(step.check_number) and not (step.damaged_backups or step.after_damage)
         if checks:
             await _check_repository(repository, step.check_number, snapshot)
-    size = snapshot.tags.get("size", "")
-    backup = VolumeBackup(id=snapshot.id[:8], at=snapshot.at, size=int(size) if size.isdecimal() else 0)
     return VolumeReport(
         id=step.id,
-        backups=(backup,),
+        backups=(snapshot.summarize(),),
         check_number=step.check_number if checks else 0,
         damaged_backups=damaged,
     )

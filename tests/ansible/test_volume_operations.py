@@ -14,6 +14,7 @@ from tests.ansible.test_outcomes import Swarm, call_without_thread
 from tests.lib.ansible_modules import run_module
 from tests.lib.sim_cluster import simulation
 from tests.sim.test_sim_backups import record_steps
+from tests.sim.test_sim_retention import report_shrinking
 from tests.sim.test_sim_verification import STOP, set_hanging
 from tests.sim.test_sim_volumes import REPLICATED, World
 
@@ -84,6 +85,16 @@ def test_verification_waits_for_its_result(swarm):
     assert (result["verified"], "damaged" in result["warnings"][0]) == ({"data": intact}, True)
 
 
+def test_shrunken_backup_is_reported_until_its_size_is_accepted(swarm):
+    swarm.sim.run(swarm.world.deploy(STOP))
+    back_up = functools.partial(swarm.run, "swarm_volume_backup", name="data")
+    assert back_up()["shrunk"] == {}
+    report_shrinking(swarm.world)
+    result = back_up()
+    assert (result["shrunk"], "has only 20 bytes" in result["warnings"][0]) == ({"data": "5cbcea09"}, True)
+    assert back_up(accept_size=True)["shrunk"] == {}
+
+
 def test_rekey_removes_old_keys_only_on_request(swarm):
     swarm.sim.run(swarm.world.deploy(STOP))
     swarm.run("swarm_volume_backup")
@@ -104,6 +115,7 @@ def test_rekey_removes_old_keys_only_on_request(swarm):
         ("move", {"failover": True, "source": "one"}, "source"),
         ("move", {"failover": True, "node": ""}, "node"),
         ("backup", {"backup": "5cbcea09"}, "backup"),
+        ("backup", {"name": None, "accept_size": True}, "accept_size"),
         ("backup", {"name": None, "operation": "verify", "backup": "5cbcea09"}, "backup"),
         ("backup", {"operation": "verify", "remove_old": True}, "remove_old"),
     ],

@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
 from swarm_agent.objects.spec.defaults import SECOND
 from tests.sim.test_sim_backups import back_up, record_steps
@@ -89,10 +90,42 @@ async def run_requests_after_a_fast_clock(world):
     assert await world.run("restore") == ""
 
 
+def report_shrinking(world):
+    """Make the nodes report each backup as shrunk, unless its size is accepted."""
+    for storage in world.storages.values():
+
+        async def execute(step, progress, original=storage.execute):
+            report = await original(step, progress)
+            if step.action != "backup" or step.accepts_size:
+                return report
+            backup = replace(report.backups[0], size=20, shrunk_from="5cbcea09", former_size=5 << 19)
+            return replace(report, backups=(backup,))
+
+        storage.execute = execute
+
+
+async def report_a_shrunken_backup_until_it_is_accepted(world):
+    await world.deploy(LABELS)
+    report_shrinking(world)
+    assert await world.run("backup") == ""
+    leader = world.cluster.leader()
+    await leader.power_cut()
+    leader.start()
+    await asyncio.sleep(30)
+    assert "has only 20 B, after 2.5 MiB in backup 5cbcea09" in str(
+        (await world.list_findings())["VOLUME_BACKUP_SHRUNK"]
+    )
+    shown = (await world.cluster.api("GET", "/swarm-agent/volumes/data"))["LastBackup"]
+    assert (shown["ShrunkFrom"], shown["FormerSize"]) == ("5cbcea09", 5 << 19)
+    assert await world.run("backup", AcceptSize=True) == ""
+    assert "VOLUME_BACKUP_SHRUNK" not in await world.list_findings()
+
+
 @pytest.mark.parametrize(
     "scenario",
     [
         mark_requests_and_record_deletions,
+        report_a_shrunken_backup_until_it_is_accepted,
         spare_a_running_restore,
         restore_after_running_retention,
         follow_the_schedule_after_a_fast_clock,

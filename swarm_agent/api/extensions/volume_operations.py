@@ -48,6 +48,7 @@ class VolumeOperationRequest(DryRunVolumeRequest, frozen=True, kw_only=True):
     """The body of a backup request. The name is part of the OpenAPI document."""
 
     new_repository: bool | None = None
+    accept_size: bool | None = None
 
 
 class RekeyVolumeRequest(DryRunVolumeRequest, frozen=True, kw_only=True):
@@ -92,7 +93,10 @@ async def parse_failover(backend: Reader, request: Request, wanted: str) -> Star
 
 async def parse_backup(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:
     body = await _read(backend, request, VolumeOperationRequest)
-    return msgspec.structs.replace(_build(wanted, "backup", body), force=bool(body.new_repository))
+    if body.accept_size and backend.store.feature_level < features.LEVEL_11:
+        raise Unimplemented("accepting a backup's size needs feature level 11: upgrade every manager")
+    command = _build(wanted, "backup", body, accept_size=bool(body.accept_size))
+    return msgspec.structs.replace(command, force=bool(body.new_repository))
 
 
 async def parse_rekey(backend: Reader, request: Request, wanted: str) -> StartVolumeOperation:

@@ -91,6 +91,8 @@ def _by_volume(
         command.operation != "backup" or command.force
     ):
         require(identity, RouteClass.ADMIN, "any operation but a backup to the existing repository")
+    if isinstance(command, commands.StartVolumeOperation) and command.accept_size:
+        require(identity, RouteClass.ADMIN, "accepting a backup's size, which resumes retention")
     if given is not None and (given.repository or given.secret or given.env_secret):
         require(identity, RouteClass.ADMIN, "choosing a repository or its secrets")
     stack = name.partition("_")[0]

@@ -97,7 +97,7 @@ def _plan(
         case "failover":
             return planner.plan_failover(planner.load(name), node_id, command.max_loss, force=force)
         case "backup":
-            return planner.plan_backup(planner.load(name), force=force)
+            return planner.plan_backup(planner.load(name), force=force, accept_size=command.accept_size)
         case "verify":
             return planner.plan_verification(planner.load(name), command.backup_id)
         case "rekey":
@@ -181,7 +181,7 @@ async def list_backups(backend: Leader, command: ListVolumeBackups) -> Response:
         replace(
             show_backup(one),
             damaged=one.id in damaged,
-            latest=one in latest,
+            latest=one in latest and not one.shrunk_from,
             other_swarm=backup_choice.is_from_other_swarm(one, owner),
         )
         for one in found

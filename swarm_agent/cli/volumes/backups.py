@@ -16,7 +16,7 @@ from swarm_agent.cli.terminal import print_table
 from swarm_agent.cli.volumes.operations import add_operation_arguments, run_operation
 from swarm_agent.objects.units import format_bytes
 
-_NOTES = {"Latest": "default", "OtherSwarm": "other-swarm"}
+_NOTES = {"Latest": "default", "OtherSwarm": "other-swarm", "ShrunkFrom": "shrunk"}
 
 
 def _build_target(arguments: argparse.Namespace) -> str:
@@ -25,6 +25,7 @@ def _build_target(arguments: argparse.Namespace) -> str:
 
 def back_up(path: str, arguments: argparse.Namespace) -> None:
     body = {"NewRepository": True} if arguments.new_repository else {}
+    body |= {"AcceptSize": True} if arguments.accept_size else {}
     if finished := run_operation(path, arguments, "backup", body):
         volume = finished.volumes[arguments.volume]
         backup = volume["LastBackup"]
@@ -34,12 +35,26 @@ def back_up(path: str, arguments: argparse.Namespace) -> None:
         for warning in volume["Warnings"]:  # such as data beside the volume, which no backup has
             print(f"warning: {warning}", file=sys.stderr)
         warn_of_damage(volume)
+        for member in finished.volumes.values():
+            _warn_of_shrinking(member)
 
 
 def verify(path: str, arguments: argparse.Namespace) -> None:
     if finished := run_operation(path, arguments, "verify", {"Backup": arguments.backup}):
         print(f"all data of backup {finished.results[arguments.volume]['Backup']} was read, and is intact")
         warn_of_damage(finished.volumes[arguments.volume])
+        _warn_of_shrinking(finished.volumes[arguments.volume])
+
+
+def _warn_of_shrinking(volume: dict[str, Any]) -> None:
+    backup = volume.get("LastBackup") or {}
+    if backup.get("ShrunkFrom"):  # feature level 11
+        print(
+            f"warning: {volume['Name']}: backup {backup['ID']} has only {format_bytes(backup['Size'])}, "
+            f"after {format_bytes(backup['FormerSize'])} in backup {backup['ShrunkFrom']}, so retention is "
+            f"suspended. If the size is right, run: swarmctl volume backup {volume['Name']} --accept-size",
+            file=sys.stderr,
+        )
 
 
 def warn_of_damage(volume: dict[str, Any]) -> None:
@@ -150,6 +165,9 @@ def register(verbs: Any) -> None:
     add_operation_arguments(verb)
     verb.add_argument(
         "--new-repository", action="store_true", help="create the repository again if it no longer exists"
+    )
+    verb.add_argument(
+        "--accept-size", action="store_true", help="the data has really shrunk: resume retention"
     )
     verb = add_command(verbs, "backups", "list the backups in a volume's repository", list_backups)
     verb.add_argument("volume", metavar="VOLUME", help="name of the volume")

@@ -230,6 +230,13 @@ CODES: Final[dict[str, Code]] = {
         "some backups may not be restorable, and retention is suspended",
         "check the storage; the next backup repairs the repository: swarmctl volume backup {name}",
     ),
+    "VOLUME_BACKUP_SHRUNK": Code(
+        WARNING,
+        "A volume's last backup is suddenly much smaller than the earlier ones",
+        "retention is suspended, and a restore needs the id of a backup",
+        "check the data and the dump command, and back up again. If the size is right: "
+        "swarmctl volume backup {name} --accept-size",
+    ),
     "VOLUME_BACKUP_UNVERIFIED": Code(
         WARNING,
         "The verification of a volume's newest backup could not finish",

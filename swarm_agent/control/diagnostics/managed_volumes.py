@@ -169,10 +169,17 @@ def _check_target(view: View, service: Service, volume: ManagedVolume) -> Iterat
         yield "VOLUME_BACKUP_FAILED", f'volume "{volume.id}" is not backed up: {error}'
 
 
+def _check_size(volume: ManagedVolume) -> Iterator[tuple[str, str]]:
+    if volume.last_backup and volume.last_backup.shrunk_from:
+        sizes = backup_choice.describe_shrinking(volume.last_backup)
+        yield "VOLUME_BACKUP_SHRUNK", f'the last backup of volume "{volume.id}" may be incomplete: {sizes}'
+
+
 def _list_backup_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tuple[str, str]]:
     backup = managed.find_backup(view, volume.id)
     if backup is None:
         return
+    yield from _check_size(volume)
     if error := backups.get_error(volume):
         yield "VOLUME_BACKUP_FAILED", f'the last backup of volume "{volume.id}" failed: {error}'
     health = verification.get_health(volume, backup)

@@ -30,7 +30,7 @@ def complete_step(view: View, operation: VolumeOperation, step: VolumeStep) -> V
     """Add what retention depends on to a step of a backup."""
     if operation.kind != "backup" or not _has_level_10(view):
         return step
-    step = replace(step, unscheduled=not operation.automatic)
+    step = replace(step, unscheduled=not operation.automatic, accepts_size=operation.accepts_size)
     if step.action != "forget" or step.backup is None:
         return step
     members = [v for v in view.volumes.all() if v.operation and v.operation.id == operation.id]

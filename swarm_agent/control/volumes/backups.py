@@ -11,6 +11,7 @@ from swarm_agent.objects import features
 from swarm_agent.objects.backup_choice import ORIGINAL, BackupOwner
 from swarm_agent.objects.errors import InvalidSpec, Unimplemented
 from swarm_agent.objects.labels.options import options
+from swarm_agent.objects.labels.shell_pipes import has_unchecked_pipe
 from swarm_agent.objects.labels.volume_options import (
     PREFIX,
     STATE_REPOSITORY,
@@ -163,6 +164,11 @@ def list_warnings(view: View, service: Service) -> list[str]:
             warnings.append(
                 f"{PREFIX}backup.{key} runs without a shell, so {operator} is an argument: "
                 "write bash -o pipefail -c '...'"
+            )
+        elif has_unchecked_pipe(command):
+            warnings.append(
+                f"{PREFIX}backup.{key} has a pipe without pipefail, so it succeeds even if a program before "
+                "the last one fails: write bash -o pipefail -c '...', or leave out the pipe"
             )
     if backup.command and not backup.restore_command:
         warnings.append(

@@ -246,7 +246,9 @@ class VolumePlanner:
             raise FailedPrecondition(f"node {volume.hostname} is below feature level 6: upgrade it")
         return [self._begin(volume, kind="rekey", target=volume.owner, backup=backup, forced=remove)]
 
-    def plan_backup(self, volume: ManagedVolume, *, force: bool = False) -> list[ManagedVolume]:
+    def plan_backup(
+        self, volume: ManagedVolume, *, force: bool = False, accept_size: bool = False
+    ) -> list[ManagedVolume]:
         backup = self._require_backup(volume)
         members = [volume, *(v for v in self.list_backed_up(volume.id) if v.id != volume.id)]
         for member in members:
@@ -270,7 +272,8 @@ class VolumePlanner:
             self._check_source(member, "restic")
             if backup.needs_level_11 and self._usage.rows[member.owner].feature_level < features.LEVEL_11:
                 raise FailedPrecondition(f"node {member.hostname} is below feature level 11: upgrade it")
-            begun = self._begin(member, target=member.owner, **fields)
+            accepts = accept_size and member is volume  # not for the others of its group
+            begun = self._begin(member, target=member.owner, accepts_size=accepts, **fields)
             changed.append(backups.assign_history(self._view, begun, self._blank.id))
         return changed
 

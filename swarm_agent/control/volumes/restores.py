@@ -44,11 +44,19 @@ def match_backups(
     for backup in reversed(candidates):
         found = {other: _find_partner(backup, listed, listings[other]) for other in others}
         if all(found.values()):
-            return {name: backup.id, **found}
+            chosen = {name: backup.id, **found}
+            if wanted == "latest":
+                _check_defaults(chosen, listings)
+            return chosen
     which = "no backup" if wanted == "latest" else f"no backup {wanted!r}"
     raise FailedPrecondition(
         f"volume {name} has {which} that was made together with {', '.join(others)}: {ALONE}"
     )
+
+
+def _check_defaults(chosen: Mapping[str, str], listings: Mapping[str, Sequence[VolumeBackup]]) -> None:
+    for name, id_ in chosen.items():
+        backup_choice.check_default(name, next(one for one in listings[name] if one.id == id_))
 
 
 def _find_partner(backup: VolumeBackup, own: Sequence[VolumeBackup], theirs: Sequence[VolumeBackup]) -> str:

@@ -49,6 +49,8 @@ class VolumeBackup(_Part, frozen=True, kw_only=True):
     lineage: str = ""  # see ``objects.backup_choice``
     order: int = 0  # sorts backups as they were made
     since: int = 0  # the ``order`` of its history's first backup; 0: its own, or unknown
+    shrunk_from: str = ""  # Also in ``last_backup``, like the next. The id of the last backup of normal size.
+    former_size: int = 0  # of that backup
 
 
 class BackupHealth(_Part, frozen=True, kw_only=True):
@@ -141,6 +143,7 @@ class VolumeOperation(_Part, frozen=True, kw_only=True):
     restored: VolumeBackup | None = None  # restore: the backup that was fetched (feature level 11)
     deleted: tuple[VolumeBackup, ...] = ()  # backup: the newest that retention deleted (feature level 10)
     deleted_count: int = 0  # of all that it deleted
+    accepts_size: bool = False  # backup: it counts as normal, however much it has shrunk (feature level 11)
     removed_keys: int | None = None  # rekey: of earlier passwords; None: unknown (feature level 10)
     loss: int = 0  # failover: the period whose writes may be missing
     size: int = 0  # bytes in the first pass

@@ -126,6 +126,7 @@ def test_backup_covers_only_own_volumes_and_settings(tmp_path):
         assert (await send("blog_data/backup"))[0] == 404
         assert (await send("shop_data/restore"))[0] == 403
         assert (await send("shop_data/backup", NewRepository=True))[0] == 403
+        assert (await send("shop_data/backup", AcceptSize=True))[0] == 403
         assert (await send("shop_data/backups?repository=/other", "GET"))[0] == 403
         assert (await send("shop_data/backups", "GET"))[0] == 200
         status, text = await send("shop_data/backup")

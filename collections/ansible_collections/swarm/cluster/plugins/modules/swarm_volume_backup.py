@@ -43,6 +43,14 @@ options:
     description: ID of the backup to verify, by default the latest. Needs O(name) and O(operation=verify).
     type: str
     version_added: 0.9.0
+  accept_size:
+    description:
+      - Accept the size of this backup, however much it has shrunk. This ends the finding
+        C(VOLUME_BACKUP_SHRUNK) and resumes retention, so set it only once, after you have checked the data.
+      - Needs O(name) and O(operation=backup).
+    type: bool
+    default: false
+    version_added: 0.9.0
   remove_old:
     description:
       - With O(operation=rekey), also remove the keys of the secret's earlier versions.
@@ -88,6 +96,12 @@ verified:
   type: dict
   sample: {shop_data: 5cbcea09}
   version_added: 0.9.0
+shrunk:
+  description: For each volume whose new backup has suddenly shrunk, the ID of the last backup of normal size.
+  returned: when O(operation=backup)
+  type: dict
+  sample: {shop_data: 5cbcea09}
+  version_added: 0.9.0
 removed_keys:
   description: Number of keys that were removed, by volume; null below feature level 10. Empty in check mode.
   returned: when O(remove_old=true)
@@ -109,7 +123,16 @@ def has_data(volume: _volumes.Json) -> bool:
 
 def back_up(volumes: _volumes.VolumeClient, name: str) -> None:
     volumes.wait_until_idle(name)
-    volumes.operate(name, "backup", {})
+    started = volumes.operate(name, "backup", {"AcceptSize": volumes.module.params["accept_size"] or None})
+    for member in () if volumes.module.check_mode else started["Volumes"]:
+        last = volumes.find(member).get("LastBackup") or {}
+        if last.get("ShrunkFrom"):
+            volumes.details["shrunk"][member] = last["ShrunkFrom"]
+            volumes.module.warn(
+                f"{member}: backup {last['ID']} has only {last['Size']} bytes, after {last['FormerSize']} "
+                f"in backup {last['ShrunkFrom']}, so retention is suspended. If the size is right, "
+                "back up with accept_size: true"
+            )
 
 
 def verify(volumes: _volumes.VolumeClient, name: str) -> None:
@@ -141,9 +164,13 @@ def run(module: AnsibleModule) -> _volumes.Json:
         raise Invalid("backup", "needs name and operation: verify")
     if params["remove_old"] and params["operation"] != "rekey":
         raise Invalid("remove_old", "needs operation: rekey")
+    if params["accept_size"] and not (params["operation"] == "backup" and params["name"]):
+        raise Invalid("accept_size", "needs name and operation: backup")
     volumes, operate = _volumes.VolumeClient(module), OPERATIONS[params["operation"]]
     if params["operation"] == "verify":
         volumes.details.update(changed=False, verified={})
+    if params["operation"] == "backup":
+        volumes.details["shrunk"] = {}
     if params["remove_old"]:
         volumes.details["removed_keys"] = {}
     return volumes.apply("swarm_volume_backup", lambda name: operate(volumes, name), has_data)
@@ -155,6 +182,7 @@ def main() -> None:
         name={"type": "str"},
         operation={"type": "str", "choices": list(OPERATIONS), "default": "backup"},
         backup={"type": "str"},
+        accept_size={"type": "bool", "default": False},
         remove_old={"type": "bool", "default": False},
     )
     module = AnsibleModule(argument_spec=spec, supports_check_mode=True)

@@ -72,6 +72,13 @@ def test_label_on_another_object_is_a_finding(tmp_path):
     play(tmp_path, scenario)
 
 
+def test_backup_warns_once_about_each_pipe_without_pipefail(tmp_path):
+    commands = {"command": "sh -c 'dump | sort | gzip'", "restore-command": '["sh", "-c", "gunzip | load"]'}
+    dump, restore = collect_warnings(tmp_path, build_service(consistency="dump", **commands))
+    assert "backup.command has a pipe without pipefail" in dump
+    assert "backup.restore-command has a pipe without pipefail" in restore
+
+
 def test_backup_warns_about_bind_mounts_and_commands(tmp_path):
     spec = build_service(consistency="dump", command="pg_dumpall | gzip")
     spec["TaskTemplate"]["ContainerSpec"]["Mounts"] += [

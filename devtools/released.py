@@ -1,6 +1,6 @@
 """The released commits, from which upgrades are tested.
 
-python -m devtools.released COMMIT    # write its fixture in tests/fixtures/releases
+python -m devtools.released COMMIT    # write its fixtures in tests/fixtures
 """
 
 import os
@@ -26,6 +26,7 @@ LAST_0_7_1 = "8581f4b4"
 LAST_0_7 = "af9013d9"
 LATEST = "b3c08148"
 FIXTURES = ROOT / "tests" / "fixtures" / "releases"
+STACK_FIXTURES = FIXTURES.with_name("stacks")
 
 
 def is_available(commit: str) -> bool:
@@ -47,8 +48,10 @@ def write_fixtures(commit: str) -> None:
     checkout = check_out(commit)
     # Held at level 1, format 1 has other snapshots, and the same level number as format 2.
     variants = {commit: "0", f"{commit}-level-1": "1"} if commit == FORMAT_1 else {commit: "0"}
-    for name, level in variants.items():
-        command = [sys.executable, str(FIXTURES / "record.py"), str(FIXTURES / f"{name}.msgpack.xz"), level]
+    calls = [(FIXTURES, name, [level]) for name, level in variants.items()]
+    calls += [(STACK_FIXTURES, commit, [])] if commit == LATEST else []
+    for folder, name, more in calls:
+        command = [sys.executable, str(folder / "record.py"), str(folder / f"{name}.msgpack.xz"), *more]
         subprocess.run(command, cwd=checkout, env={**os.environ, "PYTHONPATH": str(checkout)}, check=True)
 
 

@@ -12,6 +12,7 @@ from swarm_agent.objects.images import is_uploaded
 from swarm_agent.objects.labels.options import DEFAULTS
 from swarm_agent.objects.spec.specs import ServiceSpec, StackSpec
 from swarm_agent.objects.spec.stack_errors import name_errors
+from swarm_agent.objects.stored.policy_records import StackPolicy
 from swarm_agent.objects.volumes import list_volume_keys
 from swarm_agent.recommended import choice, table
 from swarm_agent.recommended.digests import get_image
@@ -30,16 +31,19 @@ def add_swarm_state(backend: Reader, sources: Sources) -> Sources:
         swarm_defaults=find_swarm_choice(backend.store),
         attachable={one.spec.name or "": bool(one.spec.attachable) for one in backend.store.networks.all()},
         volumes=_list_volumes(backend),
+        sees_all_volumes=not isinstance(backend, ScopedBackend),
+        policies=frozenset(policy.id for policy in backend.store.tables[StackPolicy].all()),
     )
 
 
-def _list_volumes(backend: Reader) -> frozenset[str] | None:
-    """Return the volumes that exist or are in use; None for a deployer, who sees only its own."""
-    if isinstance(backend, ScopedBackend):
-        return None
+def _list_volumes(backend: Reader) -> frozenset[str]:
+    """Return the volumes that exist or are in use. A deployer gets its own, and those of its policies."""
     names = {volume.id for volume in backend.store.volumes.all()}
     for node in backend.store.nodes.all():
         names.update(node.description.volumes, node.description.volume_details or ())
+    if isinstance(backend, ScopedBackend) and backend.identity.role == "deployer":
+        listed = {name for policy in backend.store.tables[StackPolicy].all() for name in policy.spec.volumes}
+        names |= listed & _list_volumes(backend.unscoped)
     return frozenset(names.union(*map(list_volume_keys, backend.store.services.all())))
 
 

@@ -27,11 +27,13 @@ def progress(path: str, names: Sequence[str]) -> list[Json]:
     return found
 
 
-def wait_for_change(look: Callable[[str], Json], *, done: str, timeout: float) -> bool:
+def wait_for_change(
+    look: Callable[[str], Json], *, done: str, timeout: float, known: Sequence[str] = ()
+) -> bool:
     """Show the progress of one change until the swarm has judged it. Return False if the agent is too old for that.
 
     ``look``: gets ``Services`` and ``Outcome``, with its argument added to the query. ``done``: printed if the change
-    has succeeded and the other services work too.
+    has succeeded and the other services work too. ``known``: warnings that were printed before.
 
     Raises:
         Failed: it did not succeed, or took longer than ``timeout`` seconds.
@@ -40,7 +42,7 @@ def wait_for_change(look: Callable[[str], Json], *, done: str, timeout: float) -
     if not watcher.response.get("Outcome"):
         return False
     try:
-        _watch_and_warn(watcher.see, timeout, watcher.warnings)
+        _watch_and_warn(watcher.see, timeout, watcher.warnings, known)
     except Failed as err:
         if watcher.log and err.code != EXIT_INTERRUPTED:
             print("\n".join(map(escape_controls, watcher.log)), file=sys.stderr)
@@ -166,13 +168,16 @@ def _list_warnings(services: list[Json]) -> list[str]:
     return [warning for service in services for warning in service.get("Warnings", ())]
 
 
-def _watch_and_warn(see: Callable[[float], Sight], timeout: float, warnings: list[str]) -> None:
+def _watch_and_warn(
+    see: Callable[[float], Sight], timeout: float, warnings: list[str], known: Sequence[str] = ()
+) -> None:
     """``warnings``: filled by ``see``. They are known only once tasks start, so they come last."""
     try:
         watch(see, timeout=timeout, goal="as declared")
     finally:
-        for warning in warnings:
-            print(f"warning: {warning}", file=sys.stderr)
+        for warning in dict.fromkeys(warnings):
+            if not any(warning in one for one in known):
+                print(f"warning: {warning}", file=sys.stderr)
 
 
 def outcome(services: list[Json], what: str) -> tuple[str, int]:

@@ -43,13 +43,21 @@ def condense_warnings(warnings: Iterable[Remark]) -> tuple[Remark, ...]:
     """Merge the warnings about minor fields into the first line, so that the others stand out."""
     minor: list[Remark] = []
     others: list[Remark] = []
-    for one in warnings:
+    for one in _drop_repeats(warnings):
         (minor if one.path.endswith(_MINOR) and one.is_ignored else others).append(one)
     if len(minor) > 1:
         fields = {one.path.rpartition(".")[2].replace("restart", "depends_on.restart") for one in minor}
         text = f"these fields have no effect on a swarm, which rarely matters: {', '.join(sorted(fields))}"
         minor = [replace(minor[0], path="", text=text)]
     return (*minor, *others)
+
+
+def _drop_repeats(warnings: Iterable[Remark]) -> Iterable[Remark]:
+    """Keep the first warning for each unset variable. Those about fields differ in their path."""
+    first: dict[object, Remark] = {}
+    for one in warnings:
+        first.setdefault(one.text if one.text.startswith("variable ") and not one.path else one, one)
+    return first.values()
 
 
 def add_advice(services: Mapping[str, ComposeFields], specs: Mapping[str, ServiceSpec]) -> None:

@@ -116,8 +116,13 @@ def _check_exists(volume: Declared) -> None:
     reading, name = volume.fields.reading, volume.name
     known = reading.sources.volumes
     if reading.is_recommended and known is not None and name not in known and TEMPLATED not in name:
-        advice = f"run docker volume create {name} on a node, or remove external: true to start empty"
-        volume.fields.error("external", f"no node has the external volume {name}: {advice}")
+        text = f"no node has the external volume {name}: run docker volume create {name} on a node"
+        if not reading.sources.sees_all_volumes:
+            text = (
+                f"no node has the external volume {name}, or it is not this stack's: "
+                "ask an admin to create it and list it in the policy's volumes"
+            )
+        volume.fields.error("external", f"{text}, or remove external: true to start empty")
 
 
 def _tmpfs(service: ComposeFields, text: str) -> Mount:

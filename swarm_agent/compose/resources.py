@@ -34,7 +34,7 @@ def _network(names: StackNames, declared: Declared) -> NetworkCreate:
     out = NetworkCreate(
         name=declared.name,
         driver=driver,
-        ipam=_ipam(given.fields("ipam")),
+        ipam=_ipam(given.fields("ipam"), has_ipv6=bool(given.truth("enable_ipv6"))),
         internal=given.truth("internal"),
         attachable=given.truth("attachable"),
         enable_ipv6=given.truth("enable_ipv6"),
@@ -45,7 +45,8 @@ def _network(names: StackNames, declared: Declared) -> NetworkCreate:
     return out
 
 
-def _ipam(given: ComposeFields | None) -> IPAM | None:
+def _ipam(given: ComposeFields | None, *, has_ipv6: bool) -> IPAM | None:
+    """Leaves out IPv6 subnets on a network without IPv6, where the engine ignores them."""
     if given is None:
         return None
     configs = []
@@ -62,7 +63,7 @@ def _ipam(given: ComposeFields | None) -> IPAM | None:
     out = IPAM(
         driver=given.text("driver") or "default",
         options=given.labels("options"),
-        config=tuple(configs) or None,
+        config=tuple(one for one in configs if has_ipv6 or ":" not in (one.subnet or "")) or None,
     )
     given.finish()
     return out

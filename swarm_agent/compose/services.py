@@ -40,6 +40,7 @@ _CONDITIONS = {
     "service_healthy": "healthy",
     "service_completed_successfully": "completed",
 }
+_RESTART_SYNONYMS = {"always": "any", "unless-stopped": "any", "no": "none"}  # docker compose accepts these
 PREDEFINED = ("host", "none", "bridge")  # networks of every engine
 _HERE = "containers of a swarm are made by its hosts"
 _BY_NAME = "every task has an address of its own; connect to the service's name, or write aliases: [NAME]"
@@ -98,6 +99,8 @@ def _refuse(given: ComposeFields, *, is_built: bool) -> None:
         _ = key in given
     for key in ("container_name", "links"):  # relations.py reads them
         _ = key in given
+    for key in ("pid", "privileged"):  # conventions.py reads them
+        _ = key in given
     policy, is_recommended = given.text("pull_policy"), given.reading.is_recommended
     if policy != "always" and not (is_recommended and is_built and policy in NEVER_PULLED):
         how, what = (
@@ -126,10 +129,8 @@ def _refuse(given: ComposeFields, *, is_built: bool) -> None:
         mac_address="every task has one of its own",
         models="run the model as a service",
         oom_kill_disable="write oom_score_adj:",
-        pid="to read the host's processes, write volumes: [/proc:/host/proc:ro]",
         post_start='run the command in entrypoint:, or in a service with restart: "no" and depends_on:',
         pre_stop="make it a part of the image's stop",
-        privileged="add the capabilities it needs in cap_add:",
         provider=_HERE,
         pull_refresh_after="an image is pulled where a task starts, if its tag has changed",
         runtime="choose the default runtime of the engines",
@@ -191,8 +192,9 @@ def _restart_policy(given: ComposeFields, deploy: ComposeFields) -> RestartPolic
     restart = given.text("restart")
     policy = deploy.fields("restart_policy")
     if policy is not None:
+        condition = policy.text("condition")
         out = RestartPolicy(
-            condition=policy.text("condition"),
+            condition=_RESTART_SYNONYMS.get(condition or "", condition),
             delay=policy.duration("delay"),
             max_attempts=policy.whole("max_attempts"),
             window=policy.duration("window"),

@@ -30,6 +30,8 @@ class Sources(msgspec.Struct, frozen=True, kw_only=True):
     swarm_defaults: str = DOCKER
     attachable: Mapping[str, bool] = {}  # of the swarm's networks, by name
     volumes: frozenset[str] | None = None  # the names of all volumes; None: unknown
+    policies: frozenset[str] = frozenset()  # the names of the restricted stacks
+    sees_all_volumes: bool = True  # otherwise ``volumes`` has those that the client may know
     absent_images: frozenset[str] = frozenset()  # those that their registry does not offer
 
 

@@ -10,6 +10,7 @@ from swarm_agent.compose import resources, services, stack_defaults
 from swarm_agent.compose.advice import add_advice, condense_warnings
 from swarm_agent.compose.budget import SERVICE_VALUES, ProjectTooLarge
 from swarm_agent.compose.builds import ServiceBuild, find_build_only_secrets, read_builds
+from swarm_agent.compose.conventions import apply_conventions
 from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.names import DEFAULT_NETWORK, read_names
 from swarm_agent.compose.nodes import ComposeError, Place, YamlNode
@@ -21,6 +22,8 @@ from swarm_agent.objects.spec.specs import StackSpec
 from swarm_agent.recommended.choice import DOCKER, RECOMMENDED
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_-]*")
+_VARIABLE = "COMPOSE_PROJECT_NAME"
+_USE = re.compile(rb"\$\{?COMPOSE_PROJECT_NAME\b")
 
 
 class Project(msgspec.Struct, frozen=True, kw_only=True):
@@ -55,6 +58,7 @@ def read_stack(sources: Sources, name: str = "") -> Project:
     """
     reading = Reading(sources)
     try:
+        name = _provide_name(reading, name)
         stack = _stack(ComposeFields(reading, load_project(reading), ""), name, reading)
     except ComposeError as err:
         reading.errors[Remark(*err.place, "", err.message)] = None
@@ -70,20 +74,56 @@ def read_stack(sources: Sources, name: str = "") -> Project:
 
 def read_defaults(sources: Sources, name: str = "") -> str:
     """Return only which defaults the stack has, whatever is wrong with its files. Raises FilesNeeded."""
+    project = _preview(sources, name)
+    return stack_defaults.read_choice(project, _read_name(project, name))
+
+
+def _preview(sources: Sources, name: str) -> ComposeFields:
+    """Return the top level of the files, which is empty if they are invalid. Raises FilesNeeded."""
     reading = Reading(sources)
     try:
         tree = load_project(reading)
-    except (ComposeError, ProjectTooLarge):
+    except ComposeError as err:
+        if name and _VARIABLE in err.message and _VARIABLE not in sources.environment:  # it is required
+            return _preview(_set_name(sources, name), name)
+        tree = YamlNode({}, Place("", 0))
+    except ProjectTooLarge:
         tree = YamlNode({}, Place("", 0))
     if reading.needed:
         raise FilesNeeded(tuple(reading.needed))
-    project = ComposeFields(Reading(reading.sources), tree, "")
-    return stack_defaults.read_choice(project, _read_name(project, name))
+    return ComposeFields(Reading(reading.sources), tree, "")
+
+
+def _set_name(sources: Sources, name: str) -> Sources:
+    return msgspec.structs.replace(sources, environment={**sources.environment, _VARIABLE: name})
+
+
+def _provide_name(reading: Reading, stated: str) -> str:
+    """With the recommended defaults, set Compose's variable to the stack's name. Return the name to use.
+
+    A switch of the defaults must not change its value, which may be a part of a volume's name.
+    """
+    sources = reading.sources
+    contents = (data.replace(b"\0", b"") for data in sources.contents.values() if data)  # also UTF-16
+    if not any(map(_USE.search, contents)):
+        return stated
+    project = _preview(sources, stated)
+    name = _read_name(project, stated)
+    chosen = stack_defaults.read_choice(project, name)
+    value = project.reading.sources.environment.get(_VARIABLE, "")
+    if name and value != name and stack_defaults.is_switched(sources, name, chosen):
+        advice = "replace it in the files by the value that it has had"
+        reading.error(project.place, "", f"switching the defaults would change ${{{_VARIABLE}}}: {advice}")
+    if not name or chosen != RECOMMENDED:
+        return stated
+    reading.sources = _set_name(sources, name)
+    reading.notes |= project.reading.notes
+    return name
 
 
 def _read_name(project: ComposeFields, stated: str) -> str:
     """Compose prefers its variable to ``name:``, which here would rename stacks that already run."""
-    given, variable = project.text("name"), project.reading.sources.environment.get("COMPOSE_PROJECT_NAME")
+    given, variable = project.text("name"), project.reading.sources.environment.get(_VARIABLE)
     if given and variable and not stated and given != variable:
         advice = f"to use its volumes, name the stack {variable} in the command"
         project.note("name", f"docker compose would prefer COMPOSE_PROJECT_NAME: {advice}")
@@ -115,6 +155,7 @@ def _stack(project: ComposeFields, name: str, reading: Reading) -> Project:
         for key, entry in section.items()
     }
     specs = apply_relations(entries | jobs, specs)
+    specs = apply_conventions(entries | jobs, specs)
     specs = stack_defaults.record_choice(entries | jobs, specs, chosen)
     add_advice(entries | jobs, specs)
     resources.volumes(names)

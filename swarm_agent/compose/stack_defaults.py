@@ -27,6 +27,10 @@ def read_choice(project: ComposeFields, stack: str) -> str:
     return choice.choose(stated, _list_deployed(sources, stack), sources.swarm_defaults)
 
 
+def is_switched(sources: Sources, stack: str, chosen: str) -> bool:
+    return chosen != choice.choose(None, _list_deployed(sources, stack), chosen)
+
+
 def record_choice(
     services: Mapping[str, ComposeFields], specs: Mapping[str, ServiceSpec], chosen: str
 ) -> dict[str, ServiceSpec]:

@@ -23,7 +23,7 @@ from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
 from swarm_agent.objects.gotemplate import TemplateBudget, TemplateError, expand
 from swarm_agent.objects.labels import host_paths
-from swarm_agent.objects.labels.options import PREFIX, SOCKET_LABEL
+from swarm_agent.objects.labels.options import PID, PREFIX, PRIVILEGED, SOCKET_LABEL
 from swarm_agent.objects.spec import defaults, specs, templates
 from swarm_agent.objects.stored.records import Node, Service, Task
 from swarm_agent.objects.stored.volume_records import ManagedVolume
@@ -38,6 +38,8 @@ KEPT_LABELS = (
     host_paths.CREATE,
     host_paths.REQUIRE,
     host_paths.DEVICES,
+    PRIVILEGED,
+    PID,
 )
 """Other labels describe the service's own tasks, and proxies would route to a task that has them."""
 

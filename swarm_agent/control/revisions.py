@@ -62,6 +62,8 @@ def revision_of(
         pre_start=wanted.pre_start,
         singleton=wanted.singleton,
         devices=wanted.devices,
+        privileged=wanted.privileged == "true",
+        host_pid=wanted.pid == "host",
         discovery=wants_discovery(spec.labels),
         http_port=wanted.http.port if wanted.http is not None else 0,
     )
@@ -184,6 +186,8 @@ def _digest(revision: Revision, template: TaskTemplate) -> str:
     rest = msgspec.to_builtins((revision.contents, revision.pre_start, revision.singleton))
     if revision.devices:
         rest = (*rest, msgspec.to_builtins(revision.devices))
+    if revision.privileged or revision.host_pid:
+        rest = (*rest, "host access", revision.privileged, revision.host_pid)
     if revision.discovery:  # only if set, so that the ids of other revisions stay
         rest = (*rest, "discovery")
     if revision.http_port:  # the digests of all other revisions must stay as they are

@@ -157,10 +157,12 @@ LEVELS: dict[int, Level] = {
             "checks of a deployment against the containers and data folders of Docker Compose",
             "restores that leave the volume of an unrelated container alone",
             "the recommended defaults, and the rotation of logs",
+            "privileged tasks, and tasks that share the host's process ids",
             "cause codes of tasks, updates, nodes and attachments, and the time of a slot's recovery",
             "dots in the names of services and networks, names as under Compose, and start timeouts",
         ),
         in_spec=lambda spec: "a name with a dot" if "." in (spec.name or "") else "",
+        in_task=lambda revision: revision.privileged or revision.host_pid,
     ),
 }
 _LABEL_LEVELS = dict.fromkeys(label.level for label in (SOCKET, *OPTIONS.values(), *VERSIONS.values()))

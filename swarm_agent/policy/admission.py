@@ -109,6 +109,8 @@ def list_revision_violations(
     reasons += quota.list_missing_limits(policy.spec, revision.template)
     if revision.pre_start is not None and revision.pre_start.image:
         reasons += check_image(scope, revision.pre_start.image)
+    if revision.privileged or revision.host_pid or revision.devices:
+        reasons.append("its tasks are privileged, share the host's process ids, or have devices")
     if revision.discovery and not wants_discovery(spec.labels):
         reasons += label_rules.check_service_labels(scope, {SOCKET_LABEL: "discovery"})
     return reasons

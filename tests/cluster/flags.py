@@ -210,7 +210,7 @@ APART: dict[str, str] = {
     "--generic-resource-add": "as --generic-resource",
     "--generic-resource-rm": "store: gone; the task runs",
     "--group-rm": "inside: the process is not in the group",
-    "--health-start-interval": "needs engine API 1.44; rejected on older versions",
+    "--health-start-interval": "needs engine API 1.44; left out on older versions, with a warning",
     "--host-rm": "inside: gone from /etc/hosts",
     "--image": "container: the image",
     "--isolation": "rejected, except for default",

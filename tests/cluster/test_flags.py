@@ -376,7 +376,7 @@ def test_mounts(lab: Lab, tmp_path: Path) -> None:
 
 
 def rejection(lab: Lab, name: str, container: dict[str, Any]) -> str:
-    """Why tasks of a service made through the API itself end."""
+    """Why tasks of a service made through the API itself do not run."""
     spec = {
         "Name": name,
         "TaskTemplate": {"ContainerSpec": {"Image": SHELL, "Args": ["sleep", "100"], **container}, "RestartPolicy": {"Condition": "none"}},
@@ -386,11 +386,18 @@ def rejection(lab: Lab, name: str, container: dict[str, Any]) -> str:
 
     def ended() -> str:
         tasks = lab[1].get(f"/tasks?filters=%7B%22service%22:%5B%22{name}%22%5D%7D")
-        return next((t["Status"]["Err"] for t in tasks if t["Status"]["State"] == "rejected"), "")
+        return next((t["Status"]["Err"] for t in tasks if t["Status"].get("Err")), "")
 
     why = str(until(ended, f"{name} to be rejected"))
     gone(lab, name)
     return why
+
+
+def list_warnings(lab: Lab, name: str, container: dict[str, Any]) -> str:
+    spec = {"Name": name, "TaskTemplate": {"ContainerSpec": {"Image": SHELL, **container}}}
+    _, answer = lab[1].call_api("POST", "/services/create", spec)
+    gone(lab, name)
+    return "\n".join(answer["Warnings"])
 
 
 def test_what_this_engine_is_too_old_for(lab: Lab) -> None:
@@ -401,11 +408,9 @@ def test_what_this_engine_is_too_old_for(lab: Lab) -> None:
         text = refused(lab, "service", "create", "-d", *BRIEF, f"{flag}={given}", SHELL)
         assert f'"{flag}" requires API version' in text
     check = {"Healthcheck": {"Test": ["CMD", "true"], "StartInterval": SECOND}}
-    assert "needs an engine of API 1.44 or newer" in rejection(lab, "old1", check)
+    assert "start interval has no effect" in list_warnings(lab, "old1", check)
     volume = {"Type": "volume", "Source": "vol", "Target": "/v", "VolumeOptions": {"Subpath": "a"}}
-    assert "(volume-subpath) needs an engine of API 1.45 or newer" in rejection(
-        lab, "old2", {"Mounts": [volume]}
-    )
+    assert "engine too old for the task's mounts" in rejection(lab, "old2", {"Mounts": [volume]})
 
 
 SECOND = 10**9

@@ -1,4 +1,4 @@
-"""Adapts requests to the negotiated version of the Engine API, where newer versions reject them. Pure."""
+"""Adapts requests to the negotiated version of the Engine API, which may reject or ignore a part. Pure."""
 
 from __future__ import annotations
 
@@ -19,8 +19,11 @@ def adapt_container(body: Json, connect: Json, version: tuple[int, ...]) -> tupl
 
     ``body``: of the create call. ``connect``: endpoint settings by network, to be connected afterwards.
     """
-    if version >= (1, 42):
-        body = _drop_unused_mount_options(body)
+    body = _move_tmpfs_options(body)
+    body = _drop_unused_mount_options(body) if version >= (1, 42) else _move_created_binds(body)
+    if version < (1, 44) and "StartInterval" in body.get("Healthcheck", ()):
+        check = {key: value for key, value in body["Healthcheck"].items() if key != "StartInterval"}
+        body = {**body, "Healthcheck": check}
     return _move_eth0_sysctls(body, connect) if version >= (1, 46) else (body, connect)
 
 
@@ -47,6 +50,39 @@ def _drop_unused_mount_options(body: Json) -> Json:
         for mount in body["HostConfig"].get("Mounts") or ()
     ]
     return {**body, "HostConfig": {**body["HostConfig"], "Mounts": mounts}}
+
+
+def _move_tmpfs_options(body: Json) -> Json:
+    """``Mounts`` takes only exec and noexec, and only since 1.46. ``Tmpfs`` takes all in every version."""
+    kept, moved = [], {}
+    for mount in body["HostConfig"].get("Mounts") or ():
+        given = mount.get("TmpfsOptions") or {}
+        if mount["Type"] != "tmpfs" or not given.get("Options"):
+            kept.append(mount)
+            continue
+        words = ["=".join(option) for option in given["Options"]]
+        words += ["ro"] if mount.get("ReadOnly") else []
+        words += [f"size={given['SizeBytes']}"] if given.get("SizeBytes") else []
+        words += [f"mode={given['Mode']:o}"] if given.get("Mode") else []
+        moved[mount["Target"]] = ",".join(words)
+    return {**body, "HostConfig": {**body["HostConfig"], "Mounts": kept, "Tmpfs": moved}} if moved else body
+
+
+def _move_created_binds(body: Json) -> Json:
+    """Before 1.42, only an entry of ``Binds`` creates its source. It cannot have a colon in a path."""
+    kept, moved = [], []
+    for mount in body["HostConfig"].get("Mounts") or ():
+        given = mount.get("BindOptions") or {}
+        if mount["Type"] != "bind" or not given.get("CreateMountpoint"):
+            kept.append(mount)
+            continue
+        modes = filter(None, ("ro" if mount.get("ReadOnly") else "rw", given.get("Propagation")))
+        paths = f"{mount['Source']}:{mount['Target']}"
+        if paths.count(":") > 1 or given.get("NonRecursive"):
+            kept.append(mount)  # the call fails, because it asks for 1.42
+        else:
+            moved.append(f"{paths}:{','.join(modes)}")
+    return {**body, "HostConfig": {**body["HostConfig"], "Mounts": kept, "Binds": moved}} if moved else body
 
 
 def _move_eth0_sysctls(body: Json, connect: Json) -> tuple[Json, Json]:

@@ -139,6 +139,8 @@ def _host_config(
         "GroupAdd": spec.groups,
         "Ulimits": [{"Name": u.name, "Soft": u.soft or 0, "Hard": u.hard or 0} for u in spec.ulimits or ()],
         "OomScoreAdj": spec.oom_score_adj,
+        "Privileged": revision.privileged,
+        "PidMode": revision.host_pid and "host",
         "LogConfig": {"Type": log.name or "", "Config": log.options or {}} if log is not None else None,
         "SecurityOpt": _security(spec) if privileges is not None else None,
     }
@@ -215,25 +217,6 @@ def _security(spec: ContainerSpec) -> list[str]:
         profile = decoded(str(seccomp.get("Profile") or "")).decode(errors="replace")
         out.append(f"seccomp={profile}")
     return out
-
-
-def needed_api(revision: Revision) -> tuple[tuple[int, int], str]:
-    """The oldest engine API version that supports everything the container needs, and the option that needs it; (0, 0) if any version does."""
-    ctr = defaults.container(revision.template)
-    wants: list[tuple[tuple[int, int], str]] = [((0, 0), "")]
-    if ctr.healthcheck is not None and ctr.healthcheck.start_interval:
-        wants.append(((1, 44), "a health check's start interval (--health-start-interval)"))
-    for mount in ctr.mounts or ():
-        bind = mount.bind_options
-        if bind is not None and bind.create_mountpoint:
-            wants.append(((1, 42), f"making the source of mount {mount.target}"))
-        if bind is not None and (bind.read_only_non_recursive or bind.read_only_force_recursive):
-            wants.append(((1, 44), f"read-only mounts below mount {mount.target} (bind-recursive)"))
-        if mount.volume_options is not None and mount.volume_options.subpath:
-            wants.append(((1, 45), f"the subpath of mount {mount.target} (volume-subpath)"))
-        if mount.tmpfs_options is not None and mount.tmpfs_options.options:
-            wants.append(((1, 46), f"the options of tmpfs {mount.target}"))
-    return max(wants)
 
 
 def _mount(mount: Mount) -> dict[str, Any]:

@@ -15,7 +15,7 @@ from swarm_agent.agent.engine.api_changes import adapt_container, add_endpoint_s
 from swarm_agent.agent.engine.engine_client import Engine, EngineError
 from swarm_agent.agent.engine.engine_health import EngineHealth
 from swarm_agent.agent.engine.images import Images, ReportDetail
-from swarm_agent.agent.tasks.container import create_body, needed_api
+from swarm_agent.agent.tasks.container import create_body
 from swarm_agent.agent.tasks.content_store import ContentStore
 from swarm_agent.agent.tasks.draining import LookAt, connections_of
 from swarm_agent.agent.tasks.host_ports import HostPorts
@@ -29,6 +29,7 @@ from swarm_agent.objects.errors import FailedPrecondition, SwarmError, Unavailab
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.driver_options import get_sysctls
+from swarm_agent.objects.spec.engine_needs import find_need
 from swarm_agent.objects.stored.records import Revision, Task
 
 log = logging.getLogger(__name__)
@@ -155,7 +156,7 @@ class ContainerSetup:
                 await self._shared.prepare_volume(volume, volume in self._volumes)
 
     async def _call_create(self, name: str, body: dict[str, Any]) -> None:
-        api, what = needed_api(self._revision)
+        api, _, what, _ = find_need(self._revision.template)
         more: dict[str, Any] = {"api": api} if what else {}
         try:
             with self._shared.health.expect_progress(starts=False):

@@ -46,12 +46,18 @@ async def apply_host_paths(backend: Reader, project: Project, *, is_admin: bool)
         refusal = "only admins may map them, in stacks without a policy"
     elif len(paths) > host_paths.MAX_PATHS:
         raise InvalidSpec(f"the stack has more than {host_paths.MAX_PATHS} host paths, so divide it")
+    reading.warnings.clear()  # the project has them, in their condensed form
     surveys = {} if refusal else await backend.survey_paths(sorted(paths))
     services = []
+    described: set[str] = set()
     for spec in project.spec.services:
         fields = project.fields[f"service {spec.name}"]
         if refusal and fields.path in reading.devices:
             fields.warn("devices", f"the service runs without them: {refusal}")
+        for path, create in () if refusal else reading.host_paths.get(fields.path, {}).items():
+            if path not in described and (text := _describe(store, surveys[path], create=create)):
+                described.add(path)
+                fields.note("volumes", f"{path} {text}")
         services.append(spec if refusal else _label_service(store, spec, fields, surveys))
     return replace(
         project,
@@ -65,9 +71,6 @@ def _label_service(store: Store, spec: ServiceSpec, fields: ComposeFields, surve
     paths = fields.reading.host_paths.get(fields.path, {})
     labels = host_paths.add_paths(spec.labels, host_paths.CREATE, (p for p in paths if paths[p]))
     labels = host_paths.add_paths(labels, host_paths.REQUIRE, (p for p in paths if not paths[p]))
-    for path, create in paths.items():
-        if text := _describe(store, surveys[path], create=create):
-            fields.note("volumes", f"{path} {text}")
     if fields.path in fields.reading.devices and (devices := _select_devices(store, spec, fields, surveys)):
         labels[host_paths.DEVICES] = host_paths.format_devices(devices)
     return replace(spec, labels=labels)

@@ -31,6 +31,7 @@ from swarm_agent.objects.labels.options import PREFIX, SOCKET_LABEL, options, wa
 from swarm_agent.objects.spec import (
     defaults,
     driver_options,
+    engine_needs,
     go_types,
     implied,
     name_servers,
@@ -50,6 +51,7 @@ from swarm_agent.objects.stored.records import (
 )
 from swarm_agent.policy.admission import prefer_violations
 from swarm_agent.recommended import table
+from swarm_agent.recommended.start_checks import check_startable
 from swarm_agent.store import Delete, Put, View
 from swarm_agent.store.uniqueness import ingress_network
 
@@ -248,15 +250,19 @@ def acceptable(backend: Leader, view: View, spec: ServiceSpec, before: ServiceSp
             "(swarmctl status shows each one's level)"
         )
     private_ports.check_spec(view, spec, before)
+    if before is None or before.task_template != spec.task_template:
+        check_startable(spec, view.nodes.all())
 
 
 def warnings(view: View, usage: ClusterUsage, service: Service, *, forecast: bool = True) -> list[str]:
     """What the author of a service should know, though it is accepted."""
     revision = view.revisions.get(service.revision_id)
+    engines = (node.description.engine_version for node in view.nodes.all())
     return (
         without_effect.in_service(service.spec)
         + name_servers.list_warnings(service.spec)
         + driver_options.list_attachment_warnings(service.spec.task_template, view.nodes.all())
+        + engine_needs.list_warnings(service.spec.task_template, engines)
         + held(view, service.spec)
         + http_admission.list_warnings(view, service)
         + (list_update_warnings(view, usage, service, revision) if forecast and revision is not None else [])

@@ -24,9 +24,12 @@ def print_changes(
         tasks = ", ".join(f"{n} {action}" for action, n in sorted((change.get("Tasks") or {}).items()))
         print(f"{change['Kind']} {change['Name']} {said}{': ' if tasks else ''}{tasks}")
         print_fields(change, show_values=show_values)
+        printed = set()  # replicas have the same reasons
         for step in change.get("Placement") or ():
             if step["Action"] != "keep":
                 where = " -> ".join(filter(None, (step.get("From"), step.get("To")))) or "-"
                 print(f"  .{step.get('Slot', step.get('Node'))}  {step['Action']}  {where}")
                 for reason in step.get("Reasons") or ():
-                    print(f"    {reason['Code']}: {reason['Text']}")
+                    if (line := f"    {reason['Code']}: {reason['Text']}") not in printed:
+                        printed.add(line)
+                        print(line)

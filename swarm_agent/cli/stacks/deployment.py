@@ -97,7 +97,10 @@ def _wait(path: str, name: str, response: Json, done: str, timeout: float) -> bo
     """Wait for the outcome of a request. Return False if the swarm names none, as older agents do."""
     target = f"{to_stack_path(name)}?change={response.get('Change')}"
     return "Change" in response and wait_for_change(
-        lambda more: call(path, "GET", target + more), done=done, timeout=timeout
+        lambda more: call(path, "GET", target + more),
+        done=done,
+        timeout=timeout,
+        known=response.get("Warnings", ()),
     )
 
 

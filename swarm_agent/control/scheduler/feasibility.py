@@ -17,7 +17,7 @@ from swarm_agent.objects.enums import NodeState
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.labels import encryption, handover
 from swarm_agent.objects.labels.options import Options, options
-from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec import defaults, engine_needs
 from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.stored.records import Generic, HeldPort, Node, Revision, Service
 from swarm_agent.objects.volumes import classify_mount, list_mounts
@@ -55,6 +55,7 @@ class Requirements(NamedTuple):
     level: int = features.FIRST  # the feature level that the agent needs
     shares_ports: bool = False  # whether the engine may hold ``ports``, during their handover
     source_guard: bool = False  # whether the node must enforce it
+    engine: int = 0  # the oldest major version that supports its mounts
 
 
 class Preferences(NamedTuple):
@@ -103,6 +104,7 @@ def demand_of(revision: Revision, view: View) -> Requirements:
         addressed=addressed,
         shares_ports=is_handed_over(revision, view),
         level=features.needed_by(revision),
+        engine=engine_needs.find_need(template).release,
         source_guard=service is not None and find_policy(view, service.spec.labels) is not None,
     )
 
@@ -234,6 +236,8 @@ def static_refusal(requirements: Requirements, node: Node) -> str:
     """As :func:`refusal`, but only the filters that depend on nothing but the node's row."""
     if requirements.level > max(node.feature_level, features.FIRST):
         return "agent"
+    if requirements.engine and engine_needs.is_older(node.description.engine_version, requirements.engine):
+        return "engine"
     if requirements.source_guard and not has_source_guard(node):
         return "source-guard"
     if requirements.plugins and missing_plugins(requirements, node):
@@ -366,6 +370,7 @@ TEXTS: Mapping[str, Callable[[int], str]] = {
     "held-ports": _on_nodes("host-mode port held by another program"),
     "ports": _on_nodes("host-mode port already in use"),
     "agent": _on_nodes("agent too old for the task"),
+    "engine": _on_nodes("engine too old for the task's mounts"),
     "source-guard": _on_nodes("source guard for a restricted stack not enforced"),
     "addresses": _on_nodes("no free address on the node network"),
     HOST_PATH: _on_nodes("host path not present"),

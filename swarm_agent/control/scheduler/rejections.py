@@ -196,6 +196,12 @@ def _plugins(
     return (len(missing), f"{_name(node)} has no {text}")
 
 
+def _engine(
+    usage: ClusterUsage, view: View, requirements: Requirements, preferences: Preferences, node: Node
+) -> _Miss:
+    return (0, f"{_name(node)} has Engine {node.description.engine_version}, and needs {requirements.engine}")
+
+
 def _source_guard(
     usage: ClusterUsage, view: View, requirements: Requirements, preferences: Preferences, node: Node
 ) -> _Miss:
@@ -293,6 +299,7 @@ _MISSES: dict[str, Callable[[ClusterUsage, View, Requirements, Preferences, Node
     "ready": _ready,
     "resources": _resources,
     "plugins": _plugins,
+    "engine": _engine,
     "source-guard": _source_guard,
     "constraints": _constraints,
     "platform": _platform,

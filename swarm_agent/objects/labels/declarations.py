@@ -215,6 +215,12 @@ OPTIONS = {
     "devices": ServiceLabel("devices", LabelValue(host_paths.parse_devices, "`/dev/dri, /dev/sdb:/dev/x:r`"),
         _HOST_PATHS, LabelRefusal("a restricted stack gets no devices"),
         "Maps these devices, and places tasks on nodes that have them. A change replaces the tasks."),
+    "privileged": ServiceLabel("privileged", one_of("true", "false"), _LEVEL_11,
+        LabelRefusal("a restricted stack gets no privileged containers"),
+        "Runs [privileged containers](../defaults.md#access-to-the-host). A change replaces the tasks."),
+    "pid": ServiceLabel("pid", one_of("host", "private"), _LEVEL_11,
+        LabelRefusal("a restricted stack cannot see the host's processes"),
+        "With `host`, containers share the host's process ids. A change replaces the tasks."),
     "volume-affinity": ServiceLabel("volume_affinity", one_of("prefer", "require", "ignore"), _FIRST, _FREE,
         "Decides whether a task [waits for its data](../volumes.md#when-the-node-is-unavailable). "
         "Any `volume.*` label implies `require`."),

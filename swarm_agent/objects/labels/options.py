@@ -30,6 +30,8 @@ DEFAULTS = f"{PREFIX}defaults"
 LOGS = f"{PREFIX}logs"
 NAMES = f"{PREFIX}names"
 START_TIMEOUT = f"{PREFIX}health.start-timeout"
+PRIVILEGED = f"{PREFIX}privileged"
+PID = f"{PREFIX}pid"
 EXEC = f"{PREFIX}exec"
 ENCRYPTED = f"{PREFIX}encrypted"
 KEEP_IMAGES = f"{PREFIX}keep-images"
@@ -94,6 +96,8 @@ class Options(NamedTuple):
     required_paths: tuple[str, ...] = ()
     created_paths: tuple[str, ...] = ()
     devices: tuple[DeviceMapping, ...] = ()
+    privileged: str = "false"
+    pid: str = "private"
     volume: volume_options.VolumePolicy | None = None
     singleton: bool = False
     balance: str = "round-robin"  # or "source": connections from one address go to one task

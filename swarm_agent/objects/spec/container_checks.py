@@ -30,6 +30,10 @@ _SIGNAL = re.compile(
 _ULIMIT = re.compile(
     "core|cpu|data|fsize|locks|memlock|msgqueue|nice|nofile|nproc|rss|rtprio|rttime|sigpending|stack"
 )
+_TMPFS_OPTION = re.compile(
+    "defaults|r[ow]|nodev|a?sync|dirsync|(no)?(exec|suid|mand|(dir|rel|strict)?atime)"
+    "|[ug]id=[0-9]{1,10}|nr_inodes=[0-9]{1,10}[kmg]?"
+)
 _SYSCTL = re.compile(
     r"net\..+|fs\.mqueue\..+|kernel\.(domainname|msgmax|msgmnb|msgmni|sem|shmall|shmmax|shmmni|shm_rmid_forced)"
 )
@@ -97,6 +101,17 @@ def wrong_mount(mount: Mount) -> str:
         return f"invalid volume name {source!r}: use two or more letters, digits, '_', '.' and '-', beginning with a letter or digit"
     if kind == "tmpfs" and source:
         return "invalid tmpfs source, source must be empty"
+    return _wrong_tmpfs(mount) if kind == "tmpfs" else ""
+
+
+def _wrong_tmpfs(mount: Mount) -> str:
+    """Engines take further flags of mount(2), such as bind and dev, which would give access to the host."""
+    for option in map("=".join, (mount.tmpfs_options and mount.tmpfs_options.options) or ()):
+        if not _TMPFS_OPTION.fullmatch(option):
+            return (
+                f"invalid option {option[:100]!r} of tmpfs {mount.target}: "
+                "use rw, ro, exec, noexec, suid, nosuid, nodev, noatime, uid, gid or nr_inodes"
+            )
     return ""
 
 

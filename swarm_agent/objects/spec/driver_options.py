@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.labels import encryption
+from swarm_agent.objects.spec.engine_needs import is_older
 from swarm_agent.objects.spec.specs import NetworkCreate, TaskTemplate
 from swarm_agent.objects.stored.records import Node
 from swarm_agent.objects.underlay import MTU_OPTION, NODE_VNI
@@ -92,5 +93,4 @@ def list_attachment_warnings(template: TaskTemplate, nodes: Iterable[Node]) -> l
 
 
 def _ignores_sysctls(node: Node) -> bool:
-    major = re.match("[0-9]{1,4}", node.description.engine_version)
-    return major is not None and int(major[0]) < _FIRST_ENGINE_WITH_SYSCTLS
+    return is_older(node.description.engine_version, _FIRST_ENGINE_WITH_SYSCTLS)

@@ -182,6 +182,8 @@ def asked(spec: ServiceSpec) -> None:
     orders = {c.order for c in (spec.update_config, spec.rollback_config) if c is not None}
     if wanted.singleton and "start-first" in orders:
         raise _at_odds("singleton", "a strict singleton cannot be updated start-first: two tasks would run")
+    if wanted.singleton and wanted.pid == "host":
+        raise _at_odds("singleton", "with the host's process ids, processes could outlive the task's lease")
     for dependency in wanted.depends_on:
         if dependency.service == spec.name:
             raise _at_odds("depends-on", "a service cannot wait for itself")

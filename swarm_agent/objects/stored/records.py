@@ -279,10 +279,10 @@ class Revision(Record, frozen=True, kw_only=True, tag="revision"):
     http_port: int = 0  # at which the reverse proxy reaches its tasks (feature level 8)
     one_off: bool = False  # a client attaches to its task (feature level 10)
     devices: tuple[DeviceMapping, ...] = ()  # feature level 10
+    privileged: bool = False  # feature level 11
+    host_pid: bool = False  # feature level 11
     http_listeners: tuple[TaskListener, ...] = ()  # empty if that port with HTTP is all (feature level 10)
-    has_run: bool = (
-        False  # set when a task that ran is deleted; the only field that changes (feature level 6)
-    )
+    has_run: bool = False  # set when a task that ran is deleted; the only field that changes (level 6)
 
     @property
     def listeners(self) -> tuple[TaskListener, ...]:

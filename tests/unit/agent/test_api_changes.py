@@ -25,3 +25,17 @@ def test_container_is_adapted_to_the_version():
         body | {"HostConfig": adapted["HostConfig"]},
         {"front": {"DriverOpts": options}, "back": {}},
     )
+
+
+def test_options_that_an_engine_lacks_are_translated():
+    tmpfs = {"SizeBytes": 4096, "Mode": 0o1777, "Options": [("noexec",), ("uid", "5")]}
+    bind = {"Type": "bind", "Source": "/a", "Target": "/b", "ReadOnly": True}
+    bind["BindOptions"] = {"CreateMountpoint": True, "Propagation": "rslave"}
+    mounts = [{"Type": "tmpfs", "Target": "/t", "TmpfsOptions": tmpfs}, bind]
+    body = {"Healthcheck": {"Retries": 1, "StartInterval": 1}, "HostConfig": {"Mounts": mounts}}
+    moved = {"Tmpfs": {"/t": "noexec,uid=5,size=4096,mode=1777"}}
+    assert adapt_container(body, {}, (1, 41))[0] == {
+        "Healthcheck": {"Retries": 1},
+        "HostConfig": {"Mounts": [], "Binds": ["/a:/b:ro,rslave"], **moved},
+    }
+    assert adapt_container(body, {}, (1, 52))[0] == body | {"HostConfig": {"Mounts": [bind], **moved}}

@@ -7,9 +7,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from swarm_agent.agent.tasks.container import BadMount, create_body, needed_api
+from swarm_agent.agent.tasks.container import BadMount, create_body
 from swarm_agent.agent.tasks.content_store import FileMount
 from swarm_agent.network.model.contract import ContainerNetwork
+from swarm_agent.objects.spec.engine_needs import find_need
 from swarm_agent.objects.spec.normalise import normalise
 from swarm_agent.objects.spec.specs import ServiceSpec, TaskTemplate
 from swarm_agent.objects.stored.records import NetworkAddress, Revision, Task
@@ -233,11 +234,11 @@ def test_secrets_and_configs_are_mounted_read_only() -> None:
     ("fields", "version", "what"),
     [
         ({}, (0, 0), ""),
-        ({"Healthcheck": {"StartInterval": 10**9}}, (1, 44), "--health-start-interval"),
-        ({"Mounts": [{"Type": "bind", "Source": "/a", "Target": "/b", "BindOptions": {"CreateMountpoint": True}}]}, (1, 42), "mount /b"),
+        ({"Healthcheck": {"StartInterval": 10**9}}, (0, 0), ""),
+        ({"Mounts": [{"Type": "bind", "Source": "/a:1", "Target": "/b", "BindOptions": {"CreateMountpoint": True}}]}, (1, 42), "mount /b"),
         ({"Mounts": [{"Type": "bind", "Source": "/a", "Target": "/b", "BindOptions": {"ReadOnlyForceRecursive": True}}]}, (1, 44), "bind-recursive"),
         ({"Mounts": [{"Type": "volume", "Source": "data", "Target": "/b", "VolumeOptions": {"Subpath": "c"}}]}, (1, 45), "volume-subpath"),
-        ({"Mounts": [{"Type": "tmpfs", "Target": "/b", "TmpfsOptions": {"Options": [["noexec"]]}}]}, (1, 46), "options of tmpfs /b"),
+        ({"Mounts": [{"Type": "tmpfs", "Target": "/b", "TmpfsOptions": {"Options": [["noexec"]]}}]}, (0, 0), ""),
     ],
 )  # fmt: skip
 def test_what_older_engines_would_leave_out(
@@ -245,7 +246,7 @@ def test_what_older_engines_would_leave_out(
 ) -> None:
     template = normalise({"ContainerSpec": {"Image": "a", **fields}}, TaskTemplate)
     revision = Revision(id="r", service_id="s", template=template)
-    needed, why = needed_api(revision)
+    needed, _, why, _ = find_need(template)
     assert needed == version
     assert what in why
     for mount in create_body(TASK, revision, PLAIN)["HostConfig"]["Mounts"]:

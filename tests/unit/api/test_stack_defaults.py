@@ -318,6 +318,6 @@ def test_deployer_sees_the_setting_but_not_all_volumes(shop):
         await set_label(s)
         identity = Identity(id="ci", role="deployer", stacks=("shop",), expires=0)
         sources = add_swarm_state(ScopedBackend(s.home.backend, identity), Sources(files=(), contents={}))
-        assert (sources.swarm_defaults, sources.volumes) == ("recommended", None)
+        assert (sources.swarm_defaults, sources.volumes) == ("recommended", frozenset())
 
     shop(story)

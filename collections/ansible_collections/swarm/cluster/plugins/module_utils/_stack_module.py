@@ -40,6 +40,7 @@ class StackModule:
         self.recovery = _recovery.Recovery(self.client, self.params["resume"])
         # In check mode: the kind and name of each secret and config that would have a new version by now.
         self.renewed: set[tuple[str, str]] = set()
+        self.warned: set[str] = set()
 
     def run(self) -> Json:
         if self.params["request"]:
@@ -240,7 +241,9 @@ class StackModule:
 
     def warn(self, warnings: Iterable[str]) -> None:
         for text in warnings:
-            self.module.warn(text)
+            if text not in self.warned:
+                self.warned.add(text)
+                self.module.warn(text)
 
     def services(self) -> list[Json]:
         return list(self.fetch()["Services"])

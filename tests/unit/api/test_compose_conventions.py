@@ -1,0 +1,166 @@
+"""Compose's conventions under the recommended defaults, and plans that no engine would start."""
+
+import pytest
+
+from swarm_agent.agent.tasks.container import create_body
+from swarm_agent.objects import features
+from tests.ansible.in_process import Modules
+from tests.unit.agent.test_container import PLAIN, TASK
+from tests.unit.api import test_stacks
+from tests.unit.api.backend_double import replace
+from tests.unit.api.test_stack_defaults import DOCKER, RECOMMENDED, find
+
+shop = test_stacks.shop
+
+
+async def deploy(s, fields, head=RECOMMENDED, tail=""):
+    s.write("compose.yaml", f"{head}services:\n  a: {{image: a, {fields}}}\n{tail}")
+    return "\n".join(await s.deploy())
+
+
+def get_revision(s, name="a"):
+    return s.home.backend.store.revisions.get(find(s, name).revision_id)
+
+
+def get_access(s):
+    host = create_body(TASK, get_revision(s), PLAIN)["HostConfig"]
+    return host.get("Privileged"), host.get("PidMode")
+
+
+def set_engines(s, **versions):
+    for node in list(s.home.backend.store.nodes.all()):
+        description = replace(node.description, engine_version=versions[node.description.hostname])
+        s.home.backend.put(replace(node, description=description))
+
+
+def test_host_access_follows_the_file(shop):
+    async def story(s):
+        assert "warning" not in await deploy(s, "privileged: true, pid: host")
+        assert get_access(s) == (True, "host")
+        assert features.needed_by(get_revision(s)) == features.LEVEL_11
+        await deploy(s, "privileged: false, pid: host")
+        assert get_access(s) == (None, "host")
+        assert "must run in one service" in await deploy(s, "privileged: true, pid: 'service:b'")
+        assert get_access(s) == (True, None)
+        await deploy(s, "privileged: true", DOCKER)
+        assert get_access(s) == (True, None)
+        strict = "pid: host, deploy: {labels: {swarm-agent.singleton: strict}}"
+        await deploy(s, "")
+        assert "could outlive the task's lease" in await deploy(s, strict)
+
+    shop(story)
+
+
+def test_switch_grants_no_host_access_until_asked(shop):
+    async def story(s):
+        assert "or use the recommended defaults" in await deploy(s, "privileged: true", DOCKER)
+        for _ in range(2):
+            assert "already runs without it" in await deploy(s, "privileged: true")
+            assert get_access(s) == (None, None)
+        await deploy(s, "privileged: true, deploy: {labels: {swarm-agent.privileged: 'true'}}")
+        assert get_access(s) == (True, None)
+
+    shop(story)
+
+
+@pytest.mark.parametrize(
+    ("head", "words", "expected"),
+    [
+        (RECOMMENDED, ["shop"], "P=shop-a"),
+        (RECOMMENDED + "name: shop\n", [], "P=shop-a"),
+        (RECOMMENDED + "name: other\n", ["shop"], "P=shop-a"),
+        (RECOMMENDED + "x-a: ${COMPOSE_PROJECT_NAME:?}\n", ["shop"], "P=shop-a"),
+        (DOCKER, ["shop"], "P=-a"),
+    ],
+)
+def test_variable_has_the_name_of_the_project(shop, head, words, expected):
+    async def story(s):
+        s.write("a.env", "P=${COMPOSE_PROJECT_NAME}-a\n")
+        s.write("compose.yaml", head + "services: {a: {image: a, env_file: a.env}}")
+        await s.ctl("deploy", "-d", *words)
+        assert find(s, "a").spec.task_template.container_spec.env == (expected,)
+
+    shop(story)
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "condition"),
+    [
+        ("", "restart: always", "on-failure"),
+        ("", "deploy: {restart_policy: {condition: unless-stopped}}", "on-failure"),
+        ("", "", None),
+        ("ports: ['80']", "restart: always", None),
+        ("healthcheck: {test: x}", "restart: always", None),
+        ("", "restart: always, depends_on: [a]", None),
+    ],
+)
+def test_only_a_likely_one_shot_stays_stopped(shop, own, other, condition):
+    async def story(s):
+        tail = f"  b: {{image: b, {other}}}"
+        assert ("is not restarted" in await deploy(s, own, tail=tail)) == bool(condition)
+        policy = find(s, "a").spec.task_template.restart_policy
+        assert (policy and policy.condition) == condition
+        assert await deploy(s, own, tail=tail) == "nothing has changed"
+
+    shop(story)
+
+
+def test_ipv6_subnet_is_ignored_without_ipv6(shop):
+    async def story(s):
+        ipam = "{config: [{subnet: 172.22.1.0/24}, {subnet: 'fd00:1::/64'}]}"
+        await deploy(s, "", tail=f"networks: {{default: {{enable_ipv6: false, ipam: {ipam}}}}}")
+        network = await s.home.get("/networks/shop_default?scope=swarm")
+        assert [one["Subnet"] for one in network["IPAM"]["Config"]] == ["172.22.1.0/24"]
+
+    shop(story)
+
+
+@pytest.mark.parametrize(
+    ("fields", "cause"),
+    [
+        ("mem_limit: 5m", "below 6 MiB"),
+        ("network_mode: host, sysctls: {net.core.somaxconn: 9}", "set it on the hosts"),
+        ("logging: {driver: json-file, options: {max-files: '3'}}", "has no option max-files"),
+        ("logging: {driver: local, options: {max-size: big}}", "a size such as 10m"),
+        ("tmpfs: ['/t:bind']", "invalid option 'bind' of tmpfs /t"),
+    ],
+)
+def test_what_cannot_start_is_refused(shop, fields, cause):
+    async def story(s):
+        assert cause in await deploy(s, fields)
+        assert not len(s.home.backend.store.services)
+
+    shop(story)
+
+
+def test_subpath_needs_a_new_engine(shop):
+    async def story(s):
+        fields = "volumes: [{type: volume, source: v, target: /v, volume: {subpath: a}}], scale: 2"
+        set_engines(s, host1="20.10.24+dfsg1", host2="25.0.5")
+        assert "needs Engine 26: upgrade" in await deploy(s, fields, tail="volumes: {v: }")
+        set_engines(s, host1="20.10.24+dfsg1", host2="26.1.5")
+        await deploy(s, fields, tail="volumes: {v: }")
+        store = s.home.backend.store
+        assert {store.nodes.get(one.node_id).description.hostname for one in store.tasks.all()} == {"host2"}
+
+    shop(story)
+
+
+def test_each_risk_is_reported_once(shop, capsys):
+    async def story(s):
+        set_engines(s, host1="20.10.24", host2="28.0.0")
+        fields = "volumes: ['/srv/a:/a:z'], cpu_shares: 2, environment: [A=$UNSET_VARIABLE], scale: 3"
+        more = (
+            ", healthcheck: {test: x, start_interval: 1s}, deploy: {placement: {constraints: [node.id==x]}}"
+        )
+        text = f"services:\n  a: {{image: a, {fields}{more}}}\n  b: {{image: b, {fields}, mem_limit: 5m}}"
+        s.write("compose.yaml", text)
+        risks = ("UNSET_VARIABLE", "selinux", "/srv/a is on no node", "start interval", "below 6 MiB")
+        planned = await s.ctl("plan", "shop")
+        assert planned.count("constraints: scheduling constraints") == 1
+        options = {"compose": [str(s.folder / "compose.yaml")], "resolve_image": "never", "detach": True}
+        result = await Modules(s.home, capsys).run("swarm_stack", check=True, name="shop", **options)
+        for output in (planned, "\n".join(result["warnings"]), "\n".join(await s.deploy())):
+            assert {risk: output.count(risk) for risk in risks} == dict.fromkeys(risks, 1)
+
+    shop(story)

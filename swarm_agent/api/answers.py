@@ -292,6 +292,7 @@ class StackChangeView(ApiAnswer, frozen=True, kw_only=True):
     changes: Maybe[list[FieldChange]] = UNSET
     tasks: Maybe[dict[str, int]] = UNSET
     placement: Maybe[list[StepView]] = UNSET
+    discards: Maybe[list[str]] = UNSET  # only in plans: the paths of anonymous volumes whose data is lost
 
 
 class StackAppliedView(ApiAnswer, frozen=True, kw_only=True):

@@ -2,20 +2,30 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
+
 from msgspec.structs import replace
 
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.identities.scoped_backend import ScopedBackend
 from swarm_agent.api.service_images.facts import read_image_facts
 from swarm_agent.compose.sources import Sources
+from swarm_agent.control.tasks import live
+from swarm_agent.images import catalog
+from swarm_agent.objects import features, kept_volumes
+from swarm_agent.objects.commands import ApplyStack
+from swarm_agent.objects.errors import FailedPrecondition
+from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.images import is_uploaded
 from swarm_agent.objects.labels.options import DEFAULTS
+from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import ServiceSpec, StackSpec
 from swarm_agent.objects.spec.stack_errors import name_errors
 from swarm_agent.objects.stored.policy_records import StackPolicy
 from swarm_agent.objects.volumes import list_volume_keys
 from swarm_agent.recommended import choice, table
 from swarm_agent.recommended.digests import get_image
+from swarm_agent.recommended.image_volumes import get_deployed_image
 from swarm_agent.recommended.table import ServiceFacts
 from swarm_agent.store import View
 
@@ -51,33 +61,77 @@ def find_stored(view: View, spec: ServiceSpec) -> ServiceSpec | None:
     return next((one.spec for one in view.services.by("name", (spec.name or "").lower())), None)
 
 
-async def fill_stack(backend: Reader, stack: StackSpec, *, is_plan: bool) -> StackSpec:
+async def fill_stack(backend: Reader, command: ApplyStack) -> StackSpec:
     """Return the stack with the defaults that the labels of its services select."""
+    stack = command.spec
+    specs = [spec for spec in stack.services if _needs_image(spec, find_stored(backend.store, spec))]
+    facts = await gather_facts(backend, specs, command.registry_auth, command.name, is_plan=command.dry_run)
     services = []
     for spec in stack.services:
         with name_errors("service", spec):
-            has_choice = DEFAULTS in spec.labels
-            services.append(await fill_service(backend, spec, is_plan=is_plan) if has_choice else spec)
+            own = facts.get(spec.name) or ServiceFacts(find_stored(backend.store, spec))
+            needs_defaults = DEFAULTS in spec.labels or spec.name in facts
+            services.append(fill_service(backend.store, spec, own) if needs_defaults else spec)
     return replace(stack, services=tuple(services))
 
 
-async def fill_service(backend: Reader, spec: ServiceSpec, *, is_plan: bool = False) -> ServiceSpec:
-    """A plan does not upload its builds, so it assumes that they have the volumes of the previous build."""
+def _needs_image(spec: ServiceSpec, stored: ServiceSpec | None) -> bool:
+    keeps_volumes = stored is not None and bool(kept_volumes.list_kept(stored.name, stored.task_template))
+    return not defaults.is_job(spec) and (choice.is_recommended(spec) or keeps_volumes)
+
+
+async def gather_service_facts(backend: Reader, spec: ServiceSpec, login: str) -> ServiceFacts:
     stored = find_stored(backend.store, spec)
-    volumes = await read_image_volumes(backend, spec)
-    if volumes is None and is_plan and is_uploaded(get_image(spec)):
-        volumes = (stored and await read_image_volumes(backend, stored)) or ()
-    return table.fill(spec, ServiceFacts(stored, volumes))
+    if not _needs_image(spec, stored):
+        return ServiceFacts(stored)
+    return (await gather_facts(backend, [spec], {spec.name or "": login}))[spec.name]
 
 
-async def read_image_volumes(backend: Reader, spec: ServiceSpec) -> tuple[str, ...] | None:
-    """Return the ``VOLUME`` paths of an uploaded image; None if they are unknown or no row needs them.
+async def gather_facts(
+    backend: Reader,
+    specs: Sequence[ServiceSpec],
+    logins: Mapping[str, str],
+    stack: str = "",
+    *,
+    is_plan: bool = False,
+) -> dict[str | None, ServiceFacts]:
+    """Return the facts by service name.
 
-    An engine may know those of a registry's image, but only after a pull: a repeated deployment would then
-    differ from the first.
+    A plan does not upload its builds, so it assumes that they are like the previous ones.
     """
-    name = get_image(spec)
-    if not (choice.is_recommended(spec) and is_uploaded(name) and table.may_start_first(spec)):
-        return None
-    facts = (await read_image_facts(backend, [spec])).get(name)
-    return None if facts is None else facts.volumes
+    stored = {spec.name: find_stored(backend.store, spec) for spec in specs}
+    wanted, assumed = [], set()
+    for spec in specs:
+        before = stored[spec.name]
+        image = get_deployed_image(spec, before)
+        if is_plan and is_uploaded(image) and catalog.find_image(backend.store, image) is None:
+            assumed.add(spec.name)
+            image = get_image(before) if before else ""
+        container = replace(defaults.container(spec.task_template), image=image)
+        wanted.append(replace(spec, task_template=replace(spec.task_template, container_spec=container)))
+    images = await read_image_facts(backend, wanted, logins, stack=stack)
+    found = {}
+    for spec in wanted:
+        facts = images.get(get_image(spec), ImageFacts() if spec.name in assumed else None)
+        found[spec.name] = ServiceFacts(stored[spec.name], None if facts is None else facts.volumes, facts)
+    return found
+
+
+def fill_service(view: View, spec: ServiceSpec, facts: ServiceFacts) -> ServiceSpec:
+    filled = table.fill(spec, facts)
+    check_inheritance(view, filled)
+    return filled
+
+
+def check_inheritance(view: View, spec: ServiceSpec) -> None:
+    """Refuse new kept volumes if a task's node is too old to move the anonymous data into them."""
+    for service in view.services.by("name", (spec.name or "").lower()):
+        if not kept_volumes.may_inherit(spec.name or "", spec.task_template, service.spec.task_template):
+            continue
+        nodes = (view.nodes.get(task.node_id) for task in view.tasks.by("service", service.id) if live(task))
+        if old := sorted(
+            {n.description.hostname for n in nodes if n and n.feature_level < features.LEVEL_11}
+        ):
+            raise FailedPrecondition(
+                f"service {spec.name} would lose its anonymous volumes: first upgrade {', '.join(old)}"
+            )

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.sources import Remark
+from swarm_agent.objects import kept_volumes
 from swarm_agent.objects.labels.options import PREFIX, SOCKET_LABEL, options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.socket_mounts import USUAL_SOCKETS, normalise_path
@@ -35,7 +36,6 @@ _MINOR = (
     ".restart",  # of depends_on
     ".storage_opt",
 )
-_DEPENDENCIES = ("node_modules", "vendor", ".venv", ".next")  # anonymous volumes that hold no data
 _MAX_NAMES = 5
 
 
@@ -119,13 +119,19 @@ def _has_placement(spec: ServiceSpec) -> bool:
 
 
 def _note_anonymous_volumes(given: ComposeFields, key: str, spec: ServiceSpec) -> None:
-    for mount in defaults.container(spec.task_template).mounts or ():
-        folder = posixpath.basename((mount.target or "").rstrip("/"))
-        if mount.type == "volume" and not mount.source and folder not in _DEPENDENCIES:
+    """Note only new ones, because the plan of an update names the others."""
+    if given.reading.is_recommended:
+        return
+    deployed = given.reading.sources.deployed.get(spec.name or "")
+    mounts = (deployed and defaults.container(deployed.task_template).mounts) or ()
+    known = {kept_volumes.normalize(mount.target) for mount in mounts}
+    for path in kept_volumes.list_unkept(spec.labels, spec.task_template):
+        if path not in known:
+            folder = posixpath.basename(path)
             given.note(
                 "volumes",
-                f"{mount.target} loses its data whenever the task is replaced: to keep it, "
-                f"write {key}-{folder}:{mount.target}, and declare {key}-{folder} in the section volumes:",
+                f"{path} loses its data whenever the task is replaced: to keep it, "
+                f"write {key}-{folder}:{path}, and declare {key}-{folder} in the section volumes:",
             )
 
 

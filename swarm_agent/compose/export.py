@@ -12,6 +12,7 @@ import yaml
 
 from swarm_agent.compose import stack_defaults
 from swarm_agent.compose.nodes import unquoted_value
+from swarm_agent.objects import kept_volumes
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.labels.options import DEFAULTS
@@ -129,7 +130,7 @@ class _Project:
         mode, networks = self._networks(spec, template.networks or ())
         endpoint = spec.endpoint_spec
         return {
-            **self._container(container),
+            **self._container(spec.name or "", container),
             **_given(
                 network_mode=mode,
                 networks=networks,
@@ -150,7 +151,7 @@ class _Project:
             ),
         }
 
-    def _container(self, container: ContainerSpec) -> Json:
+    def _container(self, service: str, container: ContainerSpec) -> Json:
         dns, mounts = container.dns_config, container.mounts or ()
         env = dict(line.partition("=")[::2] if "=" in line else (line, None) for line in container.env or ())
         return _given(
@@ -183,7 +184,7 @@ class _Project:
             dns=list((dns and dns.nameservers) or ()),
             dns_search=list((dns and dns.search) or ()),
             dns_opt=list((dns and dns.options) or ()),
-            volumes=[self._mount(mount) for mount in mounts if not _has_options(mount)],
+            volumes=[self._mount(_unname(service, mount)) for mount in mounts if not _has_options(mount)],
             tmpfs=[_tmpfs(mount) for mount in mounts if _has_options(mount)],
             secrets=[self._content("secrets", ref.secret_name, ref.file) for ref in container.secrets or ()],
             configs=[
@@ -283,6 +284,11 @@ def _external(short: str, name: str | None) -> Json:
 # --- fields --------------------------------------------------------------------------------------------------------------
 def _duration(nanoseconds: int | None) -> str | None:
     return None if nanoseconds is None else duration_text(nanoseconds)
+
+
+def _unname(service: str, mount: Mount) -> Mount:
+    """A deployment gives a kept volume the same name again."""
+    return Mount(type="volume", target=mount.target) if kept_volumes.is_kept(service, mount) else mount
 
 
 def _has_options(mount: Mount) -> bool:

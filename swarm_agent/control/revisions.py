@@ -13,6 +13,7 @@ from typing import Any
 
 import msgspec
 
+from swarm_agent.objects import kept_volumes
 from swarm_agent.objects.labels.http_routes import list_listeners
 from swarm_agent.objects.labels.options import options, wants_discovery
 from swarm_agent.objects.spec import defaults
@@ -133,6 +134,19 @@ def previous_of(view: View, service: Service) -> Revision | None:
         return kept
     targets = (n.target or "" for n in spec.task_template.networks or ())
     return revision_of(service.id, spec, tuple(t for t in targets if view.networks.get(t) is not None))
+
+
+def carry_volumes(
+    view: View, service: Service, spec: ServiceSpec, revision: Revision
+) -> tuple[ServiceSpec, Revision]:
+    """Return the target of a rollback, with the kept volumes that it must not lose."""
+    carried = kept_volumes.carry_over(spec, service.spec)
+    if carried is spec:
+        return spec, revision
+    new = revision_of(
+        service.id, carried, revision.networks, revision.contents, next_number(view, service.id)
+    )
+    return carried, view.revisions.get(new.id) or msgspec.structs.replace(new, has_run=revision.has_run)
 
 
 def next_number(view: View, service_id: str) -> int:

@@ -157,6 +157,7 @@ LEVELS: dict[int, Level] = {
             "checks of a deployment against the containers and data folders of Docker Compose",
             "restores that leave the volume of an unrelated container alone",
             "the recommended defaults, and the rotation of logs",
+            "keeping the volumes of images",
             "privileged tasks, and tasks that share the host's process ids",
             "cause codes of tasks, updates, nodes and attachments, and the time of a slot's recovery",
             "dots in the names of services and networks, names as under Compose, and start timeouts",

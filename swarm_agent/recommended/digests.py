@@ -8,6 +8,7 @@
 
 from __future__ import annotations
 
+from swarm_agent.objects import kept_volumes
 from swarm_agent.objects.images import complete_image, is_uploaded
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import IMAGE_LABEL, ServiceSpec
@@ -22,7 +23,8 @@ def keeps_digest(spec: ServiceSpec, stored: ServiceSpec | None, mode: str, pull_
     if mode == "changed":
         return True
     is_pulled = pull_policy == "always" or is_uploaded(get_image(spec))
-    return is_recommended(spec) and _has_data(spec) and not is_pulled
+    has_data = _has_data(spec) or bool(kept_volumes.list_kept(stored.name, stored.task_template))
+    return is_recommended(spec) and has_data and not is_pulled
 
 
 def get_image(spec: ServiceSpec) -> str:

@@ -1,21 +1,23 @@
 """Fills the recommended defaults into a service's spec, wherever that states no value.
 
-No row changes the task template. Switching the defaults therefore replaces no task, and so loses no
-anonymous volume.
+Only ``image_volumes`` changes the task template. Switching the defaults therefore replaces only tasks with
+anonymous volumes, whose nodes move the data into the named ones.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from swarm_agent.objects.kept_volumes import UNREAD_IMAGE
 from swarm_agent.objects.labels.options import DEFAULTS, LOGS, NAMES, PREFIX, START_TIMEOUT, options
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL, Mount, ServiceSpec, UpdateConfig
 from swarm_agent.objects.volumes import classify_mount, list_mounts
 from swarm_agent.recommended.choice import is_recommended
+from swarm_agent.recommended.image_volumes import ServiceFacts as ServiceFacts  # noqa: PLC0414
+from swarm_agent.recommended.image_volumes import continue_volumes, keep_volumes
 
 _AFFINITY = f"{PREFIX}volume-affinity"
 _START_FIRST = "start-first"
@@ -23,15 +25,9 @@ LABELS = (DEFAULTS, _AFFINITY, NAMES, START_TIMEOUT, LOGS)
 """The labels that switching the defaults may change."""
 
 
-class ServiceFacts(NamedTuple):
-    """What the rows need besides the spec."""
-
-    stored: ServiceSpec | None = None
-    image_volumes: tuple[str, ...] | None = None  # the image's VOLUME paths; None: unknown
-
-
 def fill(spec: ServiceSpec, facts: ServiceFacts) -> ServiceSpec:
     """Return the spec with the defaults that its label selects. Raises InvalidSpec for an invalid label."""
+    spec = (keep_volumes if is_recommended(spec) else continue_volumes)(spec, facts)
     spec = _keep_waiting(spec, facts.stored)
     if is_recommended(spec):
         for row in ROWS:
@@ -64,12 +60,21 @@ def _connect_as_compose(spec: ServiceSpec, _facts: ServiceFacts) -> ServiceSpec:
 def _start_first(spec: ServiceSpec, facts: ServiceFacts) -> ServiceSpec:
     """A routed service without a ``rollback_config`` rolls back in its update order."""
     update, rollback = spec.update_config or UpdateConfig(parallelism=1), spec.rollback_config
-    if facts.image_volumes != () or not may_start_first(spec) or update.order == "stop-first":
+    if not may_start_first(spec) or _may_have_image_volumes(spec, facts) or update.order == "stop-first":
         return spec
     if rollback is not None and not rollback.order:
         rollback = replace(rollback, order=_START_FIRST)
     update = replace(update, order=update.order or _START_FIRST)
     return replace(spec, update_config=update, rollback_config=rollback)
+
+
+def _may_have_image_volumes(spec: ServiceSpec, facts: ServiceFacts) -> bool:
+    """An unchanged image that cannot be read at the moment does not change the order."""
+    if facts.image_volumes is not None:
+        return bool(facts.image_volumes)
+    is_unchanged = facts.stored is not None and UNREAD_IMAGE not in spec.labels
+    stored = facts.stored.update_config if facts.stored and is_unchanged else None
+    return stored is None or stored.order != _START_FIRST or bool(options(spec.labels).ephemeral_volumes)
 
 
 ROWS: tuple[Callable[[ServiceSpec, ServiceFacts], ServiceSpec], ...] = (

@@ -4,6 +4,7 @@ import pytest
 
 from tests.ansible import test_outcomes
 from tests.ansible.test_workloads import Lists, service, stack
+from tests.lib.fake_engine import Program
 from tests.lib.sim_images import MadeImage, make_layer, push
 from tests.sim.test_sim_outcomes import ROUTE
 
@@ -130,3 +131,16 @@ def test_lists_refuse_a_missing_external_volume_before_any_change(swarm):
         stack({"db": {"image": "web:1", "volumes": ["old:/data"]}}, volumes={"old": {"external": True}})
     ]
     assert "no node has the external volume old" in Lists(swarm).refuse(services=[service()], stacks=stacks)
+
+
+@pytest.mark.parametrize("options", [{}, {"mounts": DATA}, {"exclusive": True}])
+def test_volume_of_an_image_is_kept(swarm, options):
+    engine = swarm.cluster["m1"].engine
+    engine.registry = {**engine.registry, "db:1": Program(config={"Volumes": {"/uploads": {}}})}
+    swarm.declare("later:1", wait=False, **options)
+    assert list_labels(swarm)["unread-image"] == "later:1"
+    for labels in ({}, {"labels": {"swarm-agent.defaults": "docker"}}):
+        declare_twice(swarm, "db:1", **options, **labels)
+        mount = swarm.cluster.service("web").spec.task_template.container_spec.mounts[-1]
+        assert (mount.target, mount.source[:12]) == ("/uploads", "web_uploads-")
+        assert "unread-image" not in list_labels(swarm)

@@ -111,6 +111,7 @@ class Container:
         self.error = ""
         self.health = ""
         self.volumes: dict[str, bool] = {}  # name -> whether nobody gave it one
+        self.mounts: list[dict[str, Any]] = []  # with those of the image, and the names of anonymous ones
         self.created = 0  # seconds since the epoch
         self.listens_at = 0.0  # on the loop's clock
         self.run = 0  # counts starts, so that a late timer knows it is late
@@ -120,6 +121,9 @@ class Container:
         self.is_exit_lost = False  # the engine reports it as running until it is stopped
         self.is_abandoned = False  # the engine reports it as exited, although its process runs
         self.signals: list[int] = []  # sent without the engine
+
+    def list_mounts(self) -> list[dict[str, Any]]:
+        return self.mounts or (self.body.get("HostConfig") or {}).get("Mounts") or []
 
     @property
     def running(self) -> bool:
@@ -415,7 +419,7 @@ class FakeEngine:
                 "Created": c.created,
                 "Command": " ".join([*(c.body.get("Entrypoint") or ()), *(c.body.get("Cmd") or ())]),
                 "Image": c.body["Image"],
-                "Mounts": [_show_mount(m) for m in (c.body.get("HostConfig") or {}).get("Mounts") or ()],
+                "Mounts": [_show_mount(m) | {"Destination": m.get("Target")} for m in c.list_mounts()],
                 "ImageID": _tagged(c.body["Image"]),
             }
             for c in self.containers.values()
@@ -434,19 +438,26 @@ class FakeEngine:
             return _message(404, f"No such image: {body['Image']}")
         if error := self._find_write_error():
             return _message(500, error)
-        await asyncio.sleep(self.images[_tagged(body["Image"])].create_s)
+        program = self.images[_tagged(body["Image"])]
+        await asyncio.sleep(program.create_s)
         self._serial += 1
         if name in self.containers:
             return _message(409, f'Conflict. The container name "/{name}" is already in use.')
         container = Container(f"{self._serial:08x}{self._rng.getrandbits(224):056x}", name, body)
         container.created = self.now() // 10**9
-        for mount in (body.get("HostConfig") or {}).get("Mounts") or ():
+        mounts = list((body.get("HostConfig") or {}).get("Mounts") or ())
+        of_image = program.config.get("Volumes") or ()
+        uncovered = sorted(set(of_image) - {mount["Target"] for mount in mounts})
+        for mount in (*mounts, *({"Type": "volume", "Target": path} for path in uncovered)):
             if mount["Type"] == "volume":
                 source = mount.get("Source") or f"{self._rng.getrandbits(256):064x}"
                 container.volumes[source] = not mount.get("Source")
                 self._make_volume(
                     source, mount.get("VolumeOptions", {}).get("DriverConfig", {}).get("Options")
                 )
+                container.mounts.append({**mount, "Source": source})
+            else:
+                container.mounts.append(mount)
         self.containers[name] = container
         self._emit(container, "create")
         return _json(201, {"Id": container.id, "Warnings": list(self.faults.create_warnings)})

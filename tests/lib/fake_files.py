@@ -12,6 +12,7 @@ class FakeFiles:
         self.held: dict[str, dict[str, File]] = {}
         self.full = False
         self.writable = {}
+        self.folders = {}  # what a test has written, by the path of a volume
 
     def reboot(self) -> None:
         """What is in memory is gone."""
@@ -28,6 +29,11 @@ class FakeFiles:
 
     async def make_writable(self, folder, owner) -> None:
         self.writable[folder] = owner
+
+    async def move_folder(self, source, target) -> bool:
+        if source in self.folders and target not in self.folders:
+            self.folders[target] = self.folders.pop(source)
+        return source not in self.folders
 
     async def wipe(self, task_id: str) -> None:
         self.held.pop(task_id, None)

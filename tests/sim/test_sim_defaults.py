@@ -96,7 +96,7 @@ def test_order_follows_the_volumes_of_an_uploaded_image(is_index):
         return [change["Path"] for change in plan["Changes"][0]["Changes"]]
 
     async def story(c):
-        assert await deploy(c, "web:1") is None
+        assert await deploy(c, "web:1") == "start-first"
         assert await deploy(c, await upload(c, 1, Volumes=None)) == "start-first"
         assert await plan_build(c) == ["TaskTemplate.ContainerSpec.Image"]
         assert await deploy(c, await upload(c, 2, Volumes={"/data": {}})) is None

@@ -141,11 +141,12 @@ class ContainerController:
         self.ports = self._shared.ports.pick(self.task.id, self.revision, self.ports)
         if (await self._inspect()).phase is not ContainerPhase.MISSING:
             return
+        await self._setup.inherit_volumes()
         if held := await self._setup.describe_held_ports():
             raise TaskFailed(held)
         if self._step is not None and self._step.image:
             self._step.local_image = await self._setup.pull(self._step.image)
-        image = await self._setup.pull(self._image)
+        image = await self._setup.pull_checked(self._image)
         await self._setup.create(self._adapter, lambda body: {**body, "Image": image})
         await self._inspect()
 

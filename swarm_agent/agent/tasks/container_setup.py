@@ -19,12 +19,13 @@ from swarm_agent.agent.tasks.container import create_body
 from swarm_agent.agent.tasks.content_store import ContentStore
 from swarm_agent.agent.tasks.draining import LookAt, connections_of
 from swarm_agent.agent.tasks.host_ports import HostPorts
+from swarm_agent.agent.tasks.inherited_volumes import describe_unkept, inherit_volumes
 from swarm_agent.agent.tasks.lease import Lease
 from swarm_agent.agent.tasks.route_port import PortAccess
 from swarm_agent.agent.tasks.task_networks import attach_request
 from swarm_agent.agent.tasks.task_socket import TaskSocket
 from swarm_agent.network.model.contract import ContainerNetwork, NodeNetwork
-from swarm_agent.objects import ports
+from swarm_agent.objects import kept_volumes, ports
 from swarm_agent.objects.errors import FailedPrecondition, SwarmError, Unavailable
 from swarm_agent.objects.json_types import Json
 from swarm_agent.objects.spec import defaults
@@ -84,11 +85,28 @@ class ContainerSetup:
         self._report_detail = report_detail
         self._lease = shared.lease if revision.singleton else None
         self._details: dict[str, str] = {}
+        self._unkept = ""  # why the image must not start
 
     async def pull(self, image: str) -> str:
         """Make an image available, and return the name or id that it has on this node."""
         logins, report = self._logins.get(image, ()), partial(self._set_detail, "image")
         return await self._shared.images.ensure(image, logins, task=self._task, report=report)
+
+    async def pull_checked(self, image: str) -> str:
+        """Like ``pull``, but raise Unavailable if the image has volumes that the deployment had to keep."""
+        if not self._unkept:  # a waiting task does not pull again
+            image = await self.pull(image)
+            self._unkept = await describe_unkept(self._engine, self._task, self._revision.template, image)
+        if self._unkept:
+            raise Unavailable(self._unkept)
+        return image
+
+    async def inherit_volumes(self) -> None:
+        if kept := kept_volumes.list_kept(self._task.service_name, self._revision.template):
+            template = self._shared.contents.expanded(self._task, self._revision).template
+            mounts = {one.target: one for one in defaults.container(template).mounts or ()}
+            named = {path: mounts[one.target] for path, one in kept.items()}
+            await inherit_volumes(self._engine, self._shared.contents.files, self._task, named)
 
     def _set_detail(self, subject: str, detail: str, code: str = "") -> None:
         self._details[subject] = detail

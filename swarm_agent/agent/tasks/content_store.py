@@ -33,7 +33,7 @@ class ContentStore:
 
     def __init__(self, node_id: str, files: Files, check_paths: CheckPaths | None = None) -> None:
         self._check_paths = check_paths
-        self._files = files
+        self.files = files
         self._pieces: dict[str, Piece] = {}
         self.node = Node(id=node_id, spec=NodeSpec())
 
@@ -88,8 +88,8 @@ class ContentStore:
             )
             for i, (t, piece) in enumerate(zip(wanted, pieces, strict=True))
         }
-        files = await join_archives(files, defaults.container(revision.template).mounts or (), self._files)
-        paths = await self._files.write(task.id, tuple(files.values()))
+        files = await join_archives(files, defaults.container(revision.template).mounts or (), self.files)
+        paths = await self.files.write(task.id, tuple(files.values()))
         return tuple(FileMount(path, target) for path, target in zip(paths, files, strict=True))
 
     async def prepare_start(self, task: Task, revision: Revision, engine: Engine, container: str) -> None:
@@ -97,14 +97,14 @@ class ContentStore:
         if self._check_paths is not None:
             await self._check_paths(task, revision)
         await self.provide(task, revision)
-        await open_data_volumes(engine, container, revision.template, self._files)
+        await open_data_volumes(engine, container, revision.template, self.files)
 
     async def wipe(self, task_id: str) -> None:
-        await self._files.wipe(task_id)
+        await self.files.wipe(task_id)
 
     async def tasks(self) -> list[str]:
         """Ids of the tasks that have files on this node."""
-        return await self._files.tasks()
+        return await self.files.tasks()
 
     def _piece(self, target: Target, id_: str) -> Piece:
         piece = self._pieces.get(id_)

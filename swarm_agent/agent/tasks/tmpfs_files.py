@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import ctypes
+import errno
 import os
 import re
 import shutil
@@ -66,6 +67,9 @@ class Files(Protocol):
     async def make_writable(self, folder: Path, owner: tuple[int, int] | None) -> None:
         """Let a container write to a volume that root still owns. ``owner``: its user, if that is numeric."""
 
+    async def move_folder(self, source: Path, target: Path) -> bool:
+        """Replace an empty folder with another one. Return False if both have files. Safe to repeat."""
+
 
 class TmpfsFiles:
     def __init__(self, folder: Path = FOLDER) -> None:
@@ -88,6 +92,9 @@ class TmpfsFiles:
 
     async def make_writable(self, folder: Path, owner: tuple[int, int] | None) -> None:
         await self._access(folder, lambda: _make_writable(folder, owner))
+
+    async def move_folder(self, source: Path, target: Path) -> bool:
+        return await self._access(source, lambda: _move_folder(source, target))
 
     async def _access(self, path: Path, call: Callable[[], T]) -> T:
         """Run one call for a path at a time, or the retries on a hung mount would take all threads."""
@@ -153,6 +160,24 @@ class TmpfsFiles:
         self._folder.chmod(0o700)
         if _file_system(self._folder) not in _IN_MEMORY:
             _mount(self._folder)
+
+
+def _move_folder(source: Path, target: Path) -> bool:
+    try:
+        if source.name in (
+            one.name for one in source.parent.iterdir()
+        ):  # raises if the parent is missing too
+            source.rename(target)
+    except OSError as err:
+        if err.errno in (errno.ENOTEMPTY, errno.EEXIST):
+            return not any(source.iterdir())
+        raise
+    folder = os.open(target.parent, os.O_RDONLY)
+    try:
+        os.fsync(folder)
+    finally:
+        os.close(folder)
+    return True
 
 
 def _make_writable(folder: Path, owner: tuple[int, int] | None) -> None:

@@ -14,6 +14,7 @@ from swarm_agent.objects.spec.normalise import normalise, parse_json
 from swarm_agent.objects.spec.specs import STACK_LABEL, ServiceSpec
 from swarm_agent.policy.admission import check_ownership
 from swarm_agent.recommended import choice, table
+from swarm_agent.recommended.digests import get_image
 
 
 async def fill(backend: Reader, request: Request) -> Response:
@@ -30,7 +31,11 @@ async def fill(backend: Reader, request: Request) -> Response:
     of_swarm = recommended_defaults.find_swarm_choice(backend.store)
     chosen = choice.choose(spec.labels.get(DEFAULTS), [stored] if stored else [], of_swarm)
     spec = choice.record(spec, chosen, stored)
+    login = request.header("x-registry-auth")
+    facts = await recommended_defaults.gather_service_facts(backend, spec, login)
     if stored is not None and flag(request, "partial"):
-        volumes = await recommended_defaults.read_image_volumes(backend, stored)
-        spec = table.keep_orders(spec, table.ServiceFacts(stored, volumes))
-    return json_response(msgspec.to_builtins(await recommended_defaults.fill_service(backend, spec)))
+        before = facts
+        if get_image(stored) != get_image(spec) or not choice.is_recommended(spec):
+            before = await recommended_defaults.gather_service_facts(backend, stored, login)
+        spec = table.keep_orders(spec, before)
+    return json_response(msgspec.to_builtins(recommended_defaults.fill_service(backend.store, spec, facts)))

@@ -18,12 +18,12 @@ from swarm_agent.control.orchestrator.dependencies import cycle
 from swarm_agent.control.orchestrator.update import going, is_unfinished
 from swarm_agent.control.references import dealt_with, must_be_kept, resolve_contents
 from swarm_agent.control.replica_count import check_scalable, keep_live_count
-from swarm_agent.control.revisions import next_number, revise, revision_of
+from swarm_agent.control.revisions import carry_volumes, next_number, revise, revision_of
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.service_logins import assign_logins
 from swarm_agent.control.volumes import admission as volume_admission
 from swarm_agent.http.server import HttpError
-from swarm_agent.objects import features, ports
+from swarm_agent.objects import features, kept_volumes, ports
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, Unimplemented
 from swarm_agent.objects.images import known_digest_kept
 from swarm_agent.objects.labels import host_paths, http_routes
@@ -150,6 +150,7 @@ def back_to(
     """The writes of a rollback to ``spec`` and its ``revision``."""
     check_changeable(now)
     must_be_kept(view, revision)
+    spec, revision = carry_volumes(view, now, spec, revision)
     spec = keep_live_count(spec, now.spec, rollback=True)
     check_scalable(view, spec)
     known = view.revisions.get(revision.id) is not None
@@ -267,6 +268,7 @@ def warnings(view: View, usage: ClusterUsage, service: Service, *, forecast: boo
         + http_admission.list_warnings(view, service)
         + (list_update_warnings(view, usage, service, revision) if forecast and revision is not None else [])
         + volumes.list_warnings(view, service)
+        + kept_volumes.list_warnings(service.previous_spec, service.spec)
     )
 
 

@@ -30,7 +30,7 @@ from swarm_agent.control.orchestrator import dependencies, update_volumes
 from swarm_agent.control.orchestrator.dependencies import is_paused_at_gate
 from swarm_agent.control.references import dealt_with, references
 from swarm_agent.control.replica_count import keep_live_count
-from swarm_agent.objects import features
+from swarm_agent.objects import features, kept_volumes
 from swarm_agent.objects.commands import ApplyStack
 from swarm_agent.objects.errors import (
     AlreadyExists,
@@ -177,7 +177,7 @@ class StackDraft:
                 self._follow(stack)
             return
         specs = {spec.name: spec for spec in stack.spec.services if spec.name not in plan.removed}
-        specs |= {one.spec.name: one.spec for one in plan.restored}
+        specs |= {one.spec.name: self._carry_volumes(one.spec) for one in plan.restored}
         spec = msgspec.structs.replace(stack.spec, services=tuple(specs.values()))
         stack = self._append(msgspec.structs.replace(stack, spec=spec), "rollback", message)
         self._follow(stack)
@@ -336,9 +336,13 @@ class StackDraft:
             if owner is not None and owner.spec.name in declared[type(owner).__name__.lower()]:
                 yield ref.owner, ref.number
 
+    def _carry_volumes(self, spec: ServiceSpec) -> ServiceSpec:
+        there: Service | None = self._theirs(Service, spec.name)
+        return spec if there is None else kept_volumes.carry_over(spec, there.spec)
+
     def _restore_service(self, restored: RestoredService, message: str) -> None:
         there: Service | None = self._theirs(Service, restored.spec.name)
-        if not self._service(restored.spec, restored.registry_auth, restored.versions):
+        if not self._service(self._carry_volumes(restored.spec), restored.registry_auth, restored.versions):
             return
         service, revision = self.services[-1]
         if service.job is not None:

@@ -17,6 +17,7 @@ from swarm_agent.api.leader.stack_draft import StackDraft, find_named, list_of_s
 from swarm_agent.api.leader.writes import check_shared_data
 from swarm_agent.api.recommended_defaults import fill_stack
 from swarm_agent.api.resolve import content_of
+from swarm_agent.api.service_images.discards import list_discards
 from swarm_agent.control.plan import forecast
 from swarm_agent.http.server import HttpError, Response, json_response
 from swarm_agent.images import catalog
@@ -40,7 +41,7 @@ async def apply(backend: Leader, command: ApplyStack) -> Response:
     """The changes, made or, with ``dry_run``, forecast."""
     await backend.read_barrier()
     with locate_errors(command.spec.origins or {}):
-        spec = await fill_stack(backend, command.spec, is_plan=command.dry_run)
+        spec = await fill_stack(backend, command)
         return await _apply(backend, msgspec.structs.replace(command, spec=spec))
 
 
@@ -62,7 +63,7 @@ async def _apply(backend: Leader, command: ApplyStack) -> Response:
         draft = prepare()
     if command.dry_run:
         _check_uploaded(backend, draft)
-        return json_response(draft.describe(forecast_placements(backend, draft)))
+        return json_response(await _describe_plan(backend, draft))
     early: list[_EarlyContent] = []
     try:
         if is_divided:
@@ -77,6 +78,15 @@ async def _apply(backend: Leader, command: ApplyStack) -> Response:
         await _take_back(backend, early)
         raise
     return json_response(draft.describe({}))
+
+
+async def _describe_plan(backend: Leader, draft: StackDraft) -> Json:
+    plan = draft.describe(forecast_placements(backend, draft))
+    discards = await list_discards(backend, draft.services, draft.removed)
+    for change in plan["Changes"]:
+        if change["Kind"] == "service" and change["Name"] in discards:
+            change["Discards"] = discards[change["Name"]]
+    return plan
 
 
 def _check_uploaded(backend: Leader, draft: StackDraft) -> None:

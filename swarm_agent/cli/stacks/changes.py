@@ -24,6 +24,8 @@ def print_changes(
         tasks = ", ".join(f"{n} {action}" for action, n in sorted((change.get("Tasks") or {}).items()))
         print(f"{change['Kind']} {change['Name']} {said}{': ' if tasks else ''}{tasks}")
         print_fields(change, show_values=show_values)
+        if change.get("Discards"):
+            print(f"  discards the data in {', '.join(change['Discards'])}, which has no named volume")
         printed = set()  # replicas have the same reasons
         for step in change.get("Placement") or ():
             if step["Action"] != "keep":

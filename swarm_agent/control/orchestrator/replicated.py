@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from msgspec.structs import replace
 
@@ -14,6 +14,7 @@ from swarm_agent.control.orchestrator.slot_index import SlotIndex
 from swarm_agent.control.tasks import aim, live, make, stopped
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes import claims
+from swarm_agent.objects import kept_volumes
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.options import options
 from swarm_agent.objects.spec import defaults
@@ -29,11 +30,17 @@ def scale(p: Transaction, service: Service, seen: SlotIndex) -> None:
         s for s in seen.open.keys() - seen.waiting if taken(service, seen.open[s])
     )
     have = len(seen.present) + len(seen.older) + len(open_taken)
+    # Slots with kept volumes are added above and removed from above, so the oldest data stays in use.
+    is_ordered = have != wanted and kept_volumes.list_kept(service.spec.name, service.spec.task_template)
+    ordered = sorted(map(int, (*seen.present, *seen.older, *open_taken))) if is_ordered else []
     if have < wanted:
+        first = ordered[-1] + 1 if ordered else 1
         resumed = [] if have else _list_claimed_slots(p, service)
         free = (
             n
-            for n in itertools.chain(resumed, (n for n in range(1, wanted + have + 1) if n not in resumed))
+            for n in itertools.chain(
+                resumed, (n for n in range(first, first + wanted + have) if n not in resumed)
+            )
             if n not in seen.present and n not in seen.older and n not in open_taken
         )
         if wanted - have > most:
@@ -49,7 +56,7 @@ def scale(p: Transaction, service: Service, seen: SlotIndex) -> None:
             else:
                 seen.add(number, task)
     elif have > wanted:
-        surplus = _surplus(seen, open_taken, wanted)
+        surplus: Sequence[int | str] = ordered[wanted:] or _surplus(seen, open_taken, wanted)
         if len(surplus) > most:
             p.more(Key(KeyKind.SERVICE, service.id))
         for slot in surplus[:most]:

@@ -30,7 +30,7 @@ from swarm_agent.control.orchestrator.update_progress import (
 )
 from swarm_agent.control.references import dealt_with, must_be_kept
 from swarm_agent.control.replica_count import keep_live_count
-from swarm_agent.control.revisions import previous_of
+from swarm_agent.control.revisions import carry_volumes, previous_of
 from swarm_agent.control.service_logins import assign_logins
 from swarm_agent.control.tasks import live, make, stores_causes
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
@@ -254,11 +254,12 @@ def _pause(
 def _roll_back(p: Transaction, service: Service, before: Revision, cause: UpdateCause) -> None:
     """Roll back to the previous revision. The rollback itself cannot be rolled back."""
     assert service.previous_spec is not None
+    spec, before = carry_volumes(p.view, service, service.previous_spec, before)
     if p.view.revisions.get(before.id) is None:
         p.put(before)
     restored = msgspec.structs.replace(
         service,
-        spec=keep_live_count(service.previous_spec, service.spec, rollback=True),
+        spec=keep_live_count(spec, service.spec, rollback=True),
         revision_id=before.id,
         previous_spec=None,
         previous_revision_id="",

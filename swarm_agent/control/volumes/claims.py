@@ -11,9 +11,10 @@ from msgspec.structs import replace
 
 from swarm_agent.control.scheduler.feasibility import options_of
 from swarm_agent.control.tasks import stores_causes
-from swarm_agent.objects import features, volumes
+from swarm_agent.objects import features, kept_volumes, volumes
 from swarm_agent.objects.causes import decoder
 from swarm_agent.objects.enums import NodeState, TaskState
+from swarm_agent.objects.labels.options import DEFAULTS
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.constraints import node_matches
 from swarm_agent.objects.spec.specs import Mount
@@ -116,10 +117,22 @@ def derive_claims(view: View, task: Task) -> list[VolumeClaim]:
     ran.sort(key=lambda t: (t.ready, t.created_at, t.version))
     found = []
     for name in list_owned(view, task):
-        users = [t for t in ran if name in get_mounts(view, t)]
+        users = [t for t in ran if name in get_mounts(view, t) or _bequeaths(view, t, task, name, ran)]
         if claim := _derive_claim(view, task, name, users):
             found.append(claim)
     return found
+
+
+def _bequeaths(view: View, earlier: Task, task: Task, name: str, ran: list[Task]) -> bool:
+    """Whether the data of a kept volume may still be in an anonymous volume of the slot's last task."""
+    mount, revision = get_mounts(view, task)[name], view.revisions.get(earlier.revision_id)
+    if earlier is not ran[-1] or revision is None or not kept_volumes.is_kept(task.service_name, mount):
+        return False
+    if kept_volumes.normalize(mount.target) in kept_volumes.list_covered(revision.template):
+        return False
+    # With the recommended defaults, that task had an image without this volume, and the claim has the data.
+    is_recommended = earlier.service_labels.get(DEFAULTS) == "recommended"
+    return not (is_recommended and view.volume_claims.get(_make_id(task, name)))
 
 
 def _derive_claim(view: View, task: Task, name: str, users: list[Task]) -> VolumeClaim | None:
@@ -148,7 +161,7 @@ def make_claim(task: Task, name: str, copy: VolumeCopy) -> VolumeClaim:
 
 
 def _create_claim(view: View, task: Task, name: str) -> VolumeClaim | None:
-    if is_shared(view.nodes.get(task.node_id), name, get_mounts(view, task)[name]):
+    if is_shared(view.nodes.get(task.node_id), name, get_mounts(view, task).get(name)):
         return None
     service = view.services.get(task.service_id)
     missed: list[Node] = []

@@ -69,8 +69,13 @@ def is_waiting(volume: ManagedVolume) -> bool:
 
 
 def has_placed_writer(view: View, name: str) -> bool:
-    tasks = managed.list_slot_tasks(view, managed.list_writers(view, name))
-    return any(task.node_id and at_work(task) and name in claims.get_mounts(view, task) for task in tasks)
+    """A slot that has yet to inherit an anonymous volume counts too: its data is on that node."""
+    writers = managed.list_writers(view, name)
+    tasks = managed.list_slot_tasks(view, writers)
+    if any(task.node_id and at_work(task) and name in claims.get_mounts(view, task) for task in tasks):
+        return True
+    derived = (claims.derive_claims(view, claims.sketch_task(one.service, one.slot)) for one in writers)
+    return any(c.volume == name and not view.volume_claims.get(c.id) for found in derived for c in found)
 
 
 def is_needed(view: View, usage: ClusterUsage, name: str) -> bool:

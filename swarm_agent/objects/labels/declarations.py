@@ -56,6 +56,10 @@ class MinHealthy(NamedTuple):
         return min(replicas, -(-replicas * self.number // 100) if self.percent else self.number)
 
 
+def _all_or_paths(value: str) -> tuple[str, ...]:
+    return (value,) if value == "all" else host_paths.parse_paths(value)
+
+
 def _text(value: str) -> str:
     if not value.strip():
         raise ValueError("the value is empty")
@@ -362,6 +366,10 @@ OPTIONS = {
         "Records which [defaults](../defaults.md) `swarmctl stack` and the modules fill in."),
     "logs": ServiceLabel("logs", one_of("rotate", "engine"), _LEVEL_11, _FREE,
         "`rotate` [limits the logs](../defaults.md#logs) of new tasks, unless they are configured."),
+    "ephemeral-volumes": ServiceLabel("ephemeral_volumes", LabelValue(_all_or_paths, "`all`, `/a, /b`"),
+        _LEVEL_11, _FREE, "These [volumes of the image](../defaults.md#volumes-of-images) are not kept."),
+    "unread-image": ServiceLabel("unread_image", LabelValue(_text, "an image"), _LEVEL_11, _FREE,
+        "Set by a deployment that [could not read the image](../defaults.md#volumes-of-images)."),
     "secrets": ServiceLabel("secrets", one_of("pin", "track"), _FIRST, _FREE,
         "With `track`, a new version of a secret updates the service."),
     "configs": ServiceLabel("configs", one_of("pin", "track"), _FIRST, _FREE,

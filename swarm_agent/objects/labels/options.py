@@ -115,6 +115,8 @@ class Options(NamedTuple):
     pre_start: PreStart | None = None
     defaults: str = "docker"
     logs: str = "engine"
+    ephemeral_volumes: tuple[str, ...] = ()  # paths, or "all"
+    unread_image: str = ""
     secrets: str = "pin"  # default for references without a label of their own: pin or track
     configs: str = "pin"
     versions: tuple[tuple[str, str], ...] = ()  # ("secret/NAME" or "config/NAME", "track" | "pin" | a number)

@@ -11,6 +11,7 @@ from swarm_agent.api.recommended_defaults import add_swarm_state
 from swarm_agent.compose.sources import Sources
 from swarm_agent.dispatcher.node_status import with_description
 from swarm_agent.objects import features
+from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.objects.stored.identity_records import Identity
 from tests.ansible.in_process import Modules
 from tests.unit.api import test_stacks
@@ -319,5 +320,52 @@ def test_deployer_sees_the_setting_but_not_all_volumes(shop):
         identity = Identity(id="ci", role="deployer", stacks=("shop",), expires=0)
         sources = add_swarm_state(ScopedBackend(s.home.backend, identity), Sources(files=(), contents={}))
         assert (sources.swarm_defaults, sources.volumes) == ("recommended", frozenset())
+
+    shop(story)
+
+
+def test_kept_volumes_are_stable_in_plans_exports_and_outages(shop):
+    async def story(s):
+        registry = s.home.backend.registry
+        registry["registry.test/db:1"] = ImageFacts(volumes=("/var/lib/mysql", "/logs"))
+        s.write("compose.yaml", RECOMMENDED + FILE.replace('["data:', '[/own, "data:'))
+        assert [line for line in await s.deploy("--strict") if not line.endswith("created")] == []
+        mounts = find(s, "db").spec.task_template.container_spec.mounts
+        assert [one.source.partition("-")[0] for one in mounts] == [
+            "shop_data",
+            "shop_db_logs",
+            "shop_db_own",
+        ]
+        assert await s.ctl("diff", "shop") == "shop is as it was deployed\n"
+        s.write("export.yaml", await s.ctl("export", "shop"))
+        assert await s.ctl("plan", "shop", file="export.yaml") == "nothing would change\n"
+        registry["registry.test/db:1"] = None
+        assert await s.deploy("--strict") == ["nothing has changed"]
+
+    shop(story)
+
+
+def test_plan_names_discarded_data_once(shop):
+    async def story(s):
+        s.write("compose.yaml", "services: {web: {image: registry.test/web:1, volumes: [/own]}}")
+        await s.deploy()
+        s.home.backend.settle()
+        s.write("compose.yaml", "services: {web: {image: registry.test/web:2, volumes: [/own]}}")
+        plan = await s.ctl("plan", "shop", "--strict")
+        assert (plan.count("/own"), "discards the data in /own" in plan) == (1, True), plan
+        assert s.home.backend.registry_reads == []
+
+    shop(story)
+
+
+def test_switch_is_refused_while_an_older_node_has_the_data(shop):
+    async def story(s):
+        text = "services: {web: {image: registry.test/web:1, volumes: [/own]}}"
+        s.write("compose.yaml", text)
+        await s.deploy()
+        s.home.backend.settle()
+        s.home.backend.put(*(replace(node, feature_level=10) for node in s.home.backend.store.nodes.all()))
+        s.write("compose.yaml", RECOMMENDED + text)
+        assert "anonymous volumes: first upgrade host" in await s.ctl("deploy", "shop", "-d")
 
     shop(story)

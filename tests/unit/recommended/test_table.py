@@ -1,7 +1,8 @@
-"""The table fills in only what a spec leaves open, and never changes its tasks."""
+"""The table fills in only what a spec leaves open."""
 
 import pytest
 
+from swarm_agent.objects.kept_volumes import list_kept
 from swarm_agent.objects.spec.normalise import normalise
 from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.recommended import choice, table
@@ -23,7 +24,7 @@ def build(labels=(), mounts=(), template=(), **fields):
 
 def fill(spec, facts=NO_VOLUMES):
     filled = table.fill(spec, facts)
-    assert filled.task_template == spec.task_template
+    assert filled.task_template == spec.task_template or list_kept(filled.name, filled.task_template)
     assert table.fill(filled, facts._replace(stored=filled)) == filled
     return filled
 
@@ -44,7 +45,7 @@ def list_orders(spec):
         (build(mounts=[DATA], Mode={"ReplicatedJob": {}}), None),
         (build(mounts=[{**DATA, "ReadOnly": True}]), None),
         (build(mounts=[{**DATA, "VolumeOptions": NFS}]), None),
-        (build(mounts=[{"Type": "volume", "Target": "/data"}]), None),
+        (build(mounts=[{"Type": "volume", "Target": "/data"}]), "require"),
         (build({"swarm-agent.autoscale.max": "3", "swarm-agent.autoscale.cpu": "70%"}, [DATA]), None),
     ],
 )

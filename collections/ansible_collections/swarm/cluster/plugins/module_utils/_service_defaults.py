@@ -6,8 +6,10 @@ The manager has the table. Its values become assignments like stated ones, so C(
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
+from ansible_collections.swarm.cluster.plugins.module_utils import _service_parts as parts
 from ansible_collections.swarm.cluster.plugins.module_utils._client import ApiError
 from ansible_collections.swarm.cluster.plugins.module_utils._compare import Assignment, apply
 
@@ -17,10 +19,25 @@ LEVEL = 11
 LABEL = "swarm-agent.defaults"
 _LABELS = ("Labels",)
 _ORDERS = (("UpdateConfig", "Order"), ("RollbackConfig", "Order"))
+_MOUNTS = ("TaskTemplate", "ContainerSpec", "Mounts")
+
+
+def keeps_volumes(spec: Json) -> bool:
+    """Return whether the swarm may have named one of the service's volumes."""
+    pattern = re.escape(spec.get("Name") or "") + r"_.*-[0-9a-f]{6}(_\{\{\.Task\.Slot\}\})?"
+    return any(
+        re.fullmatch(pattern, one.get("Source") or "") for one in Assignment(_MOUNTS, None).now(spec) or ()
+    )
+
+
+def _add_mounts(stated: list[Assignment], after: Json, filled: Json) -> list[Assignment]:
+    """Add the named volumes that replace anonymous ones."""
+    mounts = Assignment(_MOUNTS, Assignment(_MOUNTS, None).now(filled), parts.mounts)
+    return stated if mounts.holds(after) else [*(one for one in stated if one.path != _MOUNTS), mounts]
 
 
 def add(
-    client: Any, stated: list[Assignment], before: Json, after: Json, *, is_partial: bool
+    client: Any, stated: list[Assignment], before: Json, after: Json, *, is_partial: bool, headers: Json
 ) -> list[Assignment]:
     """Return ``stated`` with the defaults. ``after``: the spec without them.
 
@@ -30,21 +47,24 @@ def add(
     request = apply(after, [Assignment(path, None) for path in omitted if after.get(path[0])])
     try:
         query = {"partial": "true"} if is_partial else None
-        filled = client.call("POST", "/swarm-agent/service-defaults", query, request)
+        filled = client.call("POST", "/swarm-agent/service-defaults", query, request, headers)
     except ApiError as error:
         if error.status != 404:  # an older agent
             raise
         return stated
     labels = filled.get("Labels") or {}
-    if LABEL not in labels:
+    if LABEL not in labels and not keeps_volumes(before):
         return stated
-    added = {name: value for name, value in labels.items() if name not in (after.get("Labels") or {})}
+    stated = _add_mounts(stated, after, filled)
+    given = after.get("Labels") or {}
+    added = {name: value for name, value in labels.items() if given.get(name) != value}
     if any(one.path == _LABELS for one in stated):
         found = [
             Assignment(_LABELS, {**one.value, **added}) if one.path == _LABELS else one for one in stated
         ]
     else:
         found = [*stated, *(Assignment((*_LABELS, name), value) for name, value in added.items())]
+        found += [Assignment((*_LABELS, name), None) for name in given if name not in labels]
     for path in omitted:
         order, old = (Assignment(path, None).now(spec) for spec in (filled, before))
         # A stored stop-first would count as stated from then on.

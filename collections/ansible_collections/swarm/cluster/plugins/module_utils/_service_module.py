@@ -433,10 +433,13 @@ class ServiceModule:
     def add_defaults(self, wanted: list[Any], before: Json, *, is_new: bool = False) -> list[Any]:
         after = _service.complete(before, _compare.apply(before, self.add_omitted(wanted, before)[0]))
         has_choice = any(_service_defaults.LABEL in (spec.get("Labels") or {}) for spec in (before, after))
+        has_choice = has_choice or _service_defaults.keeps_volumes(before)
         if self.level < _service_defaults.LEVEL or not (is_new or has_choice):
             return wanted
         is_partial = not (is_new or self.params["exclusive"])
-        return _service_defaults.add(self.client, wanted, before, after, is_partial=is_partial)
+        return _service_defaults.add(
+            self.client, wanted, before, after, is_partial=is_partial, headers=self.auth_header()
+        )
 
     def add_omitted(self, wanted: list[Any], before: Json) -> tuple[list[Any], list[str]]:
         """With exclusive, the assignments for the whole specification, and the paths that they reset."""

@@ -1,0 +1,87 @@
+"""Moves the data of a slot's anonymous volumes into the kept volumes that replace them.
+
+The folder is renamed, so the move is atomic, needs no space, and does not disturb a task that still runs.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import re
+from collections.abc import Mapping
+from pathlib import Path
+
+from swarm_agent.agent.engine.engine_client import Engine, EngineError
+from swarm_agent.agent.tasks.tmpfs_files import Files
+from swarm_agent.objects import kept_volumes
+from swarm_agent.objects.errors import Unavailable
+from swarm_agent.objects.image_facts import parse_facts
+from swarm_agent.objects.json_types import Json
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import Mount, TaskTemplate
+from swarm_agent.objects.stored.records import Task
+
+log = logging.getLogger(__name__)
+
+_ANONYMOUS = re.compile(r"[0-9a-f]{64}")
+
+
+async def inherit_volumes(engine: Engine, files: Files, task: Task, kept: Mapping[str, Mount]) -> None:
+    """``kept``: by path, with expanded names. Safe to repeat.
+
+    Raises Unavailable, so that the task waits: failing tasks would push the data out of the task history.
+    """
+    try:
+        for old in await _list_previous_mounts(engine, task):
+            mount = kept.get(kept_volumes.normalize(old.get("Destination")))
+            if mount is not None and _ANONYMOUS.fullmatch(old.get("Name") or ""):
+                await _move(engine, files, old["Name"], mount)
+    except EngineError as err:
+        raise Unavailable(f"cannot take over the previous task's anonymous volumes: {err}") from err
+
+
+async def _list_previous_mounts(engine: Engine, task: Task) -> list[Json]:
+    """Return the mounts of the slot's last container that was started."""
+    filters = json.dumps({"label": [f"com.docker.swarm.service.id={task.service_id}"]})
+    listed = await engine.call("GET", "/containers/json", query={"all": "1", "filters": filters})
+    slot = task.name.rpartition(".")[0]
+    started = [
+        one
+        for one in listed
+        if (name := one["Labels"].get("com.docker.swarm.task.name", "")).rpartition(".")[0] == slot
+        and f"/{name}" in one["Names"]  # not its pre-start container
+        and one["State"] != "created"
+    ]
+    return (max(started, key=lambda one: one["Created"])["Mounts"] or []) if started else []
+
+
+async def _move(engine: Engine, files: Files, anonymous: str, mount: Mount) -> None:
+    async def create(name: str) -> Path:
+        labels = (mount.volume_options and mount.volume_options.labels) or {}
+        volume = await engine.call("POST", "/volumes/create", body={"Name": name, "Labels": labels})
+        if volume.get("Options") or volume["Driver"] != "local":
+            raise Unavailable(
+                f"cannot move the data of {mount.target} from volume {anonymous} into volume {name}, which "
+                f"has driver options: copy the data, and remove the slot's stopped containers"
+            )
+        return Path(volume["Mountpoint"])
+
+    source = Path((await engine.call("GET", f"/volumes/{anonymous}"))["Mountpoint"])
+    target = await create(mount.source or "")
+    if await files.move_folder(source, target):
+        return
+    aside = f"{mount.source}-replaced-{anonymous[:12]}"
+    log.warning("volume %s has older data than the previous task: moving that to %s", mount.source, aside)
+    if not (await files.move_folder(target, await create(aside)) and await files.move_folder(source, target)):
+        raise Unavailable(f"cannot move the older data of volume {mount.source}: volume {aside} is not empty")
+
+
+async def describe_unkept(engine: Engine, task: Task, template: TaskTemplate, local_image: str) -> str:
+    """Return why a task must not start: its deployment could not read the image, and that has volumes."""
+    if task.service_labels.get(kept_volumes.UNREAD_IMAGE) != defaults.container(template).image:
+        return ""
+    facts = parse_facts((await engine.call("GET", f"/images/{local_image}/json")).get("Config"))
+    paths = ", ".join(kept_volumes.list_unkept(task.service_labels, template, facts.volumes))
+    return paths and (
+        f"deploy again to keep the data in {paths}: the last deployment could not read the image's volumes"
+    )

@@ -1,0 +1,123 @@
+"""Named volumes that take the place of anonymous ones, so that their data outlives a task. Pure.
+
+Such a *kept* volume is recognized by its name alone, which depends only on the service, the path and the
+slot. Stored data depends on these names, so they cannot change.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import posixpath
+import re
+from collections.abc import Iterable, Sequence
+
+from msgspec.structs import replace
+
+from swarm_agent.objects.labels.options import DEFAULTS, PREFIX, options
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.specs import Labels, Mount, ServiceSpec, TaskTemplate
+from swarm_agent.objects.volumes import TEMPLATED, classify_mount, list_mounts
+
+AFFINITY = f"{PREFIX}volume-affinity"
+UNREAD_IMAGE = f"{PREFIX}unread-image"
+_PER_SLOT = "_{{.Task.Slot}}"
+_MAX_SLUG = 40
+# What a build produces has to come from each new image, and what a process leaves behind is of no value.
+_DISPOSABLE = re.compile(
+    r".*/(node_modules|bower_components|vendor|vendor/bundle|\.?venv|site-packages|__pycache__|deps|_build"
+    r"|\.next|\.nuxt|\.output|\.svelte-kit|\.angular|build|dist|target|bin|obj)"
+    r"|(/var)?/(tmp|run(/.*)?)"
+)
+
+
+def normalize(path: str | None) -> str:
+    return posixpath.normpath(re.sub("/+", "/", path or "."))
+
+
+def build_name(service: str, path: str, *, is_global: bool = False) -> str:
+    """Include the slot even for one replica, because ``docker service scale`` cannot change a mount."""
+    slug = re.sub(r"[^A-Za-z0-9]+", "-", path)[-_MAX_SLUG:].strip("-")
+    digest = hashlib.sha256(f"{service}\0{path}".encode()).hexdigest()[:6]
+    return f"{service}_{slug}-{digest}{'' if is_global else _PER_SLOT}"
+
+
+def is_kept(service: str, mount: Mount) -> bool:
+    source = (mount.source or "").removesuffix(_PER_SLOT)
+    if mount.type != "volume" or not source.startswith(f"{service}_"):
+        return False
+    return source == build_name(service, normalize(mount.target), is_global=True)
+
+
+def list_kept(service: str | None, template: TaskTemplate) -> dict[str, Mount]:
+    """Return the mounts of kept volumes by path."""
+    return {normalize(one.target): one for one in list_mounts(template) if is_kept(service or "", one)}
+
+
+def is_anonymous(mount: Mount) -> bool:
+    """Return whether the task writes to a local volume of its own."""
+    return mount.type == "volume" and not (mount.source or mount.read_only or classify_mount(mount).digest)
+
+
+def list_unkept(labels: Labels, template: TaskTemplate, image_volumes: Iterable[str] = ()) -> list[str]:
+    """Return the paths with data that each new task loses, except where that is intended."""
+    anonymous = [one.target for one in defaults.container(template).mounts or () if is_anonymous(one)]
+    paths = set(map(normalize, (*anonymous, *image_volumes))) - list_covered(template)
+    ephemeral = set(options(labels).ephemeral_volumes)
+    return sorted(path for path in paths if _may_have_data(path) and ephemeral.isdisjoint((path, "all")))
+
+
+def list_covered(template: TaskTemplate) -> set[str]:
+    """Return the paths at which a task has something other than an anonymous volume."""
+    return {
+        normalize(one.target) for one in defaults.container(template).mounts or () if not is_anonymous(one)
+    }
+
+
+def _may_have_data(path: str) -> bool:
+    return path.startswith("/") and path != "/" and TEMPLATED not in path and not _DISPOSABLE.fullmatch(path)
+
+
+def may_inherit(service: str, template: TaskTemplate, earlier: TaskTemplate) -> bool:
+    """Return whether a task of ``earlier`` may have an anonymous volume where ``template`` has a kept one."""
+    return bool(list_kept(service, template).keys() - list_covered(earlier))
+
+
+def set_mounts(spec: ServiceSpec, mounts: Sequence[Mount]) -> ServiceSpec:
+    container = defaults.container(spec.task_template)
+    if tuple(mounts) == (container.mounts or ()):
+        return spec
+    container = replace(container, mounts=tuple(mounts) or None)
+    return replace(spec, task_template=replace(spec.task_template, container_spec=container))
+
+
+def add_kept(spec: ServiceSpec, kept: dict[str, Mount]) -> ServiceSpec:
+    """Return the spec with these mounts at its end, in place of others at their paths."""
+    mounts = defaults.container(spec.task_template).mounts or ()
+    others = [one for one in mounts if normalize(one.target) not in kept]
+    return set_mounts(spec, [*others, *(kept[path] for path in sorted(kept))])
+
+
+def carry_over(earlier: ServiceSpec, present: ServiceSpec) -> ServiceSpec:
+    """Return the spec for a rollback. One from before volumes were kept would start on empty ones."""
+    if earlier.labels.get(DEFAULTS) == "recommended" or list_kept(earlier.name, earlier.task_template):
+        return earlier
+    covered = list_covered(earlier.task_template)
+    kept = {
+        path: one
+        for path, one in list_kept(present.name, present.task_template).items()
+        if path not in covered
+    }
+    if not kept:
+        return earlier
+    affinity = {AFFINITY: present.labels.get(AFFINITY, "require")}
+    return add_kept(replace(earlier, labels=affinity | earlier.labels), kept)
+
+
+def list_warnings(before: ServiceSpec | None, after: ServiceSpec) -> list[str]:
+    """Name the kept volumes that an update leaves behind."""
+    old = list_kept(before.name, before.task_template) if before else {}
+    return [
+        f"the data of {path} is no longer mounted: it stays in volume "
+        f"{(old[path].source or '').replace(_PER_SLOT, '_SLOT')}, which swarmctl volume ls shows"
+        for path in sorted(old.keys() - list_kept(after.name, after.task_template).keys())
+    ]

@@ -1,0 +1,266 @@
+"""Data in the volumes of images through crashes, updates, rollbacks, power cuts and switches."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from tests.lib.fake_engine import Program
+from tests.sim import test_sim_defaults
+from tests.sim.test_sim_defaults import RECOMMENDED
+from tests.sim.test_sim_outcomes import STACK, deploy, release, service
+from tests.sim.test_sim_volumes import BACKED_UP, REPLICATED, simulate
+
+slow = pytest.mark.slow
+CONFIG = {"Volumes": {"/data": {}}}
+IMAGES = {
+    "db:1": Program(config=CONFIG),
+    "db:2": Program(config=CONFIG, pull_s=20),
+    "db:bad": Program(config=CONFIG, start_error="no such program"),
+}
+WORKERS = {"Placement": {"Constraints": ["node.role == worker"]}}
+
+
+def play(story):
+    async def run(c):
+        for name in ("m1", "w1", "w2"):
+            c[name].engine.registry = {**c[name].engine.registry, **IMAGES}
+        await story(c)
+
+    test_sim_defaults.play(run, workers=2)
+
+
+def database(image="db:1", labels=RECOMMENDED, replicas=1, **more):
+    spec = service("db", image, labels, replicas, **more)
+    spec["TaskTemplate"] |= WORKERS
+    return spec
+
+
+def locate(c, task):
+    """Return the folders of the task's host, and the one that the task has at /data."""
+    host = c.host_of(task.node_id)
+    (name,) = (one["Source"] for one in host.engine.containers[task.name].mounts if one["Target"] == "/data")
+    return host.files.folders, Path(host.engine.volumes[name]["Mountpoint"])
+
+
+def write(c):
+    for task in c.running("shop_db"):
+        folders, path = locate(c, task)
+        folders[path] = task.slot
+
+
+def read(c):
+    return sorted(folders.get(path, 0) for folders, path in (locate(c, one) for one in c.running("shop_db")))
+
+
+def get_host(c):
+    return c.host_of(c.running("shop_db")[0].node_id)
+
+
+async def crash(c):
+    engine = get_host(c).engine
+    engine.fail(engine.running()[0])
+    await asyncio.sleep(15)
+
+
+@slow
+def test_data_survives_a_crash_an_update_a_rollback_a_power_cut_and_a_removal():
+    async def story(c):
+        await release(c, database())
+        write(c)
+        await crash(c)
+        await release(c, database("db:2"))
+        assert read(c) == [1]
+        await release(c, database("db:bad"), guarded=True)
+        await c.until_running("shop_db", 1)
+        host = get_host(c)
+        await host.power_cut()
+        await asyncio.sleep(40)
+        host.start()
+        await asyncio.sleep(30)
+        assert read(c) == [1]
+        await c.api("DELETE", STACK)
+        await asyncio.sleep(10)
+        await release(c, database())
+        assert read(c) == [1]
+
+    play(story)
+
+
+@pytest.mark.parametrize("order", ["stop-first", pytest.param("start-first", marks=slow)])
+def test_switch_moves_the_data_of_each_replica(order):
+    async def story(c):
+        swarm = await c.api("GET", "/swarm")
+        spec = swarm["Spec"] | {"Orchestration": {"TaskHistoryRetentionLimit": 0}}
+        await c.api("POST", "/swarm/update", spec, f"version={swarm['Version']['Index']}")
+        await release(c, database(labels={}, replicas=3))
+        write(c)
+        await release(c, database("db:2", replicas=3, UpdateConfig={"Order": order}))
+        assert read(c) == [1, 2, 3]
+        await release(c, database("db:1", {"swarm-agent.defaults": "docker"}, 3))
+        assert read(c) == [1, 2, 3]
+
+    play(story)
+
+
+@slow
+@pytest.mark.parametrize("way", ["stack", "automatic", "service"])
+def test_rollback_of_the_switch_keeps_the_data(way):
+    async def story(c):
+        await release(c, database(labels={}))
+        write(c)
+        policy = {"FailureAction": "rollback" if way == "automatic" else "pause"}
+        await release(c, database("db:bad", UpdateConfig=policy), guarded=way == "stack")
+        if way == "service":
+            found = await c.api("GET", "/services/shop_db")
+            query = f"version={found['Version']['Index']}&rollback=previous"
+            await c.api("POST", "/services/shop_db/update", found["Spec"], query)
+        await asyncio.sleep(30)
+        assert read(c) == [1]
+        await release(c, database("db:1", {}))
+        await crash(c)
+        assert read(c) == [1]
+
+    play(story)
+
+
+@slow
+def test_switch_waits_for_the_node_of_the_anonymous_volume():
+    async def story(c):
+        await release(c, database(labels={}))
+        write(c)
+        host = get_host(c)
+        await host.stop()
+        await deploy(c, database())
+        await asyncio.sleep(60)
+        host.start()
+        await asyncio.sleep(40)
+        assert read(c) == [1]
+
+    play(story)
+
+
+@slow
+def test_present_anonymous_data_wins_over_an_older_named_volume():
+    async def story(c):
+        await release(c, database())
+        folders, path = locate(c, c.running("shop_db")[0])
+        folders[path], node = "older", c.running("shop_db")[0].node_id
+
+        def drop_mounts(spec):
+            spec["Labels"].pop("swarm-agent.defaults")
+            spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = []
+            spec["TaskTemplate"]["Placement"] = {"Constraints": [f"node.id == {node}"]}
+
+        await c.update("shop_db", drop_mounts)
+        await asyncio.sleep(20)
+        write(c)
+        await release(c, database())
+        assert read(c) == [1]
+        assert [data for path, data in folders.items() if "-replaced-" in path.name] == ["older"]
+
+    play(story)
+
+
+@slow
+def test_scaling_down_keeps_the_first_replica():
+    async def story(c):
+        await release(c, database())
+        write(c)
+        await c.scale("shop_db", 3)
+        await c.until_running("shop_db", 3)
+        assert read(c) == [0, 0, 1]
+        write(c)
+        first = next(task for task in c.running("shop_db") if task.slot == 1)
+        engine = c.host_of(first.node_id).engine
+        engine.fail(engine.containers[first.name])
+        await asyncio.sleep(1)  # a replica that is not running would be removed first
+        for replicas in (1, 3):
+            await c.scale("shop_db", replicas)
+            await asyncio.sleep(20)
+            assert read(c) == [1, 2, 3][:replicas]
+
+    play(story)
+
+
+@slow
+def test_unread_image_does_not_start_until_a_deployment_has_read_it():
+    async def story(c):
+        del c["m1"].engine.registry["db:1"], c["m1"].engine.registry["web:1"]
+        web = service("web", "web:1", RECOMMENDED)
+        web["TaskTemplate"] |= WORKERS
+        await deploy(c, database(), web)
+        await c.until_running("shop_web", 1)
+        await asyncio.sleep(10)
+        (task,) = c.tasks("shop_db")
+        assert "deploy again to keep the data in /data" in task.status.message + task.status.err
+        assert (await release(c, database(), web))["State"] == "succeeded"
+        assert "swarm-agent.unread-image" not in c.service("shop_db").spec.labels
+        write(c)
+        await crash(c)
+        assert read(c) == [1]
+
+    play(story)
+
+
+def test_plan_names_what_an_update_discards():
+    async def plan(c, *services):
+        body = {"Spec": {"Services": services}, "Prune": True}
+        return [one.get("Discards") for one in (await c.api("POST", f"{STACK}/plan", body))["Changes"]]
+
+    async def story(c):
+        await release(c, database(labels={}))
+        assert await plan(c, database("db:2", {})) == [["/data"]]
+        assert await plan(c, database("db:1", {}, replicas=2)) == [None]
+        assert await plan(c, database("db:2")) == [None]
+        assert await plan(c, service("web", "web:1")) == [["/data"], None]
+
+    play(story)
+
+
+@slow
+@pytest.mark.parametrize("fault", ["stop", "power_cut"])
+def test_database_never_runs_on_a_second_node(fault):
+    """A stopped agent leaves the first server running. The other node cannot start the image."""
+
+    async def story(c):
+        spec = database("web:1")
+        spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = [
+            {"Type": "volume", "Source": "data", "Target": "/data"}
+        ]
+        await release(c, spec)
+        write(c)
+        host = get_host(c)
+        other = c["w2" if host is c["w1"] else "w1"]
+        other.engine.faults.start_error = "no such device" if fault == "power_cut" else ""
+        await getattr(host, fault)()
+        await asyncio.sleep(90)
+        assert (len(host.engine.running()), list(other.engine.volumes)) == (fault == "stop", [])
+        host.start()
+        await asyncio.sleep(40)
+        assert (read(c), len(host.engine.running())) == ([1], 1)
+
+    play(story)
+
+
+@slow
+@pytest.mark.parametrize("labels", [BACKED_UP, REPLICATED])
+def test_switch_with_volume_labels_begins_on_the_nodes_of_the_data(labels):
+    async def story(world):
+        c, world.is_pinned = world.cluster, False
+        await c.start(1, 2)
+        await c.api("POST", "/secrets/create", {"Name": "password", "Data": "eA=="})
+        await c.until("level 11", lambda: "" if c.store.feature_level >= 11 else "lower")
+        for name in ("m1", "w1", "w2"):
+            c[name].engine.registry = {**c[name].engine.registry, **IMAGES}
+        await release(c, database(labels={}, replicas=3))
+        write(c)
+        await release(c, database(labels=RECOMMENDED | labels, replicas=3))
+        await asyncio.sleep(90)
+        await c.until_running("shop_db", 3, 60)
+        assert read(c) == [1, 2, 3]
+        assert sorted(one.owner for one in c.store.volumes.all()) == sorted(
+            t.node_id for t in c.running("shop_db")
+        )
+
+    simulate(story)

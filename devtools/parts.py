@@ -204,7 +204,7 @@ _FEATURES = (
         covers="tests/cluster/https/ "
         + _PROXY
         + _UNITS
-        + _daemon("control/autoscale/")
+        + _daemon("control/autoscale/ control/deployments/release_ agent/tasks/route_")
         + _collection("roles/swarm_agent/tasks/proxy"),
     ),
 )

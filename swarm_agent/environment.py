@@ -23,6 +23,7 @@ from swarm_agent.agent.foreign_data.host_files import HostFolders, LocalFolders
 from swarm_agent.agent.tasks.draining import LookAt, connections_of
 from swarm_agent.agent.tasks.host_ports import IsFree, nobody_listens
 from swarm_agent.agent.tasks.lease import LeaseFolder, LeaseGuard
+from swarm_agent.agent.tasks.route_response import SendRequest, send_request
 from swarm_agent.agent.tasks.tmpfs_files import Files, TmpfsFiles
 from swarm_agent.agent.usage.usage_sampler import KernelUsageReader, UsageReader
 from swarm_agent.agent.volume_steps import StepExecutor
@@ -140,6 +141,9 @@ class Environment:
 
     connect: Connect = connect
     """Finds out whether a task accepts TCP connections; takes its address and port."""
+
+    send_request: SendRequest = send_request
+    """Finds out whether a new task responds to a request of its route."""
 
     sockets: ReadSockets = read_sockets
     """Lists where containers listen."""

@@ -259,6 +259,7 @@ class DeploymentView(ApiAnswer, frozen=True, kw_only=True):
     by: str
     images: list[str]
     omitted_images: int
+    warning: str  # about a release whose requests fail
 
 
 class DriftedView(ApiAnswer, frozen=True, kw_only=True):

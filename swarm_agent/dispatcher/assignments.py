@@ -11,6 +11,7 @@ from swarm_agent.control.orchestrator.slot import FREED_BY_THE_OLD
 from swarm_agent.control.service_logins import get_service_login
 from swarm_agent.control.volumes import managed
 from swarm_agent.objects.enums import NodeState, TaskState
+from swarm_agent.objects.labels import readiness
 from swarm_agent.objects.labels.options import KEEP_IMAGES, options, swarm_label
 from swarm_agent.objects.registries import login_for
 from swarm_agent.objects.spec import defaults
@@ -115,6 +116,33 @@ def assignment(store: Store, task: Task) -> Assignment:
         _drain(store, service, task) if draining(task) else 0,
         _list_required_volumes(store, task),
         store.cluster is not None and swarm_label(store.cluster.spec.labels, KEEP_IMAGES),
+        build_ready_check(store, task),
+    )
+
+
+def build_ready_check(store: Store, task: Task) -> readiness.ReadyCheck | None:
+    """Use the service's present labels, so that a corrected label releases a task that already waits."""
+    service = store.services.get(task.service_id)
+    if service is None or readiness.LABEL not in service.spec.labels:
+        return None
+    chosen, revision = options(service.spec.labels), store.revisions.get(task.revision_id)
+    if revision is None or task.status.state >= TaskState.RUNNING:
+        return None
+    if chosen.ready_path == readiness.AUTO and chosen.route_errors == "ignore":  # a maintenance page
+        return None
+    requests = readiness.list_requests(chosen.ready_path, chosen.routes)
+    old = [
+        other
+        for other in store.tasks.by("slot", slot_index_key(task.service_id, task.slot_key))
+        if other.revision_id != task.revision_id
+        and other.status.started_at
+        and (not other.status.state.terminal or other.status.finished_at >= task.created_at)
+    ]
+    return readiness.ReadyCheck(
+        tuple(one for one in requests if (one.port, one.protocol) in revision.listeners),
+        is_stated=chosen.ready_path != readiness.AUTO,
+        replaces=bool(old),
+        old_address=next((other.node_address for other in old if other.ready), ""),
     )
 
 

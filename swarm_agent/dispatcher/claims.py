@@ -155,7 +155,9 @@ def units(message: Up) -> int:
         case Statuses(items):
             return len(items)
         case UsageReport(sample):
-            return 1 + len(sample.tasks) + (len(sample.routes) + len(sample.targets)) // 10
+            return (
+                1 + len(sample.tasks) + (len(sample.routes) + len(sample.targets) + len(sample.streaks)) // 10
+            )
         case CheckReport(found):
             return DESCRIPTION_UNITS + len(found.troubles)
         case VolumeReports(reports):

@@ -35,6 +35,7 @@ from swarm_agent.objects import features, limits
 from swarm_agent.objects.enums import NodeState, TaskState
 from swarm_agent.objects.errors import SwarmError
 from swarm_agent.objects.examination import Examination
+from swarm_agent.objects.labels.readiness import LABEL as READY_LABEL
 from swarm_agent.objects.ports import PortKey
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import (
@@ -373,6 +374,8 @@ class Dispatcher:
                     if session is not None:
                         session.node_dirty = True
                         session.touch()
+                case Service() if change.old is not None and change.old.spec.labels != change.row.spec.labels:
+                    self._recheck_ready(self._store.tasks.by("service", change.row.id))
                 case ManagedVolume():
                     self.volumes.apply(change)
                 case Cluster():
@@ -393,6 +396,15 @@ class Dispatcher:
                 self._pacer.notify_task(session, task.id, draining=assignments.draining(change.row))
         row: Task = change.row
         self._recheck_held(self._store.tasks.by("slot", slot_index_key(row.service_id, row.slot_key)))
+        if row.status.started_at and not row.ready:
+            self._recheck_ready(self._store.tasks.by("slot", slot_index_key(row.service_id, row.slot_key)))
+
+    def _recheck_ready(self, tasks: Iterable[Task]) -> None:
+        """``assignments.build_ready_check`` depends on a task's slot and on its service's labels."""
+        for task in tasks:
+            is_due = READY_LABEL in task.service_labels and task.status.state < TaskState.RUNNING
+            if is_due and (session := self.sessions.get(task.node_id)) is not None:
+                self._pacer.notify_task(session, task.id, draining=False)
 
     def _recheck_held(self, tasks: Iterable[Task]) -> None:
         """Whether a task keeps running (``assignments.held``) depends on its slot and its node."""

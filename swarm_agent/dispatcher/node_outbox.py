@@ -11,6 +11,7 @@ from collections.abc import Callable
 
 from swarm_agent.dispatcher import assignments
 from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.labels.readiness import ReadyCheck
 from swarm_agent.objects.spec.contents import content_ids
 from swarm_agent.objects.spec.specs import DriverSpec
 from swarm_agent.objects.stored.records import Revision, Task
@@ -29,6 +30,7 @@ class NodeOutbox:
         self._sequence = 0
         self._changed: dict[str, None] | None = None  # ids of tasks that may have changed; None: all
         self._sent: dict[str, int] = {}  # task id -> desired state as last sent
+        self._checks: dict[str, ReadyCheck] = {}  # by task id, as last sent
         self._needs: dict[str, tuple[str, ...]] = {}  # task id -> ids of contents, for tasks that need any
         self._contents: set[str] = set()  # ids of the contents that the node has
         self._revision_of: dict[str, str] = {}  # task id -> revision id, for tasks that were sent
@@ -60,13 +62,13 @@ class NodeOutbox:
                     removed.append(task_id)
                 continue
             task = assignments.told(self._store, task)
-            if self._sent.get(task_id) == task.desired_state:
+            if self._sent.get(task_id) == task.desired_state and not self._has_other_check(task):
                 continue
             revision = self._store.revisions.get(task.revision_id)
             if revision is None or too_old(task, revision):
                 continue
             self._give(task, revision)
-            given.append(assignments.assignment(self._store, task))
+            given.append(self._assign(task))
             log_driver = assignments.choose_log_driver(self._store, task)
             if revision.id not in self._revisions or self._revisions[revision.id] != log_driver:
                 self._revisions[revision.id] = log_driver
@@ -92,6 +94,18 @@ class NodeOutbox:
             and fits(revision)
         }
 
+    def _assign(self, task: Task) -> Assignment:
+        assignment = assignments.assignment(self._store, task)
+        self._checks.pop(task.id, None)
+        if assignment.ready_check is not None:
+            self._checks[task.id] = assignment.ready_check
+        return assignment
+
+    def _has_other_check(self, task: Task) -> bool:
+        if task.id not in self._checks or task.status.state >= TaskState.RUNNING:
+            return False
+        return assignments.build_ready_check(self._store, task) != self._checks[task.id]
+
     def _give(self, task: Task, revision: Revision) -> None:
         if task.id not in self._revision_of:
             self._revision_of[task.id] = revision.id
@@ -105,6 +119,7 @@ class NodeOutbox:
     def _forget(self, task_id: str) -> bool:
         """Forget a task; returns whether it was sent."""
         self._needs.pop(task_id, None)
+        self._checks.pop(task_id, None)
         revision_id = self._revision_of.pop(task_id, "")
         if revision_id:
             self._uses[revision_id] -= 1

@@ -14,13 +14,14 @@ from typing import Any
 import msgspec
 
 from swarm_agent.objects.labels.http_routes import is_proxy
-from swarm_agent.objects.limits import USAGE_TASK_SERIES
+from swarm_agent.objects.limits import USAGE_TASK_SERIES, USAGE_TASKS
 from swarm_agent.objects.samples import (
     ALL_TASKS,
     HISTORY_POINTS,
     HISTORY_STEP_S,
     SAMPLE_INTERVAL_S,
     NodeSample,
+    RequestStreak,
     TrafficSample,
     UsagePoint,
     UsageSample,
@@ -68,6 +69,11 @@ def _select_valid(samples: Mapping[str, TrafficSample], rows: Rows[Any]) -> dict
     }
 
 
+def _is_valid(streak: RequestStreak) -> bool:
+    times = (streak.duration_s, streak.idle_s)
+    return 0 <= streak.errors <= streak.requests < 1 << 48 and all(0 <= x < _MAX_TRAFFIC for x in times)
+
+
 class UsageHistory:
     def __init__(self, view: View, now: float) -> None:
         self._view = view
@@ -100,7 +106,10 @@ class UsageHistory:
         proxy = is_proxy(node.spec.labels)
         routes = _select_valid(sample.routes, self._view.services) if proxy else {}
         targets = _select_valid(sample.targets, self._view.tasks) if proxy else {}
-        sample = msgspec.structs.replace(sample, tasks=accepted, routes=routes, targets=targets)
+        streaks = tuple(filter(_is_valid, sample.streaks[:USAGE_TASKS])) if proxy else ()
+        sample = msgspec.structs.replace(
+            sample, tasks=accepted, routes=routes, targets=targets, streaks=streaks
+        )
         self._latest[node_id] = now, sample
 
     def forget(self, id_: str) -> None:

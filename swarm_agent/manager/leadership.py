@@ -11,6 +11,7 @@ import contextlib
 from collections.abc import Awaitable, Callable, Iterable
 
 from swarm_agent.control.autoscale.autoscaler import Autoscaler
+from swarm_agent.control.deployments.release_watcher import ReleaseWatcher
 from swarm_agent.control.deployments.watcher import DeploymentWatcher
 from swarm_agent.control.diagnostics import deployments
 from swarm_agent.control.loop import ControlLoop
@@ -98,6 +99,9 @@ class Leadership:
                 store, propose, lambda: dispatcher.query_usage(UsageQuery()).nodes, now
             ).run(),
             "stack rollback": lambda: DeploymentWatcher(store, execute, now).run(),
+            "release traffic": lambda: ReleaseWatcher(
+                store, propose, lambda: dispatcher.query_usage(UsageQuery()).nodes, now
+            ).run(),
             "image copies": self._copy_images,
         }
         self.task = asyncio.create_task(self._run(optional), name="leadership")

@@ -85,7 +85,9 @@ class Workload:
             context.task_socket,
             self.volume_steps.prepare_start,
             images=images,
-            port_access=PortAccess(environment.connect, environment.sockets, environment.forward_port),
+            port_access=PortAccess(
+                environment.connect, environment.sockets, environment.forward_port, environment.send_request
+            ),
             check_paths=self._check_mounts,
             find_endangered=self.data.find_endangered,
         )
@@ -94,6 +96,11 @@ class Workload:
             environment.usage(engine), self.worker.runners.values, session.report_usage, environment.now
         )
         self.usage.complete = self.proxy.add_traffic
+        self.proxy.report_at_once = lambda: self._report_traffic(session)
+
+    def _report_traffic(self, session: SessionAgent) -> None:
+        if self.usage.sample is not None:
+            session.report_usage(self.proxy.add_traffic(self.usage.sample), at_once=True)
 
     async def _check_mounts(self, task: Task, revision: Revision) -> None:
         await self.paths.check_start(task, revision)

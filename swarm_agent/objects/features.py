@@ -159,6 +159,7 @@ LEVELS: dict[int, Level] = {
             "the recommended defaults, and the rotation of logs",
             "keeping the volumes of images",
             "privileged tasks, and tasks that share the host's process ids",
+            "requests to new tasks with a route, and the failure of a release whose requests fail",
             "cause codes of tasks, updates, nodes and attachments, and the time of a slot's recovery",
             "dots in the names of services and networks, names as under Compose, and start timeouts",
         ),

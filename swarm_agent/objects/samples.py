@@ -50,6 +50,18 @@ def sum_traffic(samples: Iterable[TrafficSample]) -> TrafficSample:
     return TrafficSample(requests, sum(sample.errors for sample in busy), latency_s)
 
 
+class RequestStreak(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A task's latest requests on one route and proxy host, since most began to fail or to succeed."""
+
+    route_id: str
+    task_id: str
+    requests: int
+    errors: int
+    duration_s: float = 0.0  # from the first to the last
+    idle_s: float = 0.0  # since the last
+    serves: bool = True  # most succeed, or only the last few have failed
+
+
 class NodeSample(msgspec.Struct, frozen=True, omit_defaults=True):
     """``tasks``: by id. The disk is the file system of the engine's data directory."""
 
@@ -60,6 +72,7 @@ class NodeSample(msgspec.Struct, frozen=True, omit_defaults=True):
     # From proxy hosts, without idle ones (feature level 8).
     routes: dict[str, TrafficSample] = {}  # by service id
     targets: dict[str, TrafficSample] = {}  # by the id of a task on any node
+    streaks: tuple[RequestStreak, ...] = ()  # of services that have changed lately (feature level 11)
 
 
 class UsagePoint(msgspec.Struct, frozen=True, rename="pascal", gc=False):

@@ -11,7 +11,16 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from swarm_agent.objects.kept_volumes import UNREAD_IMAGE
-from swarm_agent.objects.labels.options import DEFAULTS, LOGS, NAMES, PREFIX, START_TIMEOUT, options
+from swarm_agent.objects.labels import readiness
+from swarm_agent.objects.labels.options import (
+    DEFAULTS,
+    LOGS,
+    NAMES,
+    PREFIX,
+    ROUTE_ERRORS,
+    START_TIMEOUT,
+    options,
+)
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL, Mount, ServiceSpec, UpdateConfig
 from swarm_agent.objects.volumes import classify_mount, list_mounts
@@ -21,7 +30,7 @@ from swarm_agent.recommended.image_volumes import continue_volumes, keep_volumes
 
 _AFFINITY = f"{PREFIX}volume-affinity"
 _START_FIRST = "start-first"
-LABELS = (DEFAULTS, _AFFINITY, NAMES, START_TIMEOUT, LOGS)
+LABELS = (DEFAULTS, _AFFINITY, NAMES, START_TIMEOUT, LOGS, readiness.LABEL, ROUTE_ERRORS)
 """The labels that switching the defaults may change."""
 
 
@@ -57,6 +66,13 @@ def _connect_as_compose(spec: ServiceSpec, _facts: ServiceFacts) -> ServiceSpec:
     return _add_label(_add_label(spec, NAMES, "compose"), START_TIMEOUT, "5m")
 
 
+def _check_releases(spec: ServiceSpec, _facts: ServiceFacts) -> ServiceSpec:
+    """Only a node knows whether the image has a health check, so ``auto`` leaves that to it."""
+    if not options(spec.labels).routes:
+        return spec
+    return _add_label(_add_label(spec, readiness.LABEL, readiness.AUTO), ROUTE_ERRORS, "fail")
+
+
 def _start_first(spec: ServiceSpec, facts: ServiceFacts) -> ServiceSpec:
     """A routed service without a ``rollback_config`` rolls back in its update order."""
     update, rollback = spec.update_config or UpdateConfig(parallelism=1), spec.rollback_config
@@ -81,6 +97,7 @@ ROWS: tuple[Callable[[ServiceSpec, ServiceFacts], ServiceSpec], ...] = (
     _wait_for_data,
     _rotate_logs,
     _connect_as_compose,
+    _check_releases,
     _start_first,
 )
 

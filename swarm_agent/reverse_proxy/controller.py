@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 
 import msgspec
@@ -27,7 +27,7 @@ from swarm_agent.reverse_proxy.failing_routes import FailingRoutes
 from swarm_agent.reverse_proxy.mirror import delete_files
 from swarm_agent.reverse_proxy.password_server import PasswordServer
 from swarm_agent.reverse_proxy.runtime_api import TIMEOUT_S, ProxyUnavailable
-from swarm_agent.reverse_proxy.traffic import STATISTICS_COMMAND, TrafficMeter
+from swarm_agent.reverse_proxy.traffic import SERVER_STATISTICS_COMMAND, STATISTICS_COMMAND, TrafficMeter
 from swarm_agent.system import service_manager
 from swarm_agent.system.waiting import wait_for_event
 
@@ -35,6 +35,7 @@ log = logging.getLogger(__name__)
 
 UNIT = "swarm-agent-proxy.service"
 CHECK_INTERVAL_S = 1.0
+WATCH_INTERVAL_S = 0.5
 RETRY_S = 0.1  # until a failure has lasted long enough to be reported
 RELOAD_S = 30.0  # until a reload counts as failed, and is repeated
 
@@ -58,7 +59,8 @@ class ReverseProxy:
         self._changed = asyncio.Event()
         self._has_view = False
         self._started = False  # this agent has asked systemd to start the unit
-        self._sample_at = 0.0
+        self._sample_at = self._read_at = 0.0
+        self.report_at_once: Callable[[], None] = lambda: None  # sends the usage report
         self._reloaded_at: float | None = None  # while HAProxy is outdated
         self._reload_error = ""
         self._passwords = PasswordServer(directory / PASSWORD_SOCKET)
@@ -74,7 +76,10 @@ class ReverseProxy:
     def add_traffic(self, sample: NodeSample) -> NodeSample:
         """Return the usage report with the latest rates, of the busiest tasks if there are too many."""
         targets = sorted(self.meter.target_rates.items(), key=lambda item: -item[1].requests)[:USAGE_TASKS]
-        return msgspec.structs.replace(sample, routes=self.meter.route_rates, targets=dict(targets))
+        streaks = self.failing.tasks.list_streaks(self._read_at)
+        return msgspec.structs.replace(
+            sample, routes=self.meter.route_rates, targets=dict(targets), streaks=streaks
+        )
 
     async def run(self) -> None:
         while True:
@@ -139,16 +144,36 @@ class ReverseProxy:
         await self._passwords.apply(view.routes)
         unfinished = await driver.apply(view, self._peers)
         await self.access_log.apply(driver, view)
-        if (now := asyncio.get_running_loop().time()) >= self._sample_at:
-            statistics = await driver.api.send(STATISTICS_COMMAND, "# pxname,")
-            self.meter.record(statistics, driver.pid, driver.backends, now)
-            self.failing.record(view, statistics, driver.backends, now)
-            self._sample_at = now + SAMPLE_INTERVAL_S
+        now = asyncio.get_running_loop().time()
+        await self._read_counters(driver, view, now)
         if not driver.is_outdated:
             self._reloaded_at, self._reload_error = None, ""
         elif not unfinished:  # the files are complete
             await self._reload(now)
         return unfinished
+
+    async def _read_counters(self, driver: ProxyDriver, view: ProxyView, now: float) -> None:
+        """After a change of tasks, read theirs in every pass, because a release is judged within seconds."""
+        tasks = self.failing.tasks
+        if now >= self._sample_at:
+            statistics = await driver.api.send(STATISTICS_COMMAND, "# pxname,")
+            self.meter.record(statistics, driver.pid, driver.backends, now)
+            self._sample_at = now + SAMPLE_INTERVAL_S
+        elif tasks.has_other_tasks(view) or (
+            tasks.is_watching(now) and now - self._read_at >= WATCH_INTERVAL_S
+        ):
+            statistics = await driver.api.send(SERVER_STATISTICS_COMMAND, "# pxname,")
+        else:
+            return
+        self.record_outcomes(view, statistics, driver.backends, now)
+
+    def record_outcomes(
+        self, view: ProxyView, statistics: str, backends: Mapping[str, str], now: float
+    ) -> None:
+        self._read_at = now
+        self.failing.record(view, statistics, backends, now)
+        if self.failing.tasks.is_urgent:
+            self.report_at_once()
 
     async def _reload(self, now: float) -> None:
         """The new process takes over the listening sockets. If it cannot start, the old one keeps serving."""

@@ -15,6 +15,7 @@ from typing import NamedTuple
 from swarm_agent.network.model.proxy_view import ProxyView
 from swarm_agent.objects.examination import PROXY_ERRORS, TASK_ERRORS, Trouble
 from swarm_agent.reverse_proxy.configuration import ServerKey
+from swarm_agent.reverse_proxy.task_outcomes import TaskOutcomes
 from swarm_agent.reverse_proxy.traffic import parse_rows
 
 MIN_REQUESTS = 10
@@ -51,6 +52,7 @@ class FailingRoutes:
         self._last: dict[ServerKey, _Outcomes] | None = None
         self._streaks: dict[str, _Streak] = {}  # by route id
         self.troubles: tuple[Trouble, ...] = ()
+        self.tasks = TaskOutcomes()
 
     def record(self, view: ProxyView, statistics: str, backends: Mapping[str, str], now: float) -> None:
         ready = {
@@ -63,7 +65,11 @@ class FailingRoutes:
         }
         tasks: defaultdict[str, set[ServerKey]] = defaultdict(set)
         counts: defaultdict[str, _Outcomes] = defaultdict(_Outcomes)
-        for key, outcomes in self._count_new(statistics):
+        counted = self._count_new(statistics)
+        routes = {backend: route_id for route_id, backend in backends.items()}
+        by_task = (((routes.get(key.backend, ""), key.task_id), one.good, one.errors) for key, one in counted)
+        self.tasks.record(view, by_task, now)
+        for key, outcomes in counted:
             if route_id := ready.get(key):
                 tasks[route_id].add(key)
                 counts[route_id] = counts[route_id].add(outcomes)

@@ -10,6 +10,7 @@ from swarm_agent.objects.samples import TrafficSample, sum_traffic
 from swarm_agent.reverse_proxy.configuration import ServerKey
 
 STATISTICS_COMMAND = "show stat -1 6 -1"  # backends and servers
+SERVER_STATISTICS_COMMAND = "show stat -1 4 -1"  # much shorter, because most backends are unused
 _BACKEND = "BACKEND"  # the server's name in the row of a whole backend
 
 

@@ -12,6 +12,7 @@ from swarm_agent.objects.commands import AnyCommand, AttachContainer, DetachCont
 from swarm_agent.objects.data_surveys import DataQuery, DataReport
 from swarm_agent.objects.examination import Examination
 from swarm_agent.objects.findings import FindingSet
+from swarm_agent.objects.labels.readiness import ReadyCheck
 from swarm_agent.objects.samples import NodeSample, UsagePoint
 from swarm_agent.objects.stored.identity_records import ClientCredential
 from swarm_agent.objects.stored.image_records import StoredImage
@@ -35,6 +36,7 @@ class Assignment(msgspec.Struct, frozen=True):
     drain: int = 0
     volumes: tuple[str, ...] = ()  # managed ones whose data must be here (feature level 5)
     copies: bool = False  # whether managers keep copies of upstream images (feature level 8)
+    ready_check: ReadyCheck | None = None  # until the task runs (feature level 11)
 
 
 class Piece(msgspec.Struct, frozen=True):

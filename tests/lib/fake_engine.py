@@ -56,6 +56,8 @@ class Program(msgspec.Struct, frozen=True, kw_only=True):
     """With a health check: when it first passes; None for never, it is then unhealthy."""
     listens_after_s: float = 0.0
     """When it first accepts connections."""
+    responds_after_s: float = 0.0
+    """Until then, it responds to requests with status 500."""
     pull_s: float = 0.2
     size: int = 1 << 20
     config: dict[str, Any] = {}
@@ -113,7 +115,7 @@ class Container:
         self.volumes: dict[str, bool] = {}  # name -> whether nobody gave it one
         self.mounts: list[dict[str, Any]] = []  # with those of the image, and the names of anonymous ones
         self.created = 0  # seconds since the epoch
-        self.listens_at = 0.0  # on the loop's clock
+        self.listens_at = self.responds_at = 0.0  # on the loop's clock
         self.run = 0  # counts starts, so that a late timer knows it is late
         self.lock = asyncio.Lock()
         self.ended = asyncio.Event()  # of this run
@@ -485,6 +487,7 @@ class FakeEngine:
         container.ended, container.unnoticed_pid, container.is_abandoned = asyncio.Event(), 0, False
         container.status, container.exit_code, container.error = "running", 0, ""
         container.listens_at = asyncio.get_running_loop().time() + program.listens_after_s
+        container.responds_at = asyncio.get_running_loop().time() + program.responds_after_s
         container.run += 1
         self.starts += 1
         self._emit(container, "start")

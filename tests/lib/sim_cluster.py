@@ -85,6 +85,7 @@ class SimCluster:
         host.engine.registry.update(PROGRAMS)
         host.engine.on_call = lambda method, path: self.note(name, method, path)
         host.feature_level = self.feature_level
+        host.peers = self.hosts
         self.hosts[name] = host
         self.prepare_host(host)
         host.start()

@@ -20,6 +20,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from swarm_agent.agent.disk_room import Room
 from swarm_agent.agent.tasks.draining import Connections
+from swarm_agent.agent.tasks.route_response import ReadyResult
 from swarm_agent.ca import ca
 from swarm_agent.config import AgentConfig
 from swarm_agent.daemon import Daemon
@@ -116,6 +117,8 @@ class SimHost:
         self.resolver_error = ""
         self.path_limits: dict[str, int] = {}  # by gateway: echo requests of this size or more are dropped
         self.deaf: dict[int, str] = {}  # why its tasks accept no connections, by port
+        self.peers = {}  # all hosts, by name
+        self.requests = []  # that it sent to tasks, with their addresses
         self.forwarded: list[tuple[str, int, str]] = []
         self.volumes = None  # see sim_volumes
         self.transmit: Any = None  # sends its notifications; see sim_receivers
@@ -148,6 +151,18 @@ class SimHost:
         )
         early = any(request is not None and request.node_address == address for request in requests)
         return self.deaf.get(port, "connection refused" if early else "")
+
+    async def send_request(self, address, request):
+        self.requests.append((address, request))
+        for host in self.peers.values():
+            local = host.network.view.local if host.network.view is not None else ()
+            ids = {known.task_id for known in local if known.address.partition("/")[0] == address}
+            for one in host.engine.running():
+                if one.task_id in ids:
+                    return ReadyResult(
+                        "gets status 500" * (one.responds_at > asyncio.get_running_loop().time())
+                    )
+        return ReadyResult("gets no valid response", is_connected=False)
 
     async def forward_port(self, pid, address, port, target):
         self.forwarded.append((address, port, target))
@@ -416,6 +431,7 @@ class Process:
             port_is_free=lambda protocol, port: True,
             connections=SimClients(),
             connect=host.connect,
+            send_request=host.send_request,
             sockets=host.read_sockets,
             forward_port=host.forward_port,
             check_resolver=host.check_resolver,

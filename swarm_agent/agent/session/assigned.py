@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 import msgspec
 
 from swarm_agent.objects.errors import SwarmError
+from swarm_agent.objects.labels.readiness import ReadyCheck
 from swarm_agent.objects.stored.records import Revision, Task
 from swarm_agent.rpc.messages import Assignment, Assignments
 
@@ -20,6 +21,7 @@ class Assigned(msgspec.Struct, frozen=True):
     drain: int = 0
     volumes: tuple[str, ...] = ()
     copies: bool = False
+    ready_check: ReadyCheck | None = None
 
 
 class AssignedTasks:
@@ -52,4 +54,12 @@ class AssignedTasks:
             if revision is None:
                 raise SwarmError(f"revision {given.task.revision_id} of task {given.task.id} is missing")
             self._revision_of[given.task.id] = revision.id
-            yield Assigned(given.task, revision, given.logins, given.drain, given.volumes, given.copies)
+            yield Assigned(
+                given.task,
+                revision,
+                given.logins,
+                given.drain,
+                given.volumes,
+                given.copies,
+                given.ready_check,
+            )

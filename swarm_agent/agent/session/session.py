@@ -178,10 +178,10 @@ class SessionAgent:
         self._pending[task_id] = status
         self._news.set()
 
-    def report_usage(self, sample: NodeSample) -> None:
+    def report_usage(self, sample: NodeSample, *, at_once: bool = False) -> None:
         """Send the sample with the next heartbeat if that is near, which saves both sides a wake-up."""
         self._usage = sample
-        if self._beat_s > USAGE_DELAY_S:
+        if at_once or self._beat_s > USAGE_DELAY_S:
             self._news.set()
 
     def report_check(self) -> None:

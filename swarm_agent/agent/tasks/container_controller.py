@@ -21,6 +21,7 @@ from swarm_agent.agent.tasks.health_verdict import HealthVerdict, StartTimeout
 from swarm_agent.agent.tasks.lease import ENDED
 from swarm_agent.agent.tasks.pre_start import PreStartStep, StepFailed
 from swarm_agent.agent.tasks.route_port import RoutePort
+from swarm_agent.agent.tasks.route_response import has_health_check
 from swarm_agent.agent.tasks.task_networks import left, local_addresses
 from swarm_agent.network.host.engine_networks import name_of
 from swarm_agent.network.model import gateway_networks
@@ -28,6 +29,7 @@ from swarm_agent.network.model.contract import NODE_NETWORK_ID
 from swarm_agent.objects.causes.codes import Cause
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.errors import SwarmError
+from swarm_agent.objects.labels.readiness import ReadyCheck
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.stored.records import ContainerStatus, Revision, Task
 from swarm_agent.system.waiting import wait_for_event
@@ -108,6 +110,10 @@ class ContainerController:
         ended = self._adapter.state.missed_exit
         return ended.at if ended is not None else None
 
+    def set_ready_check(self, check: ReadyCheck | None) -> None:
+        if self._route is not None:
+            self._route.responses.check = check
+
     def poke(self) -> None:
         self._news.set()
 
@@ -149,6 +155,8 @@ class ContainerController:
         image = await self._setup.pull_checked(self._image)
         await self._setup.create(self._adapter, lambda body: {**body, "Image": image})
         await self._inspect()
+        if self._route is not None:
+            await self._route.responses.observe_old_task()
 
     async def start(self, sick: Callable[[str], None] = lambda _trouble: None) -> None:
         """Start the container; with a health check, return once it is healthy, and with a route, once its port is open. If one
@@ -352,6 +360,8 @@ class ContainerController:
         if state.inspection:
             self.addresses = local_addresses(self.task, state.inspection) or self.addresses
             self._shared.images.remember(self.task, self._image, state.inspection)
+            if self._route is not None:
+                self._route.responses.has_health_check = has_health_check(state.inspection)
         if self._lease is not None and state.is_alive:
             self._lease.runs(state.id)
         elif state.phase is not ContainerPhase.CREATED:

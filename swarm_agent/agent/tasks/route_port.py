@@ -4,7 +4,8 @@
 2. A program that listens only on its address in an overlay, as one that binds ``$HOSTNAME`` does, gets the
    proxy's connections forwarded to that address. One that listens only on loopback does not.
 3. With the protocol ``h2c`` or ``https``, the port must also respond to the start of that protocol.
-4. A wait that lasts is reported, with the sockets that the program has.
+4. The task must then respond to the requests of ``route_response``, if it has any.
+5. A wait that lasts is reported, with the sockets that the program has.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 
 from swarm_agent.agent.checks.port_report import Connect, connect
+from swarm_agent.agent.tasks.route_response import ResponseGate, SendRequest, send_request
 from swarm_agent.network.dns.resolvconf import ENGINE_RESOLVER
 from swarm_agent.network.kernel.bound_sockets import BoundSocket, ReadSockets, read_sockets
 from swarm_agent.network.kernel.port_forward import ForwardPort, forward_port
@@ -40,6 +42,7 @@ class PortAccess(NamedTuple):
     connect: Connect = connect
     read_sockets: ReadSockets = read_sockets
     forward: ForwardPort = forward_port
+    send_request: SendRequest = send_request
 
 
 def describe_sockets(bound: Iterable[BoundSocket], protocol: str) -> str:
@@ -92,6 +95,8 @@ class RoutePort:
         self._task = task
         self.port, *self._remaining = protocols  # ``port`` is the one that is awaited
         self.is_open = False
+        self.responses = ResponseGate(access.send_request, task.node_address)
+        self._waiting_at = 0  # the port of the last obstacle
         self._delays = generate_backoff(*POLL_S)
         self._forwarded_to = ""
         self._reported = ""
@@ -105,7 +110,7 @@ class RoutePort:
         while obstacle := await self._find_obstacle(pid):
             if obstacle != self._reported and now() >= self._report_at:
                 self._reported, self._report_at = obstacle, now() + REPORT_EVERY_S
-                report(f"{NOT_LISTENING} {self.port}: {obstacle}")
+                report(f"{NOT_LISTENING} {self._waiting_at}: {obstacle}")
             if await wait_for_event(interrupt, next(self._delays)):
                 return
         self.is_open = True
@@ -113,6 +118,9 @@ class RoutePort:
     async def _find_obstacle(self, pid: int) -> str:
         while not (obstacle := await self._probe(pid)) and self._remaining:
             self.port, self._forwarded_to, self._reported = self._remaining.pop(0), "", ""
+        self._waiting_at = self.port
+        if not obstacle and (found := await self.responses.find_obstacle()):
+            self._waiting_at, obstacle = found
         return obstacle
 
     async def _probe(self, pid: int) -> str:

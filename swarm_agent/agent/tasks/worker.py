@@ -173,6 +173,7 @@ class Worker:
         task = assignment.task
         runner = self.runners.get(task.id)
         if runner is not None:
+            runner.controller.set_ready_check(assignment.ready_check)
             runner.aim(task.desired_state, assignment.drain)
             return
         if task.id in self._closing:
@@ -183,6 +184,7 @@ class Worker:
         controller = ContainerController(
             self._shared, task, assignment.revision, assignment.logins, assignment.volumes
         )
+        controller.set_ready_check(assignment.ready_check)
         self.runners[task.id] = Runner(
             controller,
             self._report,

@@ -115,6 +115,7 @@ class UsageSampler:
         self._now = now
         self._host: RateWindow | None = None
         self._tasks: dict[str, RateWindow] = {}
+        self.sample: NodeSample | None = None  # the last one, without the figures of ``complete``
         self.latest: UsageReading | None = None
         self.complete: Callable[[NodeSample], NodeSample] = lambda sample: sample  # adds other figures
 
@@ -144,5 +145,6 @@ class UsageSampler:
             self._host = RateWindow(now, reading.host)
             return True
         host = self._host.add(now, reading.host)
-        self._report(self.complete(NodeSample(host, samples, reading.disk_free, reading.disk_total)))
+        self.sample = NodeSample(host, samples, reading.disk_free, reading.disk_total)
+        self._report(self.complete(self.sample))
         return len(samples) < len(self._tasks)

@@ -11,6 +11,7 @@ from swarm_agent.api import views
 from swarm_agent.api.backend import Reader
 from swarm_agent.api.log_tail import describe_log
 from swarm_agent.api.resolve import resolve
+from swarm_agent.control import route_errors
 from swarm_agent.control.deployments import certificates
 from swarm_agent.control.deployments.outcome import (
     ChangeOutcome,
@@ -142,6 +143,7 @@ def progress_of(store: Store, service: Service, now: int = 0) -> Json:
         "WaitsFor": dependencies.unmet(store, service) if state in ("starting", "updating") else "",
         "Warnings": [
             *(one.what for one in volume_data.find_problems(store, service) if one.what != failure),
+            *route_errors.list_warnings(service),
             *certificates.list_warnings(store, service, now or store.now),
         ],
         "MovedVolumes": [f"{one.what}; {one.do}" for one in volumes.find_moves(store, service)],

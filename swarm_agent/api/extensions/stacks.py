@@ -32,7 +32,7 @@ from swarm_agent.compose.relative.paths import LocalPath, NeededMounts
 from swarm_agent.compose.sources import FilesNeeded, Remark, Sources
 from swarm_agent.compose.stack import Project, read_defaults, read_stack
 from swarm_agent.control.deployments import databases, history, networks, stack_warnings
-from swarm_agent.control.deployments.failures import find_failure
+from swarm_agent.control.deployments.failures import find_failure, find_warning
 from swarm_agent.control.deployments.history import with_network_names
 from swarm_agent.control.equivalent_specs import keep_stored_spelling
 from swarm_agent.control.replica_count import keep_live_count
@@ -411,7 +411,7 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
     services = sorted(history.list_services(store, wanted), key=lambda service: service.spec.name or "")
     if stack is None and not services:
         raise HttpError(404, f"stack {wanted} not found")
-    latest, failure = None, ""
+    latest, failure, warning = None, "", find_warning(store, stack) if stack is not None else ""
     if stack is not None and stack.deployments and stack.deployments[-1].state != "running":
         latest, failure = stack.deployments[-1], find_failure(store, stack, now or store.now)
     return {
@@ -427,6 +427,7 @@ def described(store: Store, wanted: str, now: int = 0) -> Json:
                 "At": views.time_text(d.at),
                 "Changes": d.changes,
                 **_describe_result(d, d.failure or (failure if d is latest else "")),
+                "Warning": d.warning or (warning if d is latest else ""),
                 "Restorable": bool(d.services),
                 "By": d.author.client if d.author is not None else "",
                 "Images": d.images,

@@ -34,6 +34,8 @@ def _describe_changes(deployment: Json) -> str:
     changes = ", ".join(deployment["Changes"]) or "nothing had to be changed"
     state, message = deployment.get("State"), deployment.get("Message")
     result = message if state == "rollback" else ": ".join(filter(None, (state, message)))
+    if warning := deployment.get("Warning"):
+        result = "; ".join(filter(None, (result, f"warning: {warning}")))
     return f"{changes} ({result})" if result else changes
 
 

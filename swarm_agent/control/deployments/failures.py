@@ -4,7 +4,8 @@ It is stored when the next deployment replaces it. For each service that it chan
 
 1. The service has returned to the revision of the deployment before, by itself or on request: failed.
 2. A client has changed its containers since, or has run the job again: unknown.
-3. The revision has worked, and its update has not failed: a later outage is not the deployment's failure.
+3. The revision has worked, and neither its update nor its requests have failed:
+   a later outage is not the deployment's failure.
 4. ``verdict`` finds a failure: failed.
 5. It is being replaced, a task is at fault, and none of the revision works: failed.
 """
@@ -13,6 +14,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from swarm_agent.control import route_errors
 from swarm_agent.control.deployments import history
 from swarm_agent.control.deployments.restoration import list_awaited
 from swarm_agent.control.deployments.texts import format_failure, list_changed
@@ -37,10 +39,23 @@ def record_failure(view: View, stack: Stack, now: int) -> Stack:
     """Return the stack with the ``failure`` of its latest deployment, which is about to be replaced."""
     if view.cluster is None or view.cluster.feature_level < features.LEVEL_10:
         return stack
-    if not (failure := find_failure(view, stack, now, is_final=True)):
+    failure, warning = find_failure(view, stack, now, is_final=True), find_warning(view, stack)
+    if not failure and not warning:
         return stack
     *earlier, last = stack.deployments
-    return replace(stack, deployments=(*earlier, replace(last, failure=failure)))
+    return replace(stack, deployments=(*earlier, replace(last, failure=failure, warning=warning)))
+
+
+def find_warning(view: View, stack: Stack) -> str:
+    """Return the warning about a release of the stack's latest deployment whose requests fail, or ""."""
+    last = stack.deployments[-1] if stack.deployments else None
+    for service in history.list_services(view, stack.id):
+        name = service.spec.name or ""
+        if last is not None and (warnings := route_errors.list_warnings(service)):
+            deployed = last.services.get(name)
+            if deployed and deployed.revision_id == service.revision_id and name in list_changed(last):
+                return warnings[0]
+    return ""
 
 
 def find_failure(view: View, stack: Stack, now: int, *, is_final: bool = False) -> str:
@@ -78,7 +93,10 @@ def _judge_revision(
 ) -> str:
     if service.job is not None and service.job.last_execution > since + MIN_MONITOR:
         return ""
-    if classify_update(service) != StateReason.UPDATE_FAILED and _has_worked(view, service, now):
+    has_stopped = classify_update(service) == StateReason.UPDATE_FAILED or route_errors.describe_failure(
+        service
+    )
+    if not has_stopped and _has_worked(view, service, now):
         return ""
     verdict = judge_services(view, [service], awaited, since, now, now + 1)
     task = verdict.task

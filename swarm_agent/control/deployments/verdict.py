@@ -9,7 +9,8 @@ It has failed as soon as one service has, and has succeeded once all have. For e
 5. All slots have failed, or more than its ``max_failure_ratio`` allows: failed. A slot fails when its restart
    policy gives up, after ``MAX_FAILURES`` early exits in a row or one start timeout, or if it does not run
    by its deadline.
-6. Its new tasks have run for its ``monitor`` period or, in a job, have completed: succeeded.
+6. Its requests fail (``route_errors``): pending while that is suspected, then failed unless it only warns.
+7. Its new tasks have run for its ``monitor`` period or, in a job, have completed: succeeded.
 
 Programs often exit until their database is up, so a new service's exits count once the others have started.
 All times come from the store, so a new leader reaches the same verdict.
@@ -20,6 +21,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from swarm_agent.control import route_errors
 from swarm_agent.control.deployments import history
 from swarm_agent.control.deployments.restoration import list_awaited, runs_once, was_changed_since
 from swarm_agent.control.deployments.texts import format_failure
@@ -164,7 +166,15 @@ def _judge_service(view: View, service: Service, since: int, now: int, *, once: 
     if state.failure is not None:
         cause = describe_exit(view, state.failure, state.failure.failures + 1)
         return DeploymentVerdict(StateReason.GIVEN_UP, failure=cause, task=state.failure)
-    return _judge_slots(view, service, state, since, now, once=once)
+    verdict = _judge_slots(view, service, state, since, now, once=once)
+    return verdict if verdict.failure else _judge_requests(view, service, now) or verdict
+
+
+def _judge_requests(view: View, service: Service, now: int) -> DeploymentVerdict | None:
+    if service.route_errors is not None and (failure := route_errors.describe_failure(service)):
+        task = view.tasks.get(service.route_errors.task_id)
+        return DeploymentVerdict(StateReason.UPDATE_FAILED, failure=failure, task=task)
+    return DeploymentVerdict(pending=True) if now < route_errors.get_decision_time(service) else None
 
 
 def _judge_slots(

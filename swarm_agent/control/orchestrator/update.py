@@ -10,6 +10,7 @@ from collections.abc import Collection, Mapping
 
 import msgspec
 
+from swarm_agent.control import route_errors
 from swarm_agent.control.admission import must_be_free
 from swarm_agent.control.orchestrator import dependencies, global_, update_volumes
 from swarm_agent.control.orchestrator.slot import decisive, given_up, keeps_apart_from_itself
@@ -87,7 +88,8 @@ def advance(p: Transaction, service: Service, seen: SlotIndex) -> list[int | str
     p.charge(len(open_) // 2 + len(older) // 64)
     if touched.patience:
         p.wake(Key(KeyKind.SERVICE, service.id), touched.patience)
-    if _stopped(p, service, status, rules, touched, touched.count + len(dirty) + len(older)):
+    total = touched.count + len(dirty) + len(older)
+    if _stopped(p, service, status, rules, touched, total) or _is_held_by_errors(p, service, status, rules):
         return []
     if dirty or older:
         return _hand_out(p, service, rules, touched, dirty, older, seen)
@@ -204,6 +206,26 @@ def _stopped(
     else:
         _fail(p, service, status, rules, cause)
     return True
+
+
+def _is_held_by_errors(p: Transaction, service: Service, status: UpdateStatus | None, rules: Rules) -> bool:
+    """Fail an update whose tasks fail their requests, and replace no more tasks while that is suspected."""
+    errors = service.route_errors
+    if errors is None or status is None or rules.back or rules.config.failure_action == "continue":
+        return False
+    if detail := route_errors.describe_failure(service):
+        _fail(
+            p,
+            service,
+            status,
+            rules,
+            UpdateCause(code=Cause.ROUTE_ERRORS, task_id=errors.task_id, detail=detail),
+        )
+        return True
+    until = route_errors.get_decision_time(service) if route_errors.is_fatal(service) else 0
+    if p.now < until:
+        p.wake(Key(KeyKind.SERVICE, service.id), until)
+    return p.now < until
 
 
 def _find_cause(p: Transaction, service: Service, task: Task, rules: Rules) -> UpdateCause:

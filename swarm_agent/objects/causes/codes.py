@@ -30,6 +30,7 @@ class Cause(StrEnum):
     TASK_ENDED = "task_ended"
     NO_NODE = "no_node"
     NO_PROGRESS = "no_progress"
+    ROUTE_ERRORS = "route_errors"  # its tasks fail the requests that the previous ones served
     DEPENDENCY = "dependency"  # a job that it waits for failed or took too long
     # of a node that is down
     HEARTBEAT_FAILURE = "heartbeat_failure"

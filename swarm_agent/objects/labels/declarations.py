@@ -21,6 +21,7 @@ from swarm_agent.objects.labels import (
     host_paths,
     http_routes,
     port_addresses,
+    readiness,
     volume_options,
 )
 from swarm_agent.objects.labels.label_types import (
@@ -334,6 +335,12 @@ OPTIONS = {
         "Admits only clients with these addresses."),
     "http.log": ServiceLabel("http.log", one_of("errors", "all"), _ROUTE_OPTIONS, _FREE,
         "Chooses the requests that the access log keeps."),
+    "ready-path": ServiceLabel("ready_path", LabelValue(readiness.parse_path, "`auto`, `none`, `/healthz`"),
+        _LEVEL_11, _FREE,
+        "A new task with a route [must respond](../https.md#check-a-new-task) with a status below 500."),
+    "update.route-errors": ServiceLabel("route_errors", one_of("fail", "warn", "ignore"), _LEVEL_11, _FREE,
+        "Decides what follows [a release whose requests fail](../https.md#a-release-whose-requests-fail). "
+        "Without the label, it fails with `--rollback-on-failure`, and otherwise gets a warning."),
     "autoscale.min": ServiceLabel("autoscale.minimum", LabelValue(autoscale_options.parse_count, "`2`"),
         _AUTOSCALING, _FREE,
         "Autoscaling keeps at least this many replicas."),

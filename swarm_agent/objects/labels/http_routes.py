@@ -101,6 +101,10 @@ def get_service_id(route_id: str) -> str:
     return route_id.partition(".")[0]
 
 
+def get_route_name(route_id: str) -> str:
+    return route_id.partition(".")[2].partition(".")[0]
+
+
 def split_label(label: str) -> tuple[str, str]:
     """Return the name of a label's route, and the label without it. Other labels are returned unchanged."""
     name, _, key = label.removeprefix(PREFIX).rpartition(".")

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from swarm_agent.objects.errors import InvalidSpec
-from swarm_agent.objects.labels import autoscale_options, http_routes, volume_options
+from swarm_agent.objects.labels import autoscale_options, http_routes, readiness, volume_options
 from swarm_agent.objects.labels.declarations import OPTIONS, VERSIONS, Affinity, Dependency, MinHealthy
 from swarm_agent.objects.labels.host_paths import DeviceMapping
 from swarm_agent.objects.labels.label_types import LabelLevel, LabelRule, ServiceLabel, one_of
@@ -32,6 +32,7 @@ NAMES = f"{PREFIX}names"
 START_TIMEOUT = f"{PREFIX}health.start-timeout"
 PRIVILEGED = f"{PREFIX}privileged"
 PID = f"{PREFIX}pid"
+ROUTE_ERRORS = f"{PREFIX}update.route-errors"
 EXEC = f"{PREFIX}exec"
 ENCRYPTED = f"{PREFIX}encrypted"
 KEEP_IMAGES = f"{PREFIX}keep-images"
@@ -108,6 +109,8 @@ class Options(NamedTuple):
     port_addresses: tuple[AddressEntry, ...] = ()  # of single ports, in place of ``publish_addresses``
     publish_handover: tuple[str, ...] = ()  # see ``handover``
     routes: tuple[http_routes.HttpRoute, ...] = ()
+    ready_path: str = readiness.NONE
+    route_errors: str = ""  # "": it depends on the deployment
     autoscaling: autoscale_options.Autoscaling | None = None
     rebalance: str = "advise"
     min_healthy: MinHealthy | None = None
@@ -228,6 +231,7 @@ def _parsed(labels: tuple[tuple[str, str], ...]) -> Options:
             )
     if routes:
         given["routes"] = http_routes.build_routes(routes)
+    readiness.check_path(given.get("ready_path", readiness.NONE), given.get("routes", ()))
     if parts["autoscale"]:
         given["autoscaling"] = autoscale_options.build_autoscaling(parts["autoscale"])
     if parts["schedule"]:

@@ -52,3 +52,22 @@ class Deployment(Part, frozen=True, kw_only=True):
     images: tuple[str, ...] = ()  # of the services that it created or updated; they outlive ``services``
     omitted_images: int = 0
     failure: str = ""  # of one that the leader had not judged when the next one replaced it
+    warning: str = ""  # level 11: its requests still failed when the next one replaced it
+
+
+class RouteErrors(Part, frozen=True, kw_only=True):
+    """A release fails nearly all requests of a route that the last release served (feature level 11)."""
+
+    revision_id: str
+    since: int  # when the leader first suspected it
+    rolls_back: bool = False  # its deployment was to roll back on failure
+    # These are set once it is confirmed:
+    route: str = ""  # its name; "": the main route
+    url: str = ""
+    requests: int = 0
+    errors: int = 0
+    task_id: str = ""  # the task with the most errors
+
+    @property
+    def is_confirmed(self) -> bool:
+        return self.errors > 0

@@ -38,7 +38,7 @@ from swarm_agent.objects.spec.specs import (
 )
 from swarm_agent.objects.stored.certificate_records import CertificateIssuers, SiteCertificate
 from swarm_agent.objects.stored.conditions import NodeCondition, decode_legacy, get_effect
-from swarm_agent.objects.stored.deployment_records import ContentRef, Deployment
+from swarm_agent.objects.stored.deployment_records import ContentRef, Deployment, RouteErrors
 from swarm_agent.objects.stored.identity_records import ClientTrust, Identity
 from swarm_agent.objects.stored.image_records import StoredImage
 from swarm_agent.objects.stored.notification_records import Notifications
@@ -338,6 +338,7 @@ class Service(Record, frozen=True, kw_only=True, tag="service"):
     tracked: tuple[ContentRef, ...] = ()  # newest handled version of each tracked secret and config
     scaling: ScalingStatus | None = None  # feature level 8
     one_off: OneOff | None = None  # feature level 10
+    route_errors: RouteErrors | None = None  # feature level 11; read it with ``control.route_errors``
     had_addresses: bool = False  # a spec has limited ports to some host addresses; feature level 11
 
 

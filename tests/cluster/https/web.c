@@ -1,7 +1,8 @@
 /* A task behind a route: web PORT DELAY_MS [START_S [hostname]]. It listens after START_S, with the last
  * word only on its host name's address. It responds with its host name and the client's address after the
  * delay, echoes websocket messages after greeting with its name, and exits at once on SIGTERM.
- * With SECOND_PORT in the environment, it also listens there, and responds with the name "second". */
+ * With SECOND_PORT in the environment, it also listens there, and responds with the name "second".
+ * With FAILS, it responds with status 500 to GET requests whose path begins with that value. */
 #define _GNU_SOURCE
 #include <arpa/inet.h>
 #include <netinet/in.h>
@@ -87,8 +88,10 @@ static void *serve(void *argument) {
         }
         if (delay_ms) usleep(1000 * delay_ms);
         read_header(request, "\nx-forwarded-for:", value);
-        send_all(fd, response, sprintf(response, "HTTP/1.1 200 OK\r\nContent-Length: %zu\r\n\r\n%s %s\n",
-                                       strlen(name) + strlen(value) + 2, name, value));
+        const char *fails = getenv("FAILS");
+        const char *status = fails && !strncmp(request + 4, fails, strlen(fails)) ? "500 Error" : "200 OK";
+        send_all(fd, response, sprintf(response, "HTTP/1.1 %s\r\nContent-Length: %zu\r\n\r\n%s %s\n",
+                                       status, strlen(name) + strlen(value) + 2, name, value));
         size = 0;
     }
     close(fd);

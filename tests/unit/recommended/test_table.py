@@ -155,3 +155,20 @@ def test_services_of_a_stack_get_names_and_a_start_timeout():
     stated = {stack: "shop", names: "swarm", timeout: "0"}
     assert stated.items() <= fill(build(stated)).labels.items()
     assert names not in fill(build()).labels
+
+
+@pytest.mark.parametrize(
+    ("labels", "values"),
+    [
+        (ROUTE, ["auto", "fail"]),
+        (
+            {**ROUTE, "swarm-agent.ready-path": "none", "swarm-agent.update.route-errors": "warn"},
+            ["none", "warn"],
+        ),
+        ({**ROUTE, DEFAULTS: "docker"}, [None, None]),
+        ({}, [None, None]),
+    ],
+)
+def test_releases_of_a_routed_service_are_checked(labels, values):
+    filled = fill(build(labels)).labels
+    assert [filled.get(f"swarm-agent.{name}") for name in ("ready-path", "update.route-errors")] == values

@@ -1,0 +1,53 @@
+"""Reads what the leader has stored about a release whose requests fail. Pure.
+
+``deployments.release_traffic`` writes it. Updates, verdicts and warnings read only this, so they agree.
+"""
+
+from __future__ import annotations
+
+from swarm_agent.objects.labels.options import ROUTE_ERRORS, options
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.stored.deployment_records import RouteErrors
+from swarm_agent.objects.stored.records import Service
+
+MAX_SUSPICION = 3 * defaults.MINUTE  # nothing waits longer, even if the leader never decides
+
+
+def get_errors(service: Service) -> RouteErrors | None:
+    """Return the record if it concerns the present revision, as the present label interprets it."""
+    errors = service.route_errors
+    if errors is None or errors.revision_id != service.revision_id:
+        return None
+    return None if options(service.spec.labels).route_errors == "ignore" else errors
+
+
+def is_fatal(service: Service) -> bool:
+    """Whether the errors fail the release once they are confirmed."""
+    errors, label = get_errors(service), options(service.spec.labels).route_errors
+    return errors is not None and (label == "fail" or (not label and errors.rolls_back))
+
+
+def get_decision_time(service: Service) -> int:
+    """Return until when a suspicion keeps the release from succeeding; 0 if there is none."""
+    errors = get_errors(service)
+    return errors.since + MAX_SUSPICION if errors is not None and not errors.is_confirmed else 0
+
+
+def describe_failure(service: Service) -> str:
+    """Return why the release has failed, or ""."""
+    return _describe(service) if is_fatal(service) else ""
+
+
+def list_warnings(service: Service) -> list[str]:
+    text = "" if is_fatal(service) else _describe(service)
+    return [f"service {service.spec.name}: {text}"] if text else []
+
+
+def _describe(service: Service) -> str:
+    errors = get_errors(service)
+    if errors is None or not errors.is_confirmed:
+        return ""
+    return (
+        f"{errors.errors} of {errors.requests} requests to {errors.url} failed, which the previous release "
+        f"served (for a maintenance page, set the label {ROUTE_ERRORS} to ignore)"
+    )

@@ -1,0 +1,254 @@
+"""A release must respond before it replaces a task, and fails if its route's requests do."""
+
+import asyncio
+
+import pytest
+
+from swarm_agent.agent.usage.cgroups import UsageCounters
+from swarm_agent.agent.usage.usage_sampler import UsageReading
+from swarm_agent.objects.causes.codes import Cause
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.reverse_proxy.configuration import BACKENDS
+from tests.lib.fake_engine import Program
+from tests.lib.sim_checks import ClusterChecks
+from tests.lib.sim_cluster import service_spec, simulation
+
+pytestmark = pytest.mark.slow
+ROUTE = {"swarm-agent.http.hosts": "shop.internal", "swarm-agent.http.port": "8000"}
+READY, ERRORS = "swarm-agent.ready-path", "swarm-agent.update.route-errors"
+CHECKED = {READY: "auto"}
+RELEASES = {
+    "errors:1": Program(responds_after_s=1e9),
+    "errors:2": Program(responds_after_s=1e9),
+    "warms:1": Program(responds_after_s=8),
+    "later:1": Program(responds_after_s=60),
+}
+HEADER = "# pxname,svname,stot,hrsp_1xx,hrsp_2xx,hrsp_3xx,hrsp_4xx,hrsp_5xx,econ,eresp,"
+
+
+def play(story):
+    async def run(c):
+        await c.start(1, 0)
+        c["m1"].engine.registry = {**c["m1"].engine.registry, **RELEASES}
+        c["m1"].read_usage = lambda _containers: UsageReading(UsageCounters(), {})
+        await c.until("level 11", lambda: "" if c.store.feature_level >= 11 else "lower")
+        await c.set_node("m1", Labels={"swarm-agent.proxy": "true"})
+        await story(c)
+
+    with simulation(1) as sim:
+        sim.loop.after_step = ClusterChecks(sim.cluster)
+        sim.run(run(sim.cluster))
+
+
+async def send_traffic(c):
+    """Stand in for clients and HAProxy's counters: each ready task gets two requests a second."""
+    counts, now = {}, asyncio.get_running_loop().time
+    while True:
+        await asyncio.sleep(1)
+        proxy = c["m1"].process.daemon.member.workload.proxy
+        for target in (one for one in proxy.view.targets if one.ready):
+            result = await c["m1"].send_request(target.address, None)
+            counts.setdefault(target.task_id, [0, 0])[bool(result.failure)] += 2
+        rows = [f"{BACKENDS[0]},{id_},1,0,{good},0,0,{bad},0,0," for id_, (good, bad) in counts.items()]
+        backends = {route.id: BACKENDS[0] for route in proxy.view.routes}
+        proxy.record_outcomes(proxy.view, "\n".join([HEADER, *rows]), backends, now())
+
+
+async def start(
+    c, image, labels, *, order="start-first", guarded=False, replicas=1, update=(), peers=(), **more
+):
+    labels = {"com.docker.stack.namespace": "shop", **ROUTE, **labels}
+    config = {"Order": order, "Parallelism": 1, **dict(update)}
+    spec = service_spec("shop_web", replicas, image, Labels=labels, UpdateConfig=config, **more)
+    body = {"Spec": {"Services": [spec, *peers]}, "RollbackOnFailure": guarded}
+    return (await c.api("POST", "/swarm-agent/stacks/shop/deploy", body))["Change"]
+
+
+async def deploy(c, image, labels, **options):
+    """Return the outcome's state and the stack, as a client sees them that waits."""
+    change = await start(c, image, labels, **options)
+    for _ in range(200):
+        await asyncio.sleep(1)
+        stack = await c.api("GET", "/swarm-agent/stacks/shop", query=f"change={change}")
+        if stack["Outcome"]["State"] != "pending":
+            return stack["Outcome"]["State"], stack
+    raise AssertionError("the deployment does not end")
+
+
+def list_ready(c):
+    revisions = (c.store.revisions.get(task.revision_id) for task in c.store.tasks.all() if task.ready)
+    return sorted(revision.template.container_spec.image for revision in revisions)
+
+
+@pytest.mark.parametrize(
+    ("order", "guarded", "state", "ready"),
+    [
+        ("start-first", False, "failed", ["web:1"]),
+        ("stop-first", False, "failed", []),
+        ("stop-first", True, "rolled back", ["web:1"]),
+    ],
+)
+def test_release_that_responds_with_500_gets_no_traffic(order, guarded, state, ready):
+    async def story(c):
+        await deploy(c, "web:1", CHECKED, order=order)
+        seen = set()
+        c.store.watch(lambda *_: seen.update(list_ready(c)))
+        found, stack = await deploy(c, "errors:1", CHECKED, order=order, guarded=guarded)
+        assert (found, list_ready(c), seen) == (state, ready, {"web:1"})
+        assert f"GET / gets status 500 (the label {READY}" in stack["Outcome"]["Message"]
+
+    play(story)
+
+
+def test_corrected_label_releases_the_task_that_waits():
+    async def story(c):
+        await deploy(c, "web:1", CHECKED)
+        await deploy(c, "errors:1", CHECKED)
+        assert (await deploy(c, "errors:1", {READY: "none"}))[0] == "succeeded"
+        assert list_ready(c) == ["errors:1"]
+
+    play(story)
+
+
+@pytest.mark.parametrize("order", ["start-first", "stop-first"])
+def test_path_that_always_fails_stops_neither_a_first_deployment_nor_an_update(order):
+    async def story(c):
+        for image in ("errors:1", "errors:2"):
+            assert (await deploy(c, image, CHECKED, order=order))[0] == "succeeded"
+            assert list_ready(c) == [image]
+
+    play(story)
+
+
+def test_slow_release_keeps_waiting_through_a_restart_of_the_agent():
+    async def story(c):
+        await deploy(c, "web:1", CHECKED, order="stop-first")
+        await start(c, "later:1", CHECKED, order="stop-first")
+        await asyncio.sleep(10)
+        await c["m1"].kill()
+        c["m1"].start()
+        await asyncio.sleep(45)
+        assert [task.status.state for task in c.store.tasks.all() if task.awaits_port] == [TaskState.STARTING]
+        await asyncio.sleep(15)
+        assert list_ready(c) == ["later:1"]
+
+    play(story)
+
+
+@pytest.mark.parametrize(("path", "is_asked"), [("auto", False), ("/healthz", True)])
+def test_health_check_replaces_only_the_automatic_request(path, is_asked):
+    async def story(c):
+        await deploy(c, "web:1", {READY: path}, Container={"Healthcheck": {"Test": ["CMD", "true"]}})
+        assert [request.path for _, request in c["m1"].requests] == [path] * is_asked
+
+    play(story)
+
+
+def play_with_traffic(first, story, **options):
+    async def run(c):
+        await deploy(c, first, {}, **options)
+        traffic = asyncio.create_task(send_traffic(c))
+        await asyncio.sleep(12)
+        try:
+            await story(c)
+        finally:
+            traffic.cancel()
+
+    play(run)
+
+
+@pytest.mark.parametrize(
+    ("labels", "options", "state", "image"),
+    [
+        ({}, {"guarded": True}, "rolled back", "web:1"),
+        ({ERRORS: "fail"}, {"order": "stop-first"}, "failed", "errors:1"),
+        ({ERRORS: "fail"}, {"update": {"FailureAction": "continue"}}, "failed", "errors:1"),
+        ({ERRORS: "fail"}, {"update": {"FailureAction": "rollback"}}, "rolled back", "web:1"),
+    ],
+)
+def test_release_whose_requests_fail_has_failed(labels, options, state, image):
+    async def story(c):
+        found, stack = await deploy(c, "errors:1", labels, **options)
+        assert (found, stack["Outcome"]["Reason"], list_ready(c)) == (state, "update_failed", [image])
+        assert "requests to https://shop.internal failed" in stack["Outcome"]["Message"]
+        await asyncio.sleep(70)
+        entry = (await c.api("GET", "/swarm-agent/stacks/shop"))["Deployments"][1]
+        assert entry["State"] in ("failed", "rolled back")
+        assert "requests to https://shop.internal failed" in entry["Message"]
+        if state == "failed":
+            assert (await deploy(c, "errors:1", labels, **options))[0] == "failed", "a second try"
+        assert (await deploy(c, "web:2", labels, **options))[0] == "succeeded"
+
+    play_with_traffic("web:1", story)
+
+
+def test_failing_release_replaces_no_further_replicas():
+    async def story(c):
+        await deploy(c, "errors:1", {ERRORS: "fail"}, replicas=3, update={"Delay": 4 * 10**9})
+        assert list_ready(c) == ["errors:1", "web:1", "web:1"]
+        service = next(c.store.services.all())
+        assert service.update_status.cause.code == Cause.ROUTE_ERRORS
+        (progress,) = await c.api("GET", "/swarm-agent/progress", query="services=shop_web&revision=2")
+        assert progress["Outcome"]["State"] == "failed"
+
+    play_with_traffic("web:1", story, replicas=3)
+
+
+def test_release_whose_requests_fail_gets_a_warning_by_default():
+    async def story(c):
+        state, stack = await deploy(c, "errors:1", {})
+        (warning,) = stack["Services"][0]["Warnings"]
+        assert (state, "requests to https://shop.internal failed" in warning) == ("succeeded", True)
+        _, stack = await deploy(c, "web:2", {})
+        assert [one["Warning"] for one in stack["Deployments"]] == ["", warning, ""]
+        assert stack["Services"][0]["Warnings"] == []
+
+    play_with_traffic("web:1", story)
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "labels"),
+    [
+        ("errors:1", "errors:2", {}),  # an outage
+        ("web:1", "warms:1", {}),
+        ("web:1", "errors:1", {ERRORS: "ignore", **CHECKED}),  # a maintenance page
+    ],
+)
+def test_other_errors_do_not_fail_a_release(first, second, labels):
+    async def story(c):
+        state, stack = await deploy(c, second, labels, guarded=True)
+        assert (state, stack["Services"][0]["Warnings"], list_ready(c)) == ("succeeded", [], [second])
+
+    play_with_traffic(first, story)
+
+
+def test_outage_after_the_success_does_not_change_the_verdict():
+    async def story(c):
+        assert (await deploy(c, "web:2", {ERRORS: "fail"}))[0] == "succeeded"
+        for container in c["m1"].engine.running():
+            container.responds_at = 1e9
+        await asyncio.sleep(40)
+        assert next(c.store.services.all()).route_errors is None
+
+    play_with_traffic("web:1", story)
+
+
+def test_errors_while_the_database_starts_are_excused():
+    async def story(c):
+        labels, check = {"com.docker.stack.namespace": "shop"}, {"Healthcheck": {"Test": ["CMD", "true"]}}
+        c["m1"].engine.registry["db:2"] = Program(healthy_after_s=55)
+        database = service_spec("shop_db", 1, "db:2", Labels=labels, Container=check)
+        assert (await deploy(c, "later:1", {}, guarded=True, peers=[database]))[0] == "succeeded"
+
+    play_with_traffic("web:1", story)
+
+
+def test_warning_ends_when_the_release_has_recovered():
+    async def story(c):
+        _, stack = await deploy(c, "later:1", {})
+        assert stack["Services"][0]["Warnings"]
+        await asyncio.sleep(45)
+        _, stack = await deploy(c, "later:1", {})
+        assert not stack["Services"][0]["Warnings"]
+
+    play_with_traffic("web:1", story)

@@ -178,7 +178,7 @@ groups:
           or swarm_doctor_findings{code=~"VOLUME_BACKUP_UNVERIFIED|VOLUME_BACKUP_SHRUNK|VOLUME_BACKUPS_UNKNOWN"} > 0
           or swarm_doctor_findings{code=~"VOLUME_DATA_OUTSIDE|IMAGE_UNAVAILABLE_UNUSED"} > 0
           or swarm_doctor_findings{code=~"IMAGE_COPIES_LOW|IMAGE_NOT_KEPT|IMAGE_STORE_FULL"} > 0
-          or swarm_doctor_findings{code=~"VOLUME_OPTIONS_DIFFER|NOTIFICATION_FAILED"} > 0
+          or swarm_doctor_findings{code=~"VOLUME_OPTIONS_DIFFER|NOTIFICATION_FAILED|MIGRATION_UNDONE"} > 0
         for: 2m
         labels: {severity: warning}
         annotations:

@@ -24,6 +24,7 @@ services = ManagerModule("api.docker.services")
 tasks = ManagerModule("api.docker.tasks")
 audit = ManagerModule("api.extensions.audit")
 backup = ManagerModule("api.extensions.backup")
+restored_data = ManagerModule("api.extensions.restored_data")
 backup_files = ManagerModule("api.extensions.backup_files")
 certificates = ManagerModule("api.extensions.certificates")
 explain = ManagerModule("api.extensions.explain")
@@ -220,6 +221,14 @@ ROUTES = add_dry_runs(
     route(NODE, ADMIN, "POST /swarm-agent/recover", backup.recover,
           "Restore a swarm from a backup; returns the node's id", str, takes="application/octet-stream",
           query=("AdvertiseAddr", "ListenAddr", "DataPathAddr", "ByDefault"), headers=("X-Backup-Key",)),
+    route(NODE, ADMIN, "POST /swarm-agent/rehearse", backup.rehearse,
+          "Restore a swarm as a rehearsal; returns the node's id", str, takes="application/octet-stream",
+          query=("AdvertiseAddr", "ListenAddr", "DataPathAddr", "ByDefault", "AllowCalls"),
+          headers=("X-Backup-Key",)),
+    route(MANAGER, ADMIN, "GET /swarm-agent/restored-data", restored_data.inspect,
+          "List the data that services need, and whether it is back", restored_data.RestoredDataView),
+    route(LEADER, ADMIN, "POST /swarm-agent/restored-data/give-up", restored_data.parse_give_up,
+          "Start tasks without lost volumes and host paths", status=204, takes=restored_data.GiveUpRequest),
     route(LEADER, DEPLOYER, "POST /swarm-agent/plan", explain.parse_plan,
           "Preview a service's creation or update", answers.PlanView, takes=specs.ServiceSpec),
     route(LEADER, ADMIN, "POST /swarm-agent/rebalance", revisions.parse_rebalance,

@@ -25,12 +25,12 @@ from swarm_agent.objects.spec.driver_options import VNI_OPTION
 from swarm_agent.objects.spec.local_networks import config_of, is_local
 from swarm_agent.objects.spec.specs import EndpointSpec, ServiceSpec
 from swarm_agent.objects.stored import conditions
+from swarm_agent.objects.stored.mute_records import Mute
 from swarm_agent.objects.stored.records import (
     Cluster,
     Config,
     Generic,
     HeldPort,
-    Mute,
     Network,
     Node,
     Reason,

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from swarm_agent.api.answers import ApiAnswer
 from swarm_agent.api.views import time_text
 from swarm_agent.control.diagnostics import volume_data
+from swarm_agent.control.restore import migrations
 from swarm_agent.control.volumes import claims, lookups, managed, verification
 from swarm_agent.objects.backup_credentials import locate_repository
 from swarm_agent.objects.spec.defaults import SECOND
@@ -158,6 +159,14 @@ class VolumeStartedView(ApiAnswer, frozen=True, kw_only=True):
     node: str
 
 
+class UndoneMigrationView(ApiAnswer, frozen=True, kw_only=True):
+    """A migration that completed after the restored data was saved. ``Command`` repeats it."""
+
+    service: str
+    command: str
+    message: str
+
+
 class LiveVolumes(msgspec.Struct, frozen=True):
     """What only the leader knows."""
 
@@ -190,6 +199,7 @@ class SwarmVolumeView(ApiAnswer, frozen=True, kw_only=True):
     operation: VolumeOperationView | None = None
     verification: VolumeOperationView | None = None
     results: tuple[VolumeOperationView, ...] = ()
+    undone_migrations: tuple[UndoneMigrationView, ...] = ()
 
 
 def show_backup(backup: VolumeBackup) -> VolumeBackupView:
@@ -299,6 +309,10 @@ def _add_record(
     )
 
 
+def show_migration(one: migrations.UndoneMigration) -> UndoneMigrationView:
+    return UndoneMigrationView(service=one.service.spec.name or "", command=one.command, message=one.advice)
+
+
 def show_claim(claim: VolumeClaim) -> VolumeClaimView:
     return VolumeClaimView(
         service=claim.service,
@@ -313,13 +327,14 @@ def show_claim(claim: VolumeClaim) -> VolumeClaimView:
 
 def list_volumes(store: Store, live: LiveVolumes | None = None, now: int = 0) -> list[SwarmVolumeView]:
     live = live or LiveVolumes()
-    copies = _list_copies(store, live)
+    copies, undone = _list_copies(store, live), list(migrations.list_all_undone(store))
     found = []
     for name in sorted({*copies, *store.volumes.rows, *store.volume_claims.keys("volume")}):
         rows = sorted(store.volume_claims.by("volume", name), key=lambda c: (c.service, c.slot))
         warnings = [f"{c.service}.{c.slot}: {claims.format_warning([c])}" for c in rows if c.previous]
         shown = [show_claim(claim) for claim in rows]
         view = SwarmVolumeView(name=name, copies=copies[name], claims=shown, warnings=warnings)
+        view = replace(view, undone_migrations=tuple(show_migration(m) for m in undone if m.volume == name))
         volume = store.volumes.get(name)
         found.append(_add_record(store, view, volume, live, now or store.now) if volume else view)
     return found

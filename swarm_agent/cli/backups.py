@@ -178,6 +178,8 @@ def _compute_digest(data: bytes) -> bytes:
 
 def recover(path: str, arguments: argparse.Namespace) -> None:
     """Restore a swarm from a backup, on this host."""
+    if arguments.allow_calls and not arguments.rehearsal:
+        raise Failed("--allow-calls needs --rehearsal")
     key = _backup_key(arguments.key_file, make=False)
     query = urlencode(
         {
@@ -194,7 +196,9 @@ def recover(path: str, arguments: argparse.Namespace) -> None:
         if mark.exists() and mark.read_bytes() == _compute_digest(data):
             query += "&ByDefault=true"
         headers = {"X-Backup-Key": key, "Content-Length": str(len(data))}
-        connection.request("POST", f"/swarm-agent/recover?{query}", _sent(data), headers)
+        query += "&AllowCalls=true" if arguments.allow_calls else ""
+        route = "rehearse" if arguments.rehearsal else "recover"
+        connection.request("POST", f"/swarm-agent/{route}?{query}", _sent(data), headers)
         watch(
             lambda elapsed: _restoring(connection, elapsed),
             timeout=RECOVER_S,
@@ -296,6 +300,10 @@ def register(commands: Any) -> None:
     )
     command.add_argument("file", metavar="FILE", help="the backup to read")
     command.add_argument("--key-file", required=True, metavar="FILE", help="the backup's key")
+    command.add_argument(
+        "--rehearsal", action="store_true", help="run no backups, schedules, notifications or outside calls"
+    )
+    command.add_argument("--allow-calls", action="store_true", help="let a rehearsal's tasks call outside")
     for option, text in (
         ("advertise", "the address at which other nodes reach this one"),
         ("listen", "the address to listen on"),

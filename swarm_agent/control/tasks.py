@@ -47,7 +47,8 @@ def make(
     yet. The current revision also replaces one that the stack's policy refuses."""
     if revision_id not in ("", service.revision_id) and not may_start(p.view, service, revision_id):
         revision_id = ""
-    waits = ready or bool(options(service.spec.labels).depends_on)
+    chosen = options(service.spec.labels)
+    waits = ready or bool(chosen.depends_on) or chosen.backup_first
     task = Task(
         id=p.new_id(),
         service_id=service.id,

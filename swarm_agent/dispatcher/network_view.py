@@ -11,6 +11,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from swarm_agent.control import rehearsal
 from swarm_agent.control.scheduler.usage import bare
 from swarm_agent.dispatcher import attachments, compose_names, view_fields
 from swarm_agent.dispatcher.assignments import holds_addresses, kept
@@ -454,7 +455,7 @@ class ClusterNetworkState:
             vni=network.vni,
             subnets=network.subnets,
             mtu=int((network.spec.options or {}).get(MTU_OPTION, 0)),
-            internal=bool(network.spec.internal),
+            internal=bool(network.spec.internal) or rehearsal.is_isolated(self._store),
             encrypted=encryption.of_network(network, self._store.cluster),
             spec=network.spec if detailed else None,
             created_at=network.created_at if detailed else 0,
@@ -553,7 +554,16 @@ class ClusterNetworkState:
             is_restricted(self._store, task),
         )
         servers, stack = self._servers(task), self._get_stack(task.service_labels)
-        return TaskAddress(task.id, task.node_address, networks, servers, restricted=restricted, stack=stack)
+        isolated = rehearsal.is_isolated(self._store)
+        return TaskAddress(
+            task.id,
+            task.node_address,
+            networks,
+            servers,
+            restricted=restricted,
+            stack=stack,
+            isolated=isolated,
+        )
 
     def _servers(self, task: Task) -> tuple[str, ...]:
         """The name servers that a task on an overlay requests. The task itself uses our DNS server, which forwards to them."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 
+from swarm_agent.control import rehearsal
 from swarm_agent.dispatcher import assignments
 from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.labels.readiness import ReadyCheck
@@ -72,7 +73,8 @@ class NodeOutbox:
             log_driver = assignments.choose_log_driver(self._store, task)
             if revision.id not in self._revisions or self._revisions[revision.id] != log_driver:
                 self._revisions[revision.id] = log_driver
-                revisions[revision.id] = assignments.with_log_driver(revision, log_driver)
+                sent = assignments.with_log_driver(revision, log_driver)
+                revisions[revision.id] = rehearsal.isolate(self._store, sent)
         if not (full or given or removed):
             return []
         self._revisions = {id_: told for id_, told in self._revisions.items() if id_ in self._uses}

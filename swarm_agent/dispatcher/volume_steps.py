@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
+from swarm_agent.control import rehearsal
 from swarm_agent.control.volumes import (
     backup_retention,
     backups,
@@ -51,6 +52,7 @@ def add_credentials(store: Store, step: VolumeStep, backup: BackupPolicy) -> Vol
     cluster_id = store.cluster.id if store.cluster else ""
     step = replace(step, former_passwords=backups.list_former_passwords(store, backup))
     step = replace(step, cluster_id=cluster_id, backup=backup, password=password, environment=environment)
+    step = replace(step, read_only=rehearsal.is_active(store))
     owner = backups.build_owner(store, step.backup_of or step.volume)
     step = replace(step, owner=owner if owner.lineage else None)  # it has none below feature level 11
     source = store.volumes.get(step.backup_of or step.volume)

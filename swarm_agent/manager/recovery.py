@@ -6,15 +6,19 @@ from itertools import islice
 
 from msgspec.structs import replace
 
+from swarm_agent.control import rehearsal
 from swarm_agent.control.loop import Propose
 from swarm_agent.control.volumes.claims import mark_restored
 from swarm_agent.control.volumes.operations import reset_restored
 from swarm_agent.manager.backup import Recovery
 from swarm_agent.objects import backup_choice, features
+from swarm_agent.objects.errors import FailedPrecondition
 from swarm_agent.raft import Member
+from swarm_agent.raft.core import ConfState, SnapshotMeta
 from swarm_agent.raft.force_new_cluster import begin_from, stand_alone
 from swarm_agent.raft.node import Begin
 from swarm_agent.store import Group, Put, Store
+from swarm_agent.store.snapshots import SnapshotView
 
 BATCH_SIZE = 256
 
@@ -23,6 +27,15 @@ def choose_log_start(me: Member, recovery: Recovery | None, *, alone: bool) -> B
     if recovery is not None:
         return lambda log_, found: begin_from(log_, found, me, recovery.meta, recovery.pieces)
     return (lambda log_, found: stand_alone(log_, found, me)) if alone else None
+
+
+def begin_rehearsal(state: Store, meta: SnapshotMeta, mode: str) -> tuple[SnapshotMeta, tuple[bytes, ...]]:
+    """Return the first snapshot of a rehearsal. A later write would leave a moment without the mode."""
+    if state.level < features.LEVEL_11:
+        raise FailedPrecondition("a rehearsal needs feature level 11: remove feature_level from agent.toml")
+    former = tuple(replace(member, addr="") for member in (*meta.conf.members, *meta.conf.removed))
+    view = SnapshotView(state.index, state.now, state.feature_level, rehearsal.convert_rows(state, mode))
+    return SnapshotMeta(meta.index, meta.term, ConfState((), former)), tuple(view)
 
 
 async def extend_lineage(store: Store, propose: Propose, recovery: Recovery, now: int) -> None:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from msgspec.structs import replace
 
+from swarm_agent.control import rehearsal
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.loop import Propose
 from swarm_agent.control.volumes import backups, state_backups, state_changes, state_health
@@ -84,7 +85,7 @@ class StateBackupScheduler:
 
     async def _back_up_if_due(self) -> float | None:
         """Return the seconds until the next look; None: until the settings change."""
-        policy = state_backups.resolve_policy(self._store)
+        policy = None if rehearsal.is_active(self._store) else state_backups.resolve_policy(self._store)
         if self._reading is not None and self._reading.done():
             reading, self._reading = self._reading, None
             reading.result()

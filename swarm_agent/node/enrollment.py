@@ -158,6 +158,10 @@ class Enrollment:
         place = ManagerAddresses(host, data_addr, listen_host, port, self._config.rpc_port)
         new = await recover(state.cluster, place, self._new_id, self._environment.certificates)
         log.warning("recovering a swarm from a backup created at %d ns since the epoch", head.created)
+        if options.rehearsal:
+            from swarm_agent.manager.recovery import begin_rehearsal  # noqa: PLC0415
+
+            meta, pieces = begin_rehearsal(state, meta, options.rehearsal)
         recovery = Recovery(meta, pieces, new.node, bool(options.by_default))
         return EnrollmentPlan(new.membership, new.identity, recovery=recovery, unlock=state.cluster.unlock)
 

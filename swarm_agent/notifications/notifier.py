@@ -9,6 +9,7 @@ import logging
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
+from swarm_agent.control import rehearsal
 from swarm_agent.control.diagnostics import mutes
 from swarm_agent.notifications import outbox, rules, texts
 from swarm_agent.notifications.journals import JournalStorage
@@ -69,7 +70,7 @@ class Notifier:
             async with asyncio.TaskGroup() as group:
                 while True:
                     changed.clear()
-                    if self._store.notifications is None:
+                    if self._store.notifications is None or rehearsal.is_active(self._store):
                         self._timers = rules.Timers()
                         self._start_deliveries(group)
                         await changed.wait()
@@ -101,7 +102,7 @@ class Notifier:
         for (name, url), task in list(self._deliveries.items()):
             if task.done() or not self._is_current(name, url):
                 self._deliveries.pop((name, url)).cancel()
-        settings = self._store.notifications
+        settings = None if rehearsal.is_active(self._store) else self._store.notifications
         for name, url in settings.urls.items() if settings is not None else ():
             if (name, url) in self._deliveries:
                 continue

@@ -467,6 +467,12 @@ class ListVolumeBackups(Command, frozen=True):
     backup: BackupPolicy
 
 
+class GiveUpData(Command, frozen=True):
+    """Let tasks start without these lost volumes and host paths (feature level 11)."""
+
+    names: tuple[str, ...]
+
+
 class BackUpState(Command, frozen=True):
     """Request a backup of the swarm's state to its backup target (feature level 10)."""
 
@@ -550,5 +556,6 @@ AnyCommand = (
     | ListVolumeBackups
     | ReportBackupDamage
     | BackUpState
+    | GiveUpData
     | DryRun
 )

@@ -156,6 +156,7 @@ LEVELS: dict[int, Level] = {
             "restores that put PostgreSQL's data where its service expects it",
             "checks of a deployment against the containers and data folders of Docker Compose",
             "restores that leave the volume of an unrelated container alone",
+            "rehearsals of a recovery, backups before a migration, and migrations that a restore has undone",
             "the recommended defaults, and the rotation of logs",
             "keeping the volumes of images",
             "privileged tasks, and tasks that share the host's process ids",

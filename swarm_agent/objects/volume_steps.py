@@ -113,6 +113,7 @@ class VolumeStep(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     protected_backups: tuple[str, ...] = ()  # ``forget`` keeps these ids, also of ``companions``
     owner: BackupOwner | None = None  # level 11
     accepts_size: bool = False  # level 11: as in ``VolumeOperation``
+    read_only: bool = False  # level 11: nothing may be written to the repository, not even a lock
     password: bytes = b""  # the content of ``backup.secret``
     environment: bytes = b""  # the content of ``backup.env_secret``
     container: str = ""  # id of the running task's container, for a dump

@@ -112,6 +112,7 @@ def open_repository(step: VolumeStep, policy: BackupPolicy, folder: Path) -> Res
         variables,
         folder / "restic",
         former=former,
+        read_only=step.read_only,
     )
 
 

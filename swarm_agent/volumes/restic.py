@@ -38,6 +38,7 @@ STALL_BYTES = 256 * 1024  # more than restic's own progress messages within that
 CHECK_PARTS = 52  # weekly checks read all data in a year
 FROM_STORAGE = ("--no-lock", "--no-cache")  # as a new host would read, and beside a backup
 MAX_KEYS = 20  # restic tries no more
+_READING = ("version", "cat", "list", "snapshots", "ls", "find", "stats", "dump", "restore", "check")
 _OLDEST = (0, 14)
 _EXIT_MISSING, _EXIT_LOCKED, _EXIT_PASSWORD = 10, 11, 12  # since restic 0.17.1
 # How each backend of restic 0.14 to 0.16 reports a missing file. Other errors can have the same words.
@@ -124,6 +125,7 @@ class ResticRepository:
     """Credentials reach restic only through its environment, and are removed from its errors.
 
     ``former``: earlier passwords, newest first. They are tried if ``password`` has no key.
+    ``read_only``: take no locks, and refuse every command that writes.
     """
 
     def __init__(
@@ -135,7 +137,9 @@ class ResticRepository:
         cache: Path,
         *,
         former: Sequence[str] = (),
+        read_only: bool = False,
     ) -> None:
+        self._read_only = read_only
         self.location = locate_repository(base, volume)
         self._base, self._variables = base, variables
         self.cache = cache
@@ -161,7 +165,13 @@ class ResticRepository:
     def open_sibling(self, volume: str) -> ResticRepository:
         """Return another volume's repository at the same location, with the same credentials."""
         return ResticRepository(
-            self._base, volume, self._password, self._variables, self.cache, former=self._former
+            self._base,
+            volume,
+            self._password,
+            self._variables,
+            self.cache,
+            former=self._former,
+            read_only=self._read_only,
         )
 
     async def prepare(self, *, create: bool = True) -> None:
@@ -415,6 +425,12 @@ class ResticRepository:
     async def _run_once(
         self, *argv: str, password: str = "", watch: Callable[[str], None] | None = None, **options: Any
     ) -> str:
+        if self._read_only:
+            if argv[0] not in _READING and argv[:2] != ("key", "list"):
+                raise VolumeError(
+                    f"repository {self.location} is read-only here: restic {argv[0]} is refused"
+                )
+            argv = argv if "--no-lock" in argv else ("--no-lock", *argv)
         ca = self._environment.get("RESTIC_CACERT")  # restic 0.14 has only the flag
         command = ["restic", *([f"--cacert={ca}"] if ca else []), *argv]
         environment = self._environment | ({"RESTIC_PASSWORD": password} if password else {})

@@ -147,6 +147,8 @@ class ContainerSetup:
     async def _attach_networks(self, revision: Revision) -> ContainerNetwork:
         """Return the network settings. A predefined local network of the engine needs none of ours."""
         if not (self._task.node_address or self._task.networks):
+            if self._revision.isolated:
+                return ContainerNetwork(network_mode="none", first=None)
             local = [t.target for t in self._revision.template.networks or () if t.target]
             return ContainerNetwork(network_mode=local[0] if local else "default", first=None)
         try:

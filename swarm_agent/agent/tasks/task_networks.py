@@ -32,6 +32,7 @@ def attach_request(task: Task, revision: Revision) -> AttachRequest:
         hostname=spec.hostname or "",
         hosts=(spec.hosts or ()) if task.networks else None,
         stack=task.service_labels.get(STACK_LABEL, ""),
+        isolated=revision.isolated,
     )
 
 

@@ -46,6 +46,8 @@ async def info(backend: Backend, request: Request) -> Response:
             f"WARNING: this manager has had no leader for {seconds:.0f} s. It shows the swarm as it was then; "
             "nothing can be changed"
         )
+    if backend.is_manager and shown["Swarm"].get("Rehearsal"):
+        warnings.append("WARNING: this swarm is a rehearsal of a recovery, and makes no backups")
     if trouble := backend.certificate_trouble:
         warnings.append(f"WARNING: {trouble}")
     if warnings:
@@ -80,6 +82,7 @@ def swarm_section(backend: Reader) -> dict[str, Any]:
         cluster = backend.store.cluster
         if cluster is not None:
             out["Cluster"] = views.cluster(cluster)
+            out |= {"Rehearsal": cluster.rehearsal} if cluster.rehearsal else {}
     return out
 
 

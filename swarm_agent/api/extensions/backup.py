@@ -11,6 +11,7 @@ from swarm_agent.api.backend import Backend, Reader
 from swarm_agent.api.leader.execute import note
 from swarm_agent.api.query import flag
 from swarm_agent.api.state_backup_views import show_state_backup
+from swarm_agent.control import rehearsal
 from swarm_agent.http.server import HttpError, Request, Response, Streamed, json_response
 from swarm_agent.manager.backup import parse_backup_key
 from swarm_agent.objects import features
@@ -56,14 +57,22 @@ async def parse_target_backup(backend: Reader, _request: Request) -> BackUpState
 
 async def recover(backend: Backend, request: Request) -> Response:
     """The body is the archive, the header its key, the query this host's addresses. Responds with the new node's id."""
+    return await _restore(backend, request, None)
+
+
+async def rehearse(backend: Backend, request: Request) -> Response:
+    """Like ``recover``. It has its own route, because an earlier release would ignore a parameter."""
+    mode = rehearsal.CONNECTED if flag(request, "AllowCalls") else rehearsal.ISOLATED
+    return await _restore(backend, request, mode)
+
+
+async def _restore(backend: Backend, request: Request, mode: str | None) -> Response:
     if backend.state != "inactive":
         raise HttpError(
             503,
             "This node is part of a swarm. Recover the backup on a host that is in no swarm, or leave this swarm first.",
         )
     key = parse_backup_key(request.header(KEY_HEADER))
-    options = normalise(
-        {k: flag(request, k) if k == "ByDefault" else v for k, v in request.query.items() if v},
-        RecoverOptions,
-    )
+    given = {k: v for k, v in request.query.items() if v and k != "AllowCalls"}
+    options = normalise({**given, "ByDefault": flag(request, "ByDefault"), "Rehearsal": mode}, RecoverOptions)
     return json_response(await backend.host.recover(options, await request.body(MAX_ARCHIVE), key))

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from swarm_agent.api.backend import Leader
 from swarm_agent.api.certificate_views import AcmeChangedView, FrontsChangedView
+from swarm_agent.control import rehearsal
 from swarm_agent.control.http_admission import list_front_warnings
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects.commands import ConfigureAcme, ConfigureFronts, RenewCertificate
@@ -59,6 +60,7 @@ def _describe_fronts(fronts: TrustedFronts) -> set[str]:
 
 async def renew(backend: Leader, command: RenewCertificate) -> Response:
     store, host = backend.store, command.host
+    rehearsal.refuse(store, "renew certificates")
     while True:
         source = select_source(store, host, backend.now()) if host != ANY_HOST else None
         if source is None:

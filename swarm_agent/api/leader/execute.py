@@ -118,6 +118,7 @@ EXECUTE: dict[type[Any], Callable[[Leader, Any], Awaitable[Response]]] = {
     commands.SetLogin: login_writes.set_,
     commands.RemoveLogin: login_writes.remove,
     commands.SelectVolumeCopy: volume_writes.select_copy,
+    commands.GiveUpData: volume_writes.give_up,
     commands.StartVolumeOperation: volume_operations.start,
     commands.ListVolumeBackups: volume_operations.list_backups,
     commands.ReportBackupDamage: volume_operations.record_damage,

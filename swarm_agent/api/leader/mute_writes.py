@@ -15,7 +15,7 @@ from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects.commands import MuteFinding, UnmuteFinding
 from swarm_agent.objects.errors import NotFound
 from swarm_agent.objects.spec.defaults import SECOND
-from swarm_agent.objects.stored.records import Mute
+from swarm_agent.objects.stored.mute_records import Mute
 from swarm_agent.store import Delete, Put
 
 Mutes = dict[str, Mute]

@@ -13,6 +13,7 @@ from swarm_agent.api.notification_views import (
     list_silences,
 )
 from swarm_agent.api.resolve import resolve
+from swarm_agent.control import rehearsal
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.notifications import settings, texts
 from swarm_agent.notifications.sender import Transmission
@@ -59,6 +60,7 @@ async def silence(backend: Leader, command: SilenceNotifications) -> Response:
 
 
 async def send_test(backend: Leader, command: SendTestNotification) -> Response:
+    rehearsal.refuse(backend.store, "send notifications")
     stored, context = backend.store.notifications, backend.manager.notifier_context
     if stored is None:
         raise NotFound("there are no receivers: add one with swarmctl notify add")

@@ -30,6 +30,7 @@ from swarm_agent.control.orchestrator import dependencies, update_volumes
 from swarm_agent.control.orchestrator.dependencies import is_paused_at_gate
 from swarm_agent.control.references import dealt_with, references
 from swarm_agent.control.replica_count import keep_live_count
+from swarm_agent.control.restore import migrations
 from swarm_agent.objects import features, kept_volumes
 from swarm_agent.objects.commands import ApplyStack
 from swarm_agent.objects.errors import (
@@ -323,11 +324,19 @@ class StackDraft:
             retries = after_rollback or (there.spec.name or "").lower() in awaited
             once = restoration.runs_once(there.spec, awaited)
             rerun = retries and once and dependencies.has_failed_for_good(self.view, there)
+            rerun = rerun or self._repeats_migration(there)
         # A rollback has set newer versions of contents aside.
         if there is not None and (after_rollback or has_rolled_itself_back(there)):
             versions = dict(self._list_declared_versions(with_ids(self.view, given), command.spec))
         self._service(given, command.registry_auth.get(given.name or "", ""), versions, rerun=rerun)
         return given
+
+    def _repeats_migration(self, service: Service) -> bool:
+        """Decide on the stored state, because the draft has released the services' dependencies."""
+        stored = self._backend.store
+        undone = [one for one in migrations.list_undone(stored, service) if one.is_dependent]
+        self.warnings += [f"{one.text}, so this deployment repeats it" for one in undone]
+        return bool(undone)
 
     def _list_declared_versions(self, service: ServiceSpec, stack: StackSpec) -> Iterator[tuple[str, int]]:
         declared = {"secret": {s.name for s in stack.secrets}, "config": {c.name for c in stack.configs}}

@@ -12,6 +12,7 @@ from swarm_agent.ca import external
 from swarm_agent.ca.root import Roots, without_root
 from swarm_agent.ca.tokens import new_token
 from swarm_agent.ca.unlock import new_unlock_key
+from swarm_agent.control import rehearsal
 from swarm_agent.control.volumes import backups, state_backups
 from swarm_agent.http.server import Response, json_response
 from swarm_agent.objects import features
@@ -80,6 +81,7 @@ async def request_backup(backend: Leader, _command: BackUpState) -> Response:
     """The request is stored, so that the next leader completes it."""
     await backend.read_barrier()
     store = backend.store
+    rehearsal.refuse(store, "write to the backup target")
     index = store.index + 1
 
     def decide() -> list[Put | Delete]:

@@ -8,9 +8,10 @@ from swarm_agent.api.backend import Leader
 from swarm_agent.api.leader.writes import write_until
 from swarm_agent.api.resolve import resolve
 from swarm_agent.api.volume_views import show_claim
+from swarm_agent.control.restore import giving_up
 from swarm_agent.control.volumes import selection
 from swarm_agent.http.server import Response, json_response
-from swarm_agent.objects.commands import SelectVolumeCopy
+from swarm_agent.objects.commands import GiveUpData, SelectVolumeCopy
 from swarm_agent.objects.stored.records import Node, VolumeClaim
 from swarm_agent.objects.stored.volume_records import ManagedVolume
 from swarm_agent.store import Put
@@ -34,3 +35,13 @@ async def select_copy(backend: Leader, command: SelectVolumeCopy) -> Response:
     await write_until(backend, f"volume/{command.volume}", decide)
     shown = [show_claim(c) for c in changed if isinstance(c, VolumeClaim) and c.volume == command.volume]
     return json_response(msgspec.to_builtins(shown))
+
+
+async def give_up(backend: Leader, command: GiveUpData) -> Response:
+    await backend.read_barrier()
+
+    def decide() -> list[Put]:
+        return [Put(row, row.version) for row in giving_up.give_up(backend.store, command.names)]
+
+    await write_until(backend, "lost data", decide)
+    return Response(204)

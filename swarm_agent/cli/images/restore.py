@@ -42,7 +42,8 @@ def open_repository(arguments: argparse.Namespace, scratch: Path | None = None) 
     except (OSError, ValueError) as err:
         raise Failed(f"{subject}: {err}") from err
     with tempfile.TemporaryDirectory(dir=scratch) as cache:
-        yield ResticRepository(base, volume_options.STATE_REPOSITORY, password, variables, Path(cache))
+        name = volume_options.STATE_REPOSITORY
+        yield ResticRepository(base, name, password, variables, Path(cache), read_only=True)
 
 
 def restore(path: str, arguments: argparse.Namespace) -> None:

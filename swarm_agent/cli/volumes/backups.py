@@ -155,6 +155,9 @@ def restore(path: str, arguments: argparse.Namespace) -> None:
             if backup := result.get("Restored"):  # feature level 11
                 host = f" from host {backup['Host']}" if backup["Host"] else ""
                 print(f"{name}: restored backup {backup['ID']} of {backup['At'][:19]}Z{host}")
+        for volume in finished.volumes.values():
+            for migration in volume.get("UndoneMigrations", ()):
+                print(f"warning: {migration['Message']}", file=sys.stderr)
         copies = finished.volumes[arguments.volume]["Kept"]
         if kept := ", ".join(f"{copy['Name']} on {copy['Node']}" for copy in copies if copy["Name"]):
             print(f"earlier data is kept in {kept} until: swarmctl volume prune {arguments.volume} --force")

@@ -23,6 +23,7 @@ from swarm_agent.control.diagnostics import (
     volumes,
 )
 from swarm_agent.control.diagnostics.findings import Finding, finding
+from swarm_agent.control.restore import migrations
 from swarm_agent.control.scheduler.usage import ClusterUsage
 from swarm_agent.control.tasks import at_work, lost_node
 from swarm_agent.objects import ports
@@ -107,6 +108,9 @@ def find_in_objects(view: View, usage: ClusterUsage | None) -> Iterator[Finding 
             yield None
     yield from names.find_ambiguous(view)
     yield from labels.find_in_other_objects(view)
+    for one in migrations.list_all_undone(view):
+        service = one.service.spec.name or ""
+        yield finding("MIGRATION_UNDONE", "", one.volume, one.text, service=service, command=one.command)
     yield from managed_volumes.find_state_problems(view)
 
 

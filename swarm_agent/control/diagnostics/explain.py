@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.control import impairment
+from swarm_agent.control import impairment, rehearsal
 from swarm_agent.control.admission import held_ingress
 from swarm_agent.control.diagnostics import autoscaling, first_health, managed_volumes, volumes
 from swarm_agent.control.diagnostics.service_state import (
@@ -144,6 +144,8 @@ def _explained(
     revision = view.revisions.get(task.revision_id)
     if revision is None or task.node_id or not task.reasons or any(r.code == ADDRESS for r in task.reasons):
         return None
+    if task.reasons[0].code == rehearsal.REASON:
+        return Explanation(0, task.reasons)
     replaced = moved_from(view, task)
     key = (task.revision_id, "" if replaced is None else replaced.node_id, task.preset)
     if any(reason.code == "volume" for reason in task.reasons):

@@ -8,7 +8,7 @@ from typing import Final
 
 from swarm_agent.control.diagnostics.node_codes import NODE_CODES, Code
 from swarm_agent.control.diagnostics.redaction import redact
-from swarm_agent.objects.findings import CRITICAL, WARNING, Finding, Severity
+from swarm_agent.objects.findings import CRITICAL, INFO, WARNING, Finding, Severity
 
 __all__ = ["CODES", "Code", "Finding", "finding"]
 
@@ -284,6 +284,18 @@ CODES: Final[dict[str, Code]] = {
         "Another swarm, such as a rehearsal of a recovery, stores backups in this swarm's repository",
         "after the loss of this swarm, a restore needs the id of the right backup",
         "stop the other swarm, or give it its own repository; the finding ends a day after its last backup",
+    ),
+    "REHEARSAL": Code(
+        INFO,
+        "The swarm is a rehearsal of a recovery",
+        "nothing that is written here is backed up, and nobody is notified of problems",
+        "destroy its hosts when you are done; for a real recovery, run restore.yml on blank hosts",
+    ),
+    "MIGRATION_UNDONE": Code(
+        WARNING,
+        "A volume was restored from before a migration completed",
+        "the services may run on data with an earlier schema",
+        "repeat the migration: {command}",
     ),
     "LABEL_IGNORED": Code(
         WARNING,

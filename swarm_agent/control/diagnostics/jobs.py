@@ -13,6 +13,7 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from swarm_agent.control import rehearsal
 from swarm_agent.control.diagnostics import services, slots
 from swarm_agent.control.diagnostics.findings import Finding
 from swarm_agent.control.diagnostics.services import list_due, summarize
@@ -40,7 +41,7 @@ def find_problems(view: View, service: Service, now: int) -> Iterator[Finding]:
         failed, _ = _judge_run(view, service, [task for task in earlier if task.iteration == last], now)
     if failed:
         yield summarize("JOB_FAILED", name, f"job {name} has failed", failed)
-    elif late := late or _check_schedule(service, current, now):
+    elif late := late or ([] if rehearsal.is_active(view) else _check_schedule(service, current, now)):
         yield summarize("JOB_OVERDUE", name, f"job {name} is overdue", late)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from swarm_agent.control import rehearsal
 from swarm_agent.control.diagnostics.findings import Finding, finding
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.control.volumes import (
@@ -77,7 +78,9 @@ def _list_hosts(view: View, volume: ManagedVolume, code: str) -> list[str]:
 
 def find_state_problems(view: View) -> Iterator[Finding]:
     policy = state_backups.resolve_policy(view)
-    if policy is None:
+    if rehearsal.is_active(view):
+        yield finding("REHEARSAL", "", "swarm", rehearsal.describe(view))
+    if policy is None or rehearsal.is_active(view):
         return
     status = state_backups.load_status(view, policy)
     health, text = status.health, ""
@@ -116,7 +119,7 @@ def _list_problems(view: View, volume: ManagedVolume, now: int) -> Iterator[tupl
     name, move = f'volume "{volume.id}"', volume.results.get("move")
     if lookups.is_waiting(volume) or managed.is_unplaced(view, volume):
         return  # it has no data yet
-    yield from _list_backup_problems(view, volume, now)
+    yield from () if rehearsal.is_active(view) else _list_backup_problems(view, volume, now)
     if text := _find_stuck_installation(view, volume, now):
         yield "VOLUME_OPERATION_STUCK", text
     if volume.lost_at:

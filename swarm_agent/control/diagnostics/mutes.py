@@ -10,7 +10,8 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from swarm_agent.control.diagnostics.findings import Finding
-from swarm_agent.objects.stored.records import Cluster, Mute
+from swarm_agent.objects.stored.mute_records import Mute
+from swarm_agent.objects.stored.records import Cluster
 
 _OF_SWARM = frozenset(
     ("RELEASES_DIFFER",)

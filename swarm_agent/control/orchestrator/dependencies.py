@@ -79,7 +79,7 @@ def _unmet(view: View, service: Service, wanted: Dependency) -> str:
 
 def completed(view: View, service: Service) -> bool:
     """Whether the current run of a job, or every task of a service, has completed with the current spec."""
-    tasks = _list_current(view, service)
+    tasks = list_current(view, service)
     done = {t.slot_key for t in tasks if t.status.state == TaskState.COMPLETE}
     if service.spec.mode.global_job is not None:
         return bool(done) and done >= {t.slot_key for t in tasks}
@@ -88,7 +88,7 @@ def completed(view: View, service: Service) -> bool:
     return bool(tasks) and len(done) >= defaults.replicas(service.spec)
 
 
-def _list_current(view: View, service: Service) -> list[Task]:
+def list_current(view: View, service: Service) -> list[Task]:
     """Return the tasks of the current run and spec, without those of an earlier deployment of that spec."""
     iteration = service.job.iteration if service.job is not None else 0
     revisions = {revision.id for revision in _list_equivalent(view, service, service.revision_id)}
@@ -233,7 +233,7 @@ def get_settle_time(view: View, service: Service, now: int) -> int:
     if stack is not None and stack.version >= service.spec_version and not ended:
         return 0  # swarmctl deployed all services at once
     for other in _resolve_awaited(view, service):
-        tasks = _list_current(view, other)
+        tasks = list_current(view, other)
         if tasks and all(task.status.state.terminal and ended_at(task) <= began for task in tasks):
             return began + SETTLE
     return 0
@@ -258,7 +258,7 @@ def is_paused_at_gate(view: View, service: Service) -> bool:
     if not paused or is_unplaceable(service) or not _list_awaited(service) or not _is_gated(view, service):
         return False
     ended = (
-        t for t in _list_current(view, service) if t.status.state in (TaskState.FAILED, TaskState.REJECTED)
+        t for t in list_current(view, service) if t.status.state in (TaskState.FAILED, TaskState.REJECTED)
     )
     return not any(ended)
 
@@ -278,7 +278,7 @@ def has_failed_for_good(view: View, service: Service) -> bool:
 
 def _find_final_failure(view: View, service: Service) -> Task | None:
     slots: defaultdict[int | str, list[Task]] = defaultdict(list)
-    for task in _list_current(view, service):
+    for task in list_current(view, service):
         slots[task.slot_key].append(task)
     for tasks in slots.values():
         if any(map(at_work, tasks)):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import msgspec
 
+from swarm_agent.control import rehearsal
 from swarm_agent.control.orchestrator import global_, one_off
 from swarm_agent.control.orchestrator.slot import given_up, reconcile_tasks
 from swarm_agent.control.orchestrator.slot_index import AGAIN, KEPT
@@ -175,7 +176,7 @@ def _fill(p: Transaction, service: Service, run: Run) -> None:
 def _by_the_clock(p: Transaction, service: Service) -> Service:
     """Start a run that is due. If several were missed, because there was no leader, only one is made up for."""
     schedule = options(service.spec.labels).schedule
-    if schedule is None or schedule.manual:
+    if schedule is None or schedule.manual or rehearsal.is_active(p.view):
         return service
     job = service.job or JobStatus()
     table = Timetable.parse(schedule.cron, schedule.timezone)

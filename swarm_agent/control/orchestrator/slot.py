@@ -22,6 +22,7 @@ from swarm_agent.control.orchestrator.restart import (
     restart,
 )
 from swarm_agent.control.orchestrator.update_budget import choose_settings, claim_turn
+from swarm_agent.control.restore import backup_first
 from swarm_agent.control.revisions import same_but_placement
 from swarm_agent.control.scheduler.capacity import fits_only_without
 from swarm_agent.control.scheduler.rejections import ADDRESS
@@ -448,7 +449,7 @@ def _start(p: Transaction, service: Service, task: Task, tasks: list[Task]) -> N
     2. It has no node. The task before it may be running again by the time this one gets a node.
     3. An update is about to replace it.
     4. Stop-first: another task of its slot is still meant to run.
-    5. A dependency is not met.
+    5. A dependency is not met, or the backup before a migration is not complete.
     6. Stop-first: a task whose node has returned serves until this one is prepared.
     7. Strict singleton: any task of the service may still run.
     8. Stop-first: a task before it has not stopped. This wait has a deadline, unless data could get two writers.
@@ -459,9 +460,7 @@ def _start(p: Transaction, service: Service, task: Task, tasks: list[Task]) -> N
     stops_first = not starts_first(service, task)
     if stops_first and any(at_work(t) and t.desired_state != TaskState.READY for t in others):
         return
-    waits = dependencies.waits(p, service, task)
-    _say_waiting(p, task, waits)
-    if waits:
+    if _wait_for_dependencies(p, service, task):
         return
     awaited = _list_awaited(p, service, task, others) if stops_first else []
     if _wait_for_preparation(p, task, awaited) or _may_be_second_singleton(p, service, task):
@@ -471,6 +470,22 @@ def _start(p: Transaction, service: Service, task: Task, tasks: list[Task]) -> N
     current = p.view.tasks.get(task.id)
     if current is not None:
         aim(p, current, goal(service))
+
+
+def _wait_for_dependencies(p: Transaction, service: Service, task: Task) -> bool:
+    """Return whether a task must not start yet. It is rejected if the backup before it has failed."""
+    waits = dependencies.waits(p, service, task)
+    if not waits:
+        waits, error, due = backup_first.judge(p.view, service, task, p.now)
+        if due:
+            p.more(Key(KeyKind.MANAGED_VOLUME, due))
+        if error:
+            observe(p, task, TaskState.REJECTED, "rejected", error)
+            return True
+        if waits:
+            p.wake(Key(KeyKind.SLOT, task.service_id, task.slot_key), p.now + backup_first.POLL)
+    _say_waiting(p, task, waits)
+    return bool(waits)
 
 
 def _wait_until(p: Transaction, task: Task, time: int) -> bool:

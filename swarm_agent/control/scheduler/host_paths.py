@@ -128,7 +128,7 @@ def _list_eligible(view: View, service: Service) -> list[Node]:
     return [node for node in view.nodes.all() if node_matches(constraints, node)]
 
 
-def _list_users(view: View, path: str) -> list[Service]:
+def list_users(view: View, path: str) -> list[Service]:
     return [one for one in view.services.by(HOST_PATH, path) if path in list_paths(one.spec.labels)]
 
 
@@ -137,7 +137,7 @@ def _judge(view: View, service: Service, record: HostPath) -> PathFilter:
     may_create = (
         path in options(service.spec.labels).created_paths
         and find_policy(view, service.spec.labels) is None
-        and not (is_global and any(not defaults.is_global(user.spec) for user in _list_users(view, path)))
+        and not (is_global and any(not defaults.is_global(user.spec) for user in list_users(view, path)))
     )
     nodes = frozenset((*record.present, *record.unchecked))  # on an old agent, only a start can find out
     if may_create and is_global and record.per_node:
@@ -212,7 +212,7 @@ def _list_wishes(
             yield (id_ for id_, state in record.absent.items() if state.missing == least)
     elif defaults.replicas(service.spec) <= 1:  # directories of one name may differ between nodes
         written = [one.id for one in records if _get_binds(revision).get(one.id)]
-        for user in (service, *(u for path in written for u in _list_users(view, path))) if written else ():
+        for user in (service, *(u for path in written for u in list_users(view, path))) if written else ():
             placed = [task for task in view.tasks.by("service", user.id) if task.node_id and not task.preset]
             if placed:
                 yield (max(placed, key=lambda t: (bool(t.status.started_at), t.created_at)).node_id,)
@@ -226,7 +226,7 @@ def _list_sharing(view: View, service: Service) -> list[Service]:
         own = [path + "/" for path in list_paths(one.spec.labels) if not _is_known(view, path)]
         for path in [p for p in new if any(o.startswith(p + "/") or p.startswith(o) for o in own)]:
             new.remove(path)
-            users = [user for user in _list_users(view, path) if user.id not in ids]
+            users = [user for user in list_users(view, path) if user.id not in ids]
             found += users
             ids.update(user.id for user in users)
     return found

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 
 import msgspec
 
+from swarm_agent.control import rehearsal
 from swarm_agent.control.allocator import allocate_task
 from swarm_agent.control.names import names_itself
 from swarm_agent.control.scheduler import host_paths, volume_affinity
@@ -47,7 +48,7 @@ def place(p: Transaction, tasks: list[Task], *, in_any_case: bool = False) -> li
     left: list[Task] = []
     groups: dict[tuple[str, str], list[Task]] = {}
     moving: dict[str, list[Task]] = {}  # node id -> tasks whose replacements are being placed
-    for task in tasks:
+    for task in _list_allowed(p, tasks, left) if rehearsal.is_isolated(p.view) else tasks:
         if task.preset:
             _confirm(p, task, left)
             continue
@@ -78,6 +79,20 @@ def place(p: Transaction, tasks: list[Task], *, in_any_case: bool = False) -> li
             p.recount(task)
         p.charge(PLACING + p.memory.rankings.cost - before)
     return left
+
+
+def _list_allowed(p: Transaction, tasks: list[Task], left: list[Task]) -> list[Task]:
+    """Return the tasks that a rehearsal can isolate. The others become PENDING, or are added to ``left``."""
+    allowed = []
+    for task in tasks:
+        if not (obstacle := rehearsal.find_obstacle(p.view, task.revision_id)):
+            allowed.append(task)
+        elif p.room_for(task):
+            p.view.group(task.service_id)
+            _pend(p, task, (Reason(code=rehearsal.REASON, nodes=len(p.usage.rows), text=obstacle),))
+        else:
+            left.append(task)
+    return allowed
 
 
 def _can_wait(task: Task) -> bool:

@@ -219,7 +219,7 @@ def refresh(view: View, claim: VolumeClaim) -> VolumeClaim | None:
 
 
 def mark_restored(claim: VolumeClaim) -> VolumeClaim:
-    return replace(claim, restored=True, awaits_host=True)
+    return replace(claim, restored=True, awaits_host=True, given_up=False)
 
 
 def add_untracked_copies(view: View, claim: VolumeClaim, holders: Iterable[str]) -> VolumeClaim:

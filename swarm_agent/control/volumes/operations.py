@@ -50,6 +50,7 @@ STEPS = {
 STAGED_ADOPTION = ("check", "copy", "stop", "seal", "sync", "adopt")  # feature level 6
 RETURN = ("stop", "seal", "return")
 CANCELLED = verification.CANCELLED
+MAX_GAPS = 16
 TRANSFERS = ("copy", "sync")
 NEW_EPOCH = ("move", "adopt", "failover", "restore")
 
@@ -462,11 +463,22 @@ def switch_copy(view: View, volume: ManagedVolume, node_id: str, now: int) -> Ma
     return replace(volume, replicated=False, results=results)
 
 
+def _record_gap(view: View, volume: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
+    """Note the writes that a restore undoes. The restored data keeps the gaps from before it was saved."""
+    copy, backup = operation.copy, operation.restored
+    saved_at = (copy.snapshot or copy.at) if copy else backup.at if backup else 0
+    if not saved_at or not backups.has_level_11(view):
+        return volume
+    earlier = (gap for gap in volume.gaps if gap[1] < saved_at)
+    return replace(volume, gaps=(*earlier, (saved_at, now))[-MAX_GAPS:])
+
+
 def _commit(view: View, old: ManagedVolume, operation: VolumeOperation, now: int) -> ManagedVolume:
     kind, aside = operation.kind, make_kept_name(old, operation)
     volume = old
     if kind == "restore":
         volume = replace(mark_diverged(keep_snapshots(view, old, now)), lookup=None)
+        volume = _record_gap(view, volume, operation, now)
     reason = _classify_displaced(volume, operation)
     if kind == "failover":  # the standby may be older than the source of the last move
         volume = protect_copies(volume, since=operation.snapshot)

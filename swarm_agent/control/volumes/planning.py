@@ -10,6 +10,7 @@ from collections.abc import Container, Iterable, Mapping
 
 from msgspec.structs import replace
 
+from swarm_agent.control import rehearsal
 from swarm_agent.control.scheduler.feasibility import demand_of, options_of, preferences_of, state_of
 from swarm_agent.control.scheduler.rejections import reasons, refusal_of
 from swarm_agent.control.scheduler.usage import ClusterUsage, takes_tasks
@@ -231,6 +232,7 @@ class VolumePlanner:
         return [v for v in map(self._view.volumes.get, names) if v and managed.find_backup(self._view, v.id)]
 
     def _require_backup(self, volume: ManagedVolume) -> BackupPolicy:
+        rehearsal.refuse(self._view, "make, verify or change backups")
         backup = managed.find_backup(self._view, volume.id)
         if backup is None:
             raise FailedPrecondition(
@@ -529,6 +531,8 @@ class VolumePlanner:
             preferences = preferences_of(revision, user.service, view, usage)
             together = tuple(id_ for id_ in preferences.with_hard if id_ not in moving)
             preferences = preferences._replace(held=(), with_hard=together)
+            if preferences.paths is not None and not preferences.paths.nodes:
+                preferences = preferences._replace(paths=None)  # no node has them, so any is as good
             if code := refusal_of(usage, requirements, preferences, node):
                 (reason,) = reasons(usage, view, requirements, preferences, {code: 1}, node.id)
                 return f"{user.name} cannot run on {node.description.hostname}: {reason.best or reason.text}"

@@ -6,6 +6,8 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
+from swarm_agent.control import rehearsal
+from swarm_agent.control.restore import backup_first
 from swarm_agent.control.tasks import live, lost_node
 from swarm_agent.control.transaction import Key, KeyKind, Transaction
 from swarm_agent.control.volumes import (
@@ -101,16 +103,10 @@ class VolumePolicyPass:
         owner = view.nodes.get(self._volume.owner)
         if not managed.is_ready(owner) and not lost_node(owner):
             return  # it is reconnecting
-        for part in (
-            self._reattach,
-            self._fail_over,
-            self._evacuate,
-            self._adopt,
-            self._back_up,
-            self._repair,
-            self._rekey,
-            self._verify,
-        ):
+        parts = [self._reattach, self._fail_over, self._evacuate, self._adopt]
+        if not rehearsal.is_active(view):
+            parts += [self._back_up_first, self._back_up, self._repair, self._rekey, self._verify]
+        for part in parts:
             if self._volume.operation is None or (
                 part == self._evacuate and not managed.is_busy(self._volume)
             ):
@@ -184,6 +180,12 @@ class VolumePolicyPass:
                     replace(volume, owner=owner, hostname=managed.get_hostname(self._tx.view, owner))
                 )
         self._start("adopt", self._planner.plan_adoption)
+
+    def _back_up_first(self) -> None:
+        if backup_first.is_due(self._tx.view, self._name, self._tx.now) and not any(
+            map(managed.is_busy, self._planner.list_backed_up(self._name))
+        ):
+            self._start("backup", self._planner.plan_backup)
 
     def _back_up(self) -> None:
         tx, volume = self._tx, self._volume

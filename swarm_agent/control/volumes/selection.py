@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from swarm_agent.control.scheduler.rejections import explain
 from swarm_agent.control.scheduler.usage import ClusterUsage
-from swarm_agent.control.tasks import at_work
+from swarm_agent.control.tasks import at_work, lost_node
 from swarm_agent.control.volumes import claims, location, lookups, managed, operations
 from swarm_agent.objects.errors import FailedPrecondition, InvalidSpec, NotFound
 from swarm_agent.objects.stored.records import Node, VolumeClaim
@@ -68,7 +68,8 @@ def use_copy(
     """
     selected = [claim for claim in selected if claims.is_active(store, claim)] or selected
     places = {location.locate(store, claim) for claim in selected}
-    if len(places) > 1 or len({c.service for c in selected}) < len(selected):
+    is_lost = all(lost_node(store.nodes.get(place)) for place in places)  # so all its users need another
+    if len(places) > 1 or (len({c.service for c in selected}) < len(selected) and not is_lost):
         users = ", ".join(f"{c.service}.{c.slot} on {c.current.hostname}" for c in selected[:10])
         raise InvalidSpec(
             f"volume {selected[0].volume} is used by {users}: choose one with --service and --slot"
@@ -78,7 +79,7 @@ def use_copy(
         _check_node(store, usage, claim, node)
         for sibling in _list_siblings(store, claim):
             by_volume.setdefault(sibling.volume, []).append(sibling)
-    return [row for chosen in by_volume.values() for row in _switch(store, chosen, node, allow_empty)]
+    return [row for chosen in by_volume.values() for row in switch_claims(store, chosen, node, allow_empty)]
 
 
 def _list_siblings(store: Store, claim: VolumeClaim) -> list[VolumeClaim]:
@@ -92,7 +93,7 @@ def _list_siblings(store: Store, claim: VolumeClaim) -> list[VolumeClaim]:
     return [c for c in own if c.id == claim.id or claims.is_declared(store, c)]
 
 
-def _switch(
+def switch_claims(
     store: Store, chosen: list[VolumeClaim], node: Node, allow_empty: bool
 ) -> list[ManagedVolume | VolumeClaim]:
     """The changed records of one volume. Its owner stays if it is not pinned and other slots have copies."""

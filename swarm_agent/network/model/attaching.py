@@ -34,7 +34,9 @@ def attached_task(req: AttachRequest, current: Plan) -> LocalTask | None:
         return None
     networks = (*(network_id for network_id, _, _ in req.overlays), *(id_ for id_, _ in req.local))
     return plan_task(
-        TaskAddress(req.task_id, req.node_address, networks, req.servers, stack=req.stack),
+        TaskAddress(
+            req.task_id, req.node_address, networks, req.servers, stack=req.stack, isolated=req.isolated
+        ),
         {**current.overlays, **current.local_networks},
         {},
         beside=any(_leads_out(id_, current) for id_, _ in req.local),

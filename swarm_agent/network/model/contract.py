@@ -133,6 +133,7 @@ class TaskAddress(Struct, frozen=True, array_like=True):
     attached: bool = False  # no task, but a container that belongs to no service
     restricted: bool = False  # its stack has a policy (feature level 8)
     stack: str = ""
+    isolated: bool = False  # level 11: it counts as internal, whatever its networks are
 
 
 class AddressPools(Struct, frozen=True, array_like=True):
@@ -186,6 +187,7 @@ class AttachRequest(Struct, frozen=True):
     hostname: str = ""  # of a task that specifies one, with templates expanded
     hosts: tuple[str, ...] | None = None  # the user's lines for /etc/hosts; None: keep the engine's file
     stack: str = ""
+    isolated: bool = False  # as in TaskAddress
 
 
 class ContainerNetwork(Struct, frozen=True):

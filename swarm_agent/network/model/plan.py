@@ -410,7 +410,7 @@ def plan_task(
     """``networks``: at least those of the task that are on this host."""
     known = [networks[network_id] for network_id in task.networks if network_id in networks]
     internal = bool(known) and len(known) == len(task.networks) and all(o.internal for o in known)
-    internal = not beside and (internal or task.task_id in kept_in)
+    internal = task.isolated or (not beside and (internal or task.task_id in kept_in))
     return LocalTask(
         task.task_id, task.address, task.networks, task.servers, internal, beside, task.restricted, task.stack
     )

@@ -363,6 +363,9 @@ OPTIONS = {
         LabelValue(_dependencies, "`db:healthy, init:completed, mq:started`"), _FIRST, LabelRule.SERVICES,
         "Starts tasks only when these conditions hold. `completed` applies to jobs, and otherwise [only to "
         "new revisions](../services.md#wait-for-a-migration-job)."),
+    "backup-first": ServiceLabel("backup_first", LabelValue(_parse_switch, "`true`, `false`"),
+        _LEVEL_11, _FREE,
+        "A migration starts only after [a backup](../backups.md#migrations) of the volumes it depends on."),
     "pre-start": ServiceLabel("pre_start.command", _COMMAND, _FIRST, _FREE,
         "Runs an init container with the task's environment, mounts and networks. It must exit with 0."),
     "pre-start.image": ServiceLabel("pre_start.image", LabelValue(_text, "an image"), _FIRST, LabelRule.IMAGE,

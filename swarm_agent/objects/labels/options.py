@@ -115,6 +115,7 @@ class Options(NamedTuple):
     rebalance: str = "advise"
     min_healthy: MinHealthy | None = None
     depends_on: tuple[Dependency, ...] = ()
+    backup_first: bool = False
     pre_start: PreStart | None = None
     defaults: str = "docker"
     logs: str = "engine"

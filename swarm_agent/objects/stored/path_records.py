@@ -26,6 +26,7 @@ class HostPath(Record, frozen=True, kw_only=True, tag="hostpath"):
     creating: tuple[str, ...] = ()
     per_node: bool = False  # it was created for a global service
     writers: tuple[str, ...] = ()  # the stacks that have mounted it writable
+    given_up: bool = False  # level 11: an operator had it created empty after a restore
 
 
 class PathSurvey(Part, frozen=True, kw_only=True):

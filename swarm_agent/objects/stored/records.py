@@ -41,6 +41,7 @@ from swarm_agent.objects.stored.conditions import NodeCondition, decode_legacy, 
 from swarm_agent.objects.stored.deployment_records import ContentRef, Deployment, RouteErrors
 from swarm_agent.objects.stored.identity_records import ClientTrust, Identity
 from swarm_agent.objects.stored.image_records import StoredImage
+from swarm_agent.objects.stored.mute_records import Mute
 from swarm_agent.objects.stored.notification_records import Notifications
 from swarm_agent.objects.stored.one_off_records import OneOff
 from swarm_agent.objects.stored.path_records import HostPath
@@ -77,26 +78,12 @@ class UnlockKey(Part, frozen=True, kw_only=True):
         return f"UnlockKey(version={self.version})"
 
 
-class Mute(Part, frozen=True, kw_only=True):
-    """Findings of the doctor that are not shown for a while (``control.diagnostics.mutes``). ``node``, ``service``, ``entry``: of one of them."""
-
-    code: str
-    node: str = ""
-    service: str = ""
-    entry: str = ""
-    degree: int  # they are shown again once they are worse
-    until: int  # nanoseconds
-    because: str = ""
-
-
 class Cluster(Record, frozen=True, kw_only=True, tag="cluster"):
     """The one cluster object."""
 
     spec: ClusterSpec
     root_ca: RootCA
-    next_root: RootCA | None = (
-        None  # signs certificates already; takes the place of ``root_ca`` once nodes have one from it
-    )
+    next_root: RootCA | None = None  # already signs; replaces ``root_ca`` once nodes have its certificates
     join_tokens: JoinTokens
     unlock: UnlockKey = UnlockKey()
     spec_version: int = 0
@@ -109,6 +96,7 @@ class Cluster(Record, frozen=True, kw_only=True, tag="cluster"):
     mutes: dict[str, Mute] = {}  # by what they mute, such as "SERVICE_SHORT service web"
     state_backup: StateBackup | None = None  # level 6
     lineage: str = ""  # level 11: see ``objects.backup_choice``; "": it was never restored
+    rehearsal: str = ""  # level 11: see ``control.rehearsal``
 
 
 # --- nodes -------------------------------------------------------------------------------------------------------
@@ -283,6 +271,7 @@ class Revision(Record, frozen=True, kw_only=True, tag="revision"):
     host_pid: bool = False  # feature level 11
     http_listeners: tuple[TaskListener, ...] = ()  # empty if that port with HTTP is all (feature level 10)
     has_run: bool = False  # set when a task that ran is deleted; the only field that changes (level 6)
+    isolated: bool = False  # level 11: only as it is sent to the nodes of a rehearsal
 
     @property
     def listeners(self) -> tuple[TaskListener, ...]:
@@ -572,6 +561,7 @@ class VolumeClaim(Record, frozen=True, kw_only=True, tag="volumeclaim"):
     retired: bool = False  # the slot was scaled away while others remained
     restored: bool = False  # from a backup, and no operator has chosen a copy since
     awaits_host: bool = False  # from a backup, and no task has started since
+    given_up: bool = False  # level 11: an operator chose to continue without its lost data
 
 
 AnyRecord = (

@@ -182,6 +182,8 @@ class ManagedVolume(Record, frozen=True, kw_only=True, tag="managedvolume"):
     lookup: BackupLookup | None = None  # Level 10. Until the volume is known to displace no backups.
     outside: tuple[OutsideData, ...] = ()  # Level 10, as is the next. The result of the last inspection.
     inspected: str = ""  # the id of the container that was inspected when it started
+    # Level 11. The periods whose writes the data lacks because of restores, oldest first.
+    gaps: tuple[tuple[int, int], ...] = ()
 
     @property
     def operation(self) -> VolumeOperation | None:

@@ -16,6 +16,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from swarm_agent.ca import ca
+from swarm_agent.control import rehearsal
 from swarm_agent.control.diagnostics import routes
 from swarm_agent.control.tasks import lost_node
 from swarm_agent.objects import features
@@ -156,6 +157,7 @@ class CertificateKeeper:
             check,
             checked_at,
             self._renewal_info_at.get(host, 0),
+            rehearsal.is_active(self._store),
         )
 
     def _get_record(self, host: str) -> SiteCertificate:

@@ -11,7 +11,7 @@
    redirect to HTTPS, a name without a certificate gets an interim one, so that the handshake succeeds.
 8. While the check fails, an order is placed only after ten minutes and then at most hourly, because the
    leader may see another DNS or network than the CA does.
-9. No request goes to the CA while the account is paused.
+9. No request goes to the CA while the account is paused, and none at all in a rehearsal.
 
 Times that only a leader with a fast clock can have stored are ignored, because they may be years ahead.
 """
@@ -61,7 +61,7 @@ class CertificateStep(NamedTuple):
 
 
 class NameState(NamedTuple):
-    """The last three fields are the leader's memory, so that polling writes nothing to the log."""
+    """``check``, ``checked_at`` and ``renewal_info_at`` stay in memory, so that polling writes nothing."""
 
     record: SiteCertificate  # version 0 if none is stored
     source: CertificateSource | None  # None without a route
@@ -70,6 +70,7 @@ class NameState(NamedTuple):
     check: NameCheck | None = None
     checked_at: int = 0
     renewal_info_at: int = 0  # when it is due
+    is_rehearsal: bool = False
 
 
 def decide(state: NameState, now: int) -> CertificateStep:
@@ -86,6 +87,13 @@ def decide(state: NameState, now: int) -> CertificateStep:
             return CertificateStep(CertificateAction.RECORD_ERROR)
         expiry = record.current.not_after if record.current is not None else 0
         return _wait(expiry if now < expiry else 0, source.error)
+    if state.is_rehearsal and source.kind == ACME:
+        return _wait(record.current.not_after if record.current else 0, "the swarm is a rehearsal")
+    return _renew(state, source, now)
+
+
+def _renew(state: NameState, source: CertificateSource, now: int) -> CertificateStep:
+    record = state.record
     if _is_current(record, source, now):
         if record.issuance != Issuance():
             return CertificateStep(CertificateAction.CLEAR_ERRORS)

@@ -4,12 +4,14 @@
 2. A wildcard or a name that no public CA can certify gets the private CA.
 3. Other names get the ACME directory.
 4. Without a directory they get the private CA, but not in place of a valid certificate from ACME.
+5. A rehearsal uses the private CA wherever it has no valid certificate from ACME.
 """
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
+from swarm_agent.control import rehearsal
 from swarm_agent.control.route_secrets import find_secret
 from swarm_agent.objects.labels.http_routes import (
     ACME,
@@ -42,6 +44,19 @@ def get_kind(source_id: str) -> str:
 
 def select_source(store: Store, host: str, now: int) -> CertificateSource | None:
     """Return None if no route has the name."""
+    source = _select_configured(store, host, now)
+    if source is not None and source.kind == ACME and rehearsal.is_active(store):
+        return source if _has_public(store, host, now) else CertificateSource(PRIVATE)
+    return source
+
+
+def _has_public(store: Store, host: str, now: int) -> bool:
+    record = store.certificates.get(host)
+    current = record.current if record is not None else None
+    return current is not None and get_kind(current.source) == ACME and now < current.not_after
+
+
+def _select_configured(store: Store, host: str, now: int) -> CertificateSource | None:
     services = sorted(store.services.by("http-host", host), key=lambda service: service.spec.name or "")
     if not services:
         return None
@@ -58,10 +73,8 @@ def select_source(store: Store, host: str, now: int) -> CertificateSource | None
         return next(iter(asked))
     if is_internal(host) or is_wildcard(host):
         return CertificateSource(PRIVATE)
-    acme, record = _select_directory(store), store.certificates.get(host)
-    current = record.current if record is not None else None
-    has_public = current is not None and get_kind(current.source) == ACME and now < current.not_after
-    return acme if has_public or not acme.error else CertificateSource(PRIVATE)
+    acme = _select_directory(store)
+    return acme if _has_public(store, host, now) or not acme.error else CertificateSource(PRIVATE)
 
 
 def _read_label(store: Store, service: Service, label: str) -> CertificateSource:

@@ -184,3 +184,20 @@ async def test_sftp_repository_is_created_only_if_it_is_absent(connect, source, 
     await repository.prepare()
     assert (tmp_path / "new/backups/db/config").read_bytes() == config
     assert (await repository.find_snapshot("latest")).id.startswith(saved[:8])
+
+
+@run_in_loop
+async def test_read_only_repository_restores_without_any_write(connect, source, tmp_path):
+    (source / "file").write_text("rows")
+    writer = connect()
+    await writer.prepare()
+    saved = await writer.back_up(source, {}, ignore)
+    before = describe(tmp_path / "db")  # a lock would change the time of its directory
+    reader = restic.ResticRepository(str(tmp_path), "db", PASSWORD, {}, tmp_path / "cache", read_only=True)
+    await reader.prepare()
+    (tmp_path / "out").mkdir()
+    await reader.restore((await reader.find_snapshot("latest")).id, tmp_path / "out")
+    for write in (reader.forget([saved]), reader.open_sibling("other").prepare()):
+        with pytest.raises(VolumeError, match="read-only here"):
+            await write
+    assert ((tmp_path / "out/file").read_text(), describe(tmp_path / "db")) == ("rows", before)

@@ -1,0 +1,1 @@
+"""What follows a restore: which data is back, and which migrations it has undone."""

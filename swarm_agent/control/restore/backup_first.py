@@ -1,0 +1,88 @@
+"""Backs up the volumes that a migration changes before its task starts (label ``backup-first``). Pure.
+
+For each volume with backup labels, the first rule that applies decides:
+
+1. The volume has no data yet, and no task is about to create it: nothing is needed.
+2. The volume is busy: the task waits.
+3. A backup that began after the run's first task was created is complete: nothing more is needed.
+4. A backup that began after this task was created has failed: the task is rejected.
+5. The volume's writer is starting: the task waits.
+6. A backup is due, which ``volumes.policies`` begins.
+
+A task without any such volume is rejected. A rehearsal makes no backups, so its tasks start at once.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from swarm_agent.control import rehearsal
+from swarm_agent.control.orchestrator import dependencies
+from swarm_agent.control.restore import migrations
+from swarm_agent.control.tasks import at_work
+from swarm_agent.control.volumes import managed
+from swarm_agent.objects.enums import TaskState
+from swarm_agent.objects.labels.options import PREFIX, options
+from swarm_agent.objects.spec.defaults import SECOND
+from swarm_agent.objects.stored.records import Service, Task
+from swarm_agent.store import View
+
+LABEL = f"{PREFIX}backup-first"
+POLL = SECOND
+
+
+class BackupGate(NamedTuple):
+    """With none of these, the task may start."""
+
+    waits: str = ""
+    error: str = ""
+    due: str = ""  # the volume to back up now
+
+
+def judge(view: View, service: Service, task: Task, now: int) -> BackupGate:
+    """Return what keeps a prepared task from starting, once its dependencies are met."""
+    if not options(service.spec.labels).backup_first or rehearsal.is_active(view):
+        return BackupGate()
+    changed = sorted(migrations.list_changed_volumes(view, service))
+    names = [name for name in changed if managed.find_backup(view, name)]
+    if not names:
+        return BackupGate(error=f"it has the label {LABEL}, but no volume that it depends on has backups")
+    created = task.created_at or now
+    since = min([created, *(one.created_at or now for one in dependencies.list_current(view, service))])
+    gates = (_judge_volume(view, name, since, created) for name in names)
+    return next((gate for gate in gates if any(gate)), BackupGate())
+
+
+def is_due(view: View, name: str, now: int) -> bool:
+    """Return whether a migration waits for a backup of this volume to begin."""
+    services = (one for one in view.services.all() if LABEL in one.spec.labels)
+    return any(
+        judge(view, service, task, now).due == name
+        for service in services
+        for task in view.tasks.by("service", service.id)
+        if task.desired_state == TaskState.READY
+        and task.node_id
+        and at_work(task)
+        and task.start_after <= now
+        if not dependencies.unmet(view, service, task.revision_id)
+    )
+
+
+def _judge_volume(view: View, name: str, since: int, created: int) -> BackupGate:
+    volume, waiting = view.volumes.get(name), BackupGate(f'waits for a backup of volume "{name}"')
+    if volume is None or not volume.epoch:
+        return waiting if _list_writing(view, name) else BackupGate()
+    if managed.is_busy(volume):
+        return waiting
+    last, stored = volume.results.get("backup"), volume.last_backup
+    if last and last.started_at >= since and (not last.error or (stored and stored.at >= since)):
+        return BackupGate()
+    if last and last.started_at >= created:
+        return BackupGate(error=f'not started, because the backup of volume "{name}" failed: {last.error}')
+    return waiting._replace(due=name if all(task.ready for task in _list_writing(view, name)) else "")
+
+
+def _list_writing(view: View, name: str) -> list[Task]:
+    """Return the writers' tasks that run or are starting. A prepared one may wait for the migration."""
+    tasks = managed.list_slot_tasks(view, managed.list_writers(view, name))
+    return [task for task in tasks if at_work(task) and task.desired_state != TaskState.READY]

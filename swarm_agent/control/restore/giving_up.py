@@ -1,0 +1,95 @@
+"""Lets tasks start without the volumes and host paths that a restore cannot bring back. Pure.
+
+Services that share such data, directly or through others, get it on one node. That is the node that has their
+other volumes, or else the least busy one that suits them all. Global services get a path on every node.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from msgspec.structs import replace
+
+from swarm_agent.control.restore import inventory
+from swarm_agent.control.scheduler import host_paths
+from swarm_agent.control.scheduler.feasibility import demand_of, static_refusal
+from swarm_agent.control.scheduler.usage import takes_tasks
+from swarm_agent.control.volumes import claims, managed, selection
+from swarm_agent.objects.errors import FailedPrecondition
+from swarm_agent.objects.labels.options import options
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.stored.path_records import HostPath
+from swarm_agent.objects.stored.records import Node, Service, VolumeClaim
+from swarm_agent.objects.stored.volume_records import ManagedVolume
+from swarm_agent.store import Store
+
+SYSTEM_FOLDERS = ("/dev/", "/proc/", "/run/", "/sys/", "/var/run/")
+
+
+def give_up(store: Store, names: Sequence[str]) -> list[ManagedVolume | VolumeClaim | HostPath]:
+    """Return the changed records. Data that is not lost stays as it is. Raises FailedPrecondition."""
+    lost = [
+        item
+        for item in inventory.list_data(store)
+        if item.name in names and item.state in ("missing", "restorable")
+    ]
+    rows: list[ManagedVolume | VolumeClaim | HostPath] = []
+    load = Counter(task.node_id for task in store.tasks.all() if task.ready)
+    for group in _group(lost):
+        users = {name for item in group for name in item.services}
+        services = [one for one in store.services.all() if one.spec.name in users]
+        node = _choose_node(store, services, load, group[0].name)
+        load[node.id] += len(services)
+        for item in group:
+            is_path = item.name.startswith("/")
+            rows += _create_path(store, item.name, node) if is_path else _empty_volume(store, item.name, node)
+    return rows
+
+
+def _group(items: list[inventory.DataItem]) -> Iterator[list[inventory.DataItem]]:
+    left = list(items)
+    while left:
+        group = [left.pop(0)]
+        for item in group:
+            joined = [other for other in left if not set(item.services).isdisjoint(other.services)]
+            left = [other for other in left if other not in joined]
+            group += joined
+        yield group
+
+
+def _suits(store: Store, service: Service, node: Node) -> bool:
+    revision = store.revisions.get(service.revision_id)
+    return takes_tasks(node) and not (revision and static_refusal(demand_of(revision, store), node))
+
+
+def _choose_node(store: Store, services: list[Service], load: Counter[str], subject: str) -> Node:
+    placed = [one for one in services if not defaults.is_global(one.spec)]
+    names = {name for one in placed for user in managed.list_slots(store, one) for name in user.mounts}
+    holders = {volume.owner for volume in map(store.volumes.get, names) if volume and volume.epoch}
+    holders |= {claim.current.node_id for name in names for claim in store.volume_claims.by("volume", name)}
+    nodes = [n for n in store.nodes.all() if takes_tasks(n) and all(_suits(store, one, n) for one in placed)]
+    if not nodes:
+        users = ", ".join(sorted(one.spec.name or "" for one in placed))
+        raise FailedPrecondition(f"no active node suits all users of {subject} ({users}): see swarmctl why")
+    return min(nodes, key=lambda node: (node.id not in holders, load[node.id], node.id))
+
+
+def _empty_volume(store: Store, name: str, node: Node) -> list[ManagedVolume | VolumeClaim]:
+    chosen = inventory.list_lost_claims(store, name) or selection.select_claims(store, name)
+    rows = selection.switch_claims(
+        store, [c for c in chosen if claims.is_active(store, c)] or chosen, node, True
+    )
+    return [replace(row, given_up=True) if isinstance(row, VolumeClaim) else row for row in rows]
+
+
+def _create_path(store: Store, path: str, node: Node) -> list[HostPath]:
+    """A directory cannot stand in for a device or a socket, so those stay missing."""
+    record, users = store.tables[HostPath].get(path), host_paths.list_users(store, path)
+    devices = {device.source for user in users for device in options(user.spec.labels).devices}
+    if record is None or path in devices or path.startswith(SYSTEM_FOLDERS):
+        return []
+    everywhere = [user for user in users if defaults.is_global(user.spec)]
+    nodes = {n.id for n in store.nodes.all() if any(_suits(store, user, n) for user in everywhere)}
+    nodes |= {node.id} if len(everywhere) < len(users) else set()
+    return [replace(record, creating=tuple(sorted(nodes)), per_node=bool(everywhere), given_up=True)]

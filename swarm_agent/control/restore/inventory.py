@@ -1,0 +1,98 @@
+"""Lists the data that the services of a restored swarm need, and whether it is back. Pure.
+
+Each volume, data folder, host path and uploaded image has the first of these states that applies:
+
+``restorable``
+    It is lost, and has backup labels.
+``missing``
+    It is lost and has no backup, so its tasks wait.
+``restored``
+    It comes from a backup.
+``empty``
+    It was lost, and its tasks have started, or will start, without its data.
+``present``
+    A host has it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Literal, NamedTuple
+
+from swarm_agent.control.scheduler import host_paths
+from swarm_agent.control.tasks import lost_node
+from swarm_agent.control.volumes import claims, lookups, managed
+from swarm_agent.objects.spec.project_files import DATA_INFIX
+from swarm_agent.objects.stored.path_records import HostPath
+from swarm_agent.objects.stored.records import VolumeClaim
+from swarm_agent.objects.volumes import has_copy
+from swarm_agent.store import View
+
+DataState = Literal["restorable", "missing", "restored", "empty", "present"]
+
+
+class DataItem(NamedTuple):
+    kind: str
+    name: str
+    state: DataState
+    services: tuple[str, ...]
+    saved_at: int = 0  # of the restored backup or, while it is restorable, of the last known one
+    backup: str = ""
+
+
+def list_data(view: View) -> list[DataItem]:
+    return [*_list_volumes(view), *_list_paths(view)]
+
+
+def list_lost_claims(view: View, name: str) -> list[VolumeClaim]:
+    """Return the claims of slots that wait for a copy on a lost node."""
+    found = (claim for claim in view.volume_claims.by("volume", name) if claims.is_active(view, claim))
+    return [claim for claim in found if lost_node(view.nodes.get(claim.current.node_id))]
+
+
+def _list_volumes(view: View) -> Iterator[DataItem]:
+    for name in sorted(managed.list_names(view)):
+        users = managed.list_users(view, name)
+        services = tuple(sorted({user.service.spec.name or "" for user in users}))
+        if (services or managed.find_backup(view, name)) and (state := _judge_volume(view, name)):
+            volume = view.volumes.get(name)
+            result = volume and volume.results.get("restore")
+            backup = result.restored if result and state == "restored" else None
+            backup = volume.last_backup if volume and state == "restorable" else backup
+            kind = "data folder" if DATA_INFIX in name else "volume"
+            yield DataItem(kind, name, state, services, *((backup.at, backup.id) if backup else ()))
+
+
+def _judge_volume(view: View, name: str) -> DataState | None:
+    """Return None for a volume that no task has created yet."""
+    volume, own = view.volumes.get(name), list(view.volume_claims.by("volume", name))
+    is_owned = volume is not None and volume.epoch and managed.is_pinned(view, volume)
+    is_lost = lost_node(view.nodes.get(volume.owner)) if volume and is_owned else list_lost_claims(view, name)
+    if is_lost or (volume and lookups.get_state(volume) == "found"):
+        return "restorable" if managed.find_backup(view, name) else "missing"
+    result = volume and volume.results.get("restore")
+    if volume and result and not result.error and result.target == volume.owner:
+        return "restored"
+    holders = [node for node in view.nodes.all() if has_copy(node, name)]
+    if any(claim.given_up or (claim.restored and claim.previous) for claim in own):
+        return "empty"
+    if not own and any(map(lost_node, holders)):  # such as that of a global service
+        return "empty"
+    return "present" if holders else None
+
+
+def is_path_missing(view: View, record: HostPath) -> bool:
+    """Return whether a path that a node has had is now on none, and every node has checked."""
+    up = {node.id for node in view.nodes.all() if managed.is_ready(node)}
+    return bool(record.seen) and not record.present and not record.unchecked and up <= record.absent.keys()
+
+
+def _list_paths(view: View) -> Iterator[DataItem]:
+    for record in sorted(view.tables[HostPath].all(), key=lambda one: one.id):
+        users = tuple(sorted(one.spec.name or "" for one in host_paths.list_users(view, record.id)))
+        if not users:
+            continue
+        if is_path_missing(view, record):
+            yield DataItem("host path", record.id, "missing", users)
+        elif record.present:
+            yield DataItem("host path", record.id, "empty" if record.given_up else "present", users)

@@ -68,6 +68,7 @@ _MEMBER = _daemon("node/ manager/ ca/ rpc/ system/ environment.py config.py daem
 _NETWORK = _daemon("network/ netd/")
 _LOOP = _daemon("system/ http/ daemon.py")
 _VOLUMES = _daemon("volumes/ control/volumes/ cli/volumes/ dispatcher/volume_steps.py agent/volume_")
+_VOLUMES += _daemon("backup_methods/")
 _BACKUPS = _daemon("manager/state_backup.py manager/backup.py cli/backups.py api/extensions/backup")
 _BACKUPS += _collection("playbooks/backup.yml playbooks/restore.yml plugins/modules/swarm_volume_")
 _IMAGES = "tests/cluster/builds/ " + _daemon("images/ cli/images/")
@@ -192,6 +193,15 @@ _FEATURES = (
         workers=6,
         aliases=("volume-backups",),
         covers=_BACKUPS + _daemon("volumes/"),
+    ),
+    Part(
+        "backup-methods",
+        "long",
+        5,
+        "root restic",
+        f"{_RESTIC}, tests.cluster.database_programs",
+        split="worksteal",
+        covers=_daemon("backup_methods/ volumes/") + "tests/lib/live_backups.py",
     ),
     Part(
         "https",

@@ -96,9 +96,9 @@ def _choose_for_recipe(
         return _refuse(obstacle)
     reason = f"database is {server.product}" if is_labelled else f"the service runs {title}"
     recipe = server.product
-    if recipe in ("mariadb", "mysql") and _hides_root(settings):
+    if recipe in ("mariadb", "mysql") and _has_random_root(settings):
         recipe += "-user"
-        reason += ", whose root password is unknown, so the dump has only the application's account"
+        reason += ", whose root password is random, so the dump has only the application's account"
     return BackupMethod("recipe", f"a dump of {title}", reason, recipe, server, None if is_only else place)
 
 
@@ -120,13 +120,14 @@ def _find_obstacle(server: DatabaseServer, settings: ContainerSettings) -> str:
         if is_minimal or servers.find_option(server.arguments, "--max[-_]wal[-_]senders") == "0":
             return "pg_basebackup does not work with wal_level=minimal or max_wal_senders=0"
     has_account = _is_set(settings, "USER") and _is_set(settings, "PASSWORD")
-    if server.product in ("mariadb", "mysql") and _hides_root(settings) and not has_account:
-        return f"the service has no password with which to log in to {PRODUCTS[server.product].title}"
+    is_locked = _is_set(settings, "ROOT_PASSWORD_HASH") or (_has_random_root(settings) and not has_account)
+    if server.product in ("mariadb", "mysql") and is_locked:
+        return f"the service has no password that can read all of {PRODUCTS[server.product].title}'s data"
     return ""
 
 
-def _hides_root(settings: ContainerSettings) -> bool:
-    return _is_set(settings, "RANDOM_ROOT_PASSWORD") or _is_set(settings, "ROOT_PASSWORD_HASH")
+def _has_random_root(settings: ContainerSettings) -> bool:
+    return _is_set(settings, "RANDOM_ROOT_PASSWORD")
 
 
 def _is_set(settings: ContainerSettings, name: str) -> bool:

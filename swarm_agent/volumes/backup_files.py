@@ -1,6 +1,7 @@
 """Lists the files of a backup and reads one, as streams, so that memory use does not depend on their size.
 
 Paths are bytes, relative to the volume's root, which is ``b""``. A dump is a volume with one file.
+A recipe's backup also has the directory ``_data``, with the volume's other files.
 """
 
 from __future__ import annotations

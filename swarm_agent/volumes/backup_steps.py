@@ -9,22 +9,25 @@ import stat
 import subprocess
 import tempfile
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
-from typing import IO
+from typing import IO, NamedTuple
 
 from swarm_agent.agent.engine.engine_client import EngineClient, EngineError
+from swarm_agent.backup_methods import recipes
+from swarm_agent.backup_methods.exclusions import PathExclusion
 from swarm_agent.config import IMAGE_FOLDER
 from swarm_agent.objects import backup_choice
 from swarm_agent.objects.backup_credentials import parse_password, parse_variables
 from swarm_agent.objects.durations import duration_text
 from swarm_agent.objects.errors import SwarmError
-from swarm_agent.objects.labels.volume_options import PREFIX, BackupPolicy
+from swarm_agent.objects.labels.volume_options import LIVE_CONSISTENCIES, PREFIX, BackupPolicy
 from swarm_agent.objects.spec.defaults import SECOND
-from swarm_agent.objects.stored.volume_records import VolumeBackup
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
 from swarm_agent.system.waiting import defer_cancellation, supervise
 from swarm_agent.volumes import files, lookup, processes, repair, retention, state_steps, verification
+from swarm_agent.volumes.live import databases
+from swarm_agent.volumes.live.source import open_view
 from swarm_agent.volumes.postgres.placement import place_database
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import (
@@ -33,6 +36,7 @@ from swarm_agent.volumes.restic import (
     RepositoryMissing,
     ResticRepository,
     ResticSnapshot,
+    ResticTree,
     WrongPassword,
     list_earlier,
 )
@@ -40,8 +44,15 @@ from swarm_agent.volumes.storage import VolumeStorage
 from swarm_agent.volumes.transfers import Progress
 
 RESTORE_MOUNT = "/volume"
+VIEWS = "_views"  # in the folder of the volumes' state; no volume can have this name
 ALTERNATIVES = 5  # earlier backups that a failed restore names
 _EXEC_WHILE_FROZEN = b"cannot exec in a paused container"  # runc's error; docker exec prints it to stdout
+
+
+class _Source(NamedTuple):
+    data: Path | ResticTree | int
+    size: int
+    tags: Mapping[str, str]  # what a restore needs to know
 
 
 async def run(
@@ -169,19 +180,16 @@ class _Runner:
     async def back_up(self) -> VolumeReport:
         started = time.time_ns()
         root = await self._storage.locate(self._step.volume)
-        status = root.stat()
-        async with self._open_source(root) as source:
-            size = await files.measure(source) if isinstance(source, Path) else os.fstat(source).st_size
+        async with self._open_source(root) as (source, size, method):
             tags = {
                 **retention.build_tags(self._step),
                 "group": self._step.operation_id,
                 "consistency": self._policy.consistency,
                 "size": str(size),
+                **method,
             }
             if self._step.started_at:
                 tags["started"] = str(self._step.started_at)
-            if self._policy.consistency == "dump":
-                tags["root"] = f"{status.st_uid}:{status.st_gid}:{stat.S_IMODE(status.st_mode):o}"
             watchers = [self.repository.detect_stall()] if self._policy.consistency == "stop" else []
             async with supervise(*watchers):
                 saved = await self.repository.back_up(source, tags, self.progress)
@@ -192,27 +200,68 @@ class _Runner:
         return VolumeReport(id=self._step.id, backups=(backup,), other_writer=other)
 
     @contextlib.asynccontextmanager
-    async def _open_source(self, root: Path) -> AsyncIterator[Path | int]:
+    async def _open_source(self, root: Path) -> AsyncIterator[_Source]:
         if self._policy.consistency == "snapshot":
             number = self._step.snapshot if self._step.names else 0  # one of a set
-            async with self._storage.open_snapshot(self._step.volume, number) as path:
-                yield path
+            async with (
+                self._storage.open_snapshot(self._step.volume, number) as path,
+                self._open_files(path) as source,
+            ):
+                yield source
         elif self._policy.consistency == "stop":
             await self._storage.check_stopped(self._step.volume)
-            yield root
+            async with self._open_files(root) as source:
+                yield source
+        elif self._policy.consistency in LIVE_CONSISTENCIES:
+            async with self._open_live(root) as source:
+                yield source
         else:
+            if not self._step.container:
+                raise VolumeError("the dump command needs a running task")
+            status = await asyncio.to_thread(root.stat)
+            owner = f"{status.st_uid}:{status.st_gid}:{stat.S_IMODE(status.st_mode):o}"
             # Through a pipe, restic would store the partial output of a command that fails.
             with tempfile.TemporaryFile(dir=self._storage.folder, buffering=0) as dump:
-                await self._write_dump(dump)
-                yield dump.fileno()
+                await self._write_dump(dump, self._step.container, self._policy.command)
+                yield _Source(dump.fileno(), os.fstat(dump.fileno()).st_size, {"root": owner})
 
-    async def _write_dump(self, dump: IO[bytes]) -> None:
-        if not self._step.container:
-            raise VolumeError("the dump command needs a running task")
-        argv = ("exec", self._step.container, *self._policy.command)
+    @contextlib.asynccontextmanager
+    async def _open_files(self, root: Path) -> AsyncIterator[_Source]:
+        """Open files that do not change."""
+        if not self._policy.exclude:
+            yield _Source(root, await files.measure(root), {})
+            return
+        async with self._open_view(root, (), inspects=False) as (tree, size):
+            yield _Source(tree, size, {})
+
+    @contextlib.asynccontextmanager
+    async def _open_live(self, root: Path) -> AsyncIterator[_Source]:
+        database = await databases.find_database(self._step, self._policy, self._storage, root)
+        replaced = database.list_exclusions() if database else ()
+        async with self._open_view(root, replaced, inspects=self._policy.database != "none") as (tree, size):
+            if database is None:
+                yield _Source(tree, size, {"consistency": "live"})
+                return
+            with (tree.folder / DUMP).open("x+b", buffering=0) as dump:
+                command = recipes.build_command(recipes.RECIPES[database.recipe].dump)
+                await self._write_dump(dump, database.container, command, database.variables)
+                total = size + os.fstat(dump.fileno()).st_size
+            yield _Source(tree._replace(names=(*tree.names, DUMP)), total, database.build_tags())
+
+    def _open_view(
+        self, root: Path, replaced: Sequence[PathExclusion], *, inspects: bool
+    ) -> contextlib.AbstractAsyncContextManager[tuple[ResticTree, int]]:
+        exclusions = [*replaced, *map(PathExclusion, self._policy.exclude)]
+        work = self._storage.folder / VIEWS / self._step.volume
+        return open_view(work, root, exclusions, inspects=inspects)
+
+    async def _write_dump(
+        self, dump: IO[bytes], container: str, command: Sequence[str], env: Mapping[str, str] | None = None
+    ) -> None:
+        argv = ("exec", *(f"--env={name}" for name in env or ()), container, *command)
         async with files.guard_disk(self._storage.folder):
             try:
-                await self._run_docker("the dump command", *argv, stdout=dump.fileno())
+                await self._run_docker("the dump command", *argv, stdout=dump.fileno(), env=env)
             except VolumeError:
                 if _EXEC_WHILE_FROZEN not in os.pread(dump.fileno(), 512, 0):
                     raise
@@ -220,7 +269,7 @@ class _Runner:
                 async with processes.lock(self._storage.open_pool(self._step.volume).snapshots):
                     dump.seek(0)
                     dump.truncate()
-                await self._run_docker("the dump command", *argv, stdout=dump.fileno())
+                await self._run_docker("the dump command", *argv, stdout=dump.fileno(), env=env)
         if not dump.tell():
             raise VolumeError("the dump command wrote nothing to its standard output")
         dump.seek(0)
@@ -295,11 +344,13 @@ class _Runner:
     async def _fetch(self, snapshot: ResticSnapshot) -> VolumeReport:
         backup = snapshot.describe()
         is_dump = snapshot.tags.get("consistency") == "dump"
-        image = await self._prepare_loader(backup) if is_dump else ""
+        image = await self._prepare_loader(snapshot) if is_dump else ""
         async with self._storage.stage(self._step, empty=True) as target, files.guard_disk(target):
             files.check_space(target, backup.size)
-            if is_dump:
-                await self._load_dump(snapshot, target, image)
+            if "recipe" in snapshot.tags:
+                await self._restore_database(snapshot, target, image)
+            elif is_dump:
+                await self._load_dump(snapshot, target, image, self._policy.restore_command)
             else:
                 await self.repository.restore(snapshot.id, target)
             if self._step.writer is not None:
@@ -311,12 +362,14 @@ class _Runner:
     def _loader(self) -> str:
         return f"swarm-agent-restore-{self._step.volume}"
 
-    async def _prepare_loader(self, backup: VolumeBackup) -> str:
+    async def _prepare_loader(self, snapshot: ResticSnapshot) -> str:
         """Return the name of the loader's image on this node."""
-        if not self._policy.restore_command or not self._step.image:
+        backup, has_recipe = snapshot.describe(), "recipe" in snapshot.tags
+        if not (has_recipe or self._policy.restore_command) or not self._step.image:
+            label = f"give the volume's service the label {PREFIX}backup.restore-command"
+            remedy = "deploy the volume's service with 0 replicas" if has_recipe else label
             raise VolumeError(
-                f"backup {backup.id} is a dump: give the volume's service the label "
-                f"{PREFIX}backup.restore-command, or read it with: "
+                f"backup {backup.id} is a dump: {remedy}, or read it with: "
                 f"restic -r {self.repository.location} dump {backup.id} {DUMP}"
             )
         await self._remove_loader()  # it survives a killed agent
@@ -328,11 +381,23 @@ class _Runner:
                 "deploy the service with an image that is available, then restore again"
             ) from None
 
-    async def _load_dump(self, snapshot: ResticSnapshot, target: Path, image: str) -> None:
+    async def _restore_database(self, snapshot: ResticSnapshot, target: Path, image: str) -> None:
+        """Restore the volume's other files, and load the dump with the recipe that made it."""
+        recipe, place = databases.read_tags(snapshot.tags)
+        settings = await self._storage.engine.call("GET", f"/images/{image}/json")
+        databases.check_place(self._step, settings.get("Config") or {}, place)
+        await self.repository.restore(snapshot.id, target, has_dump=True)
+        loaded = Path(tempfile.mkdtemp(dir=databases.open_place(target, place)))
+        await self._load_dump(snapshot, loaded, image, recipes.build_command(recipe.load))
+        await defer_cancellation(asyncio.to_thread(databases.merge, loaded, recipe))
+
+    async def _load_dump(
+        self, snapshot: ResticSnapshot, target: Path, image: str, command: Sequence[str]
+    ) -> None:
         uid, gid, mode = snapshot.tags.get("root", "0:0:755").split(":")
         os.chown(target, int(uid), int(gid))
         await asyncio.to_thread(target.chmod, int(mode, 8))
-        program, *arguments = self._policy.restore_command
+        program, *arguments = command
         argv = [
             *("run", "--interactive", "--pull=never", "--network=none", "--no-healthcheck"),
             *("--log-driver=none", "--security-opt=label=disable", f"--name={self._loader}"),
@@ -361,13 +426,20 @@ class _Runner:
             if error.status != 404:
                 raise
 
-    async def _run_docker(self, what: str, *argv: str, stdout: int, stdin: int | None = None) -> None:
+    async def _run_docker(
+        self,
+        what: str,
+        *argv: str,
+        stdout: int,
+        stdin: int | None = None,
+        env: Mapping[str, str] | None = None,
+    ) -> None:
         """Through the CLI, so that the data bypasses the agent's event loop."""
         processes.require("docker")
         assert isinstance(self._storage.engine, EngineClient)
         host = f"--host=unix://{self._storage.engine.socket_path}"
         try:
-            await processes.run(["docker", host, *argv], stdin=stdin, stdout=stdout)
+            await processes.run(["docker", host, *argv], stdin=stdin, stdout=stdout, env=env)
         except VolumeError as error:
             text = what + str(error).removeprefix("docker").rstrip(": ")
             if text.endswith(("code 126", "code 127")):  # docker exec prints this cause to stdout

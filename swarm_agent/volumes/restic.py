@@ -1,6 +1,7 @@
 """One volume's restic repository. Works with restic 0.14 and later.
 
 A snapshot has one entry: the volume's directory, which preserves its owner and mode, or the file ``dump``.
+That of a database's recipe has both.
 """
 
 from __future__ import annotations
@@ -40,6 +41,7 @@ FROM_STORAGE = ("--no-lock", "--no-cache")  # as a new host would read, and besi
 MAX_KEYS = 20  # restic tries no more
 _READING = ("version", "cat", "list", "snapshots", "ls", "find", "stats", "dump", "restore", "check")
 _OLDEST = (0, 14)
+_EXIT_INCOMPLETE = 3  # the snapshot lacks files that could not be read
 _EXIT_MISSING, _EXIT_LOCKED, _EXIT_PASSWORD = 10, 11, 12  # since restic 0.17.1
 # How each backend of restic 0.14 to 0.16 reports a missing file. Other errors can have the same words.
 _MISSING_FILE = (
@@ -119,6 +121,17 @@ class ResticSnapshot(NamedTuple):
         return VolumeBackup(
             id=full.id, at=full.at, size=full.size, shrunk_from=full.shrunk_from, former_size=full.former_size
         )
+
+
+class ResticTree(NamedTuple):
+    """Entries of a directory, as the source of a backup."""
+
+    folder: Path
+    names: tuple[str, ...]
+    exclusions: Path | None = None  # a file of patterns
+    prefix: tuple[str, ...] = ()  # a program that runs restic
+    # Judges each line of restic's errors. Without it, any file that cannot be read fails the backup.
+    find_problem: Callable[[str], str] | None = None
 
 
 class ResticRepository:
@@ -310,7 +323,7 @@ class ResticRepository:
 
     async def back_up(
         self,
-        source: Path | int,
+        source: Path | ResticTree | int,
         tags: Mapping[str, str],
         progress: Callable[[int, int], None],
         *,
@@ -338,10 +351,11 @@ class ResticRepository:
         self.stored_tags = await self._add_order(tags, kind)
         argv += [f"--tag={key}={value}" for key, value in self.stored_tags.items()]
         try:
-            if isinstance(source, Path):
-                await self._run(*argv, "--", source.name, cwd=source.parent, on_line=read)
-            else:
+            if isinstance(source, int):
                 await self._run(*argv, "--stdin", f"--stdin-filename={DUMP}", stdin=source, on_line=read)
+            else:
+                tree = ResticTree(source.parent, (source.name,)) if isinstance(source, Path) else source
+                await self._read_tree(argv, tree, read)
         except VolumeError as error:
             if saved:  # it lacks the unreadable files, so it must not become the latest
                 try:
@@ -353,16 +367,36 @@ class ResticRepository:
             raise VolumeError("restic reported no snapshot")
         return saved
 
+    async def _read_tree(self, argv: Sequence[str], tree: ResticTree, on_line: Callable[[str], None]) -> None:
+        problem = ""
+
+        def watch(line: str) -> None:
+            nonlocal problem
+            problem = problem or (tree.find_problem(line) if tree.find_problem else "")
+
+        excluded = [f"--exclude-file={tree.exclusions}"] if tree.exclusions else []
+        await self._run(
+            *(*argv, *excluded, "--", *tree.names),
+            cwd=tree.folder,
+            on_line=on_line,
+            watch=watch,
+            prefix=(*_UNPROTECTED, *tree.prefix),
+            accept=(0, _EXIT_INCOMPLETE) if tree.find_problem else (0,),
+        )
+        if problem:
+            raise VolumeError(problem)
+
     async def forget(self, snapshots: Sequence[str], *, prune: bool = True) -> None:
         """Delete these snapshots and, with ``prune``, the data that only they use."""
         if snapshots:
             await self._run("forget", "--quiet", *["--prune"] * prune, *snapshots)
 
-    async def restore(self, snapshot: str, target: Path) -> None:
+    async def restore(self, snapshot: str, target: Path, *, has_dump: bool = False) -> None:
         """Fill an empty directory. Takes no lock, because a lost host may have left one."""
         sparse = ["--sparse"] if "--sparse" in await self._run("restore", "--help") else []
         scratch = Path(tempfile.mkdtemp(dir=target))
-        await self._run("restore", "--no-lock", "--verify", *sparse, f"--target={scratch}", snapshot)
+        options = [*sparse, *[f"--exclude=/{DUMP}"] * has_dump, f"--target={scratch}"]
+        await self._run("restore", "--no-lock", "--verify", *options, snapshot)
         await defer_cancellation(asyncio.to_thread(_unwrap, scratch, target))
 
     async def read_dump(self, snapshot: str, output: int) -> None:
@@ -452,10 +486,9 @@ class ResticRepository:
             return await processes.run(
                 command,
                 env=environment,
-                prefix=_UNPROTECTED,
                 on_error=read_error,
                 on_start=keep_pid,
-                **options,
+                **{"prefix": _UNPROTECTED, **options},
             )
         except ProgramFailed as error:
             raise self._translate(error) from None

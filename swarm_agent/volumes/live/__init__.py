@@ -1,0 +1,1 @@
+"""Backs up a volume while its tasks write to it."""

@@ -1,0 +1,182 @@
+"""Applies the recipes on a node: finds a volume's database among the running tasks, and places its dump."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import stat
+from collections.abc import Mapping
+from pathlib import Path, PurePosixPath
+from typing import Any, NamedTuple
+from urllib.parse import quote, unquote
+
+from swarm_agent.agent.engine.engine_client import missing_is_fine
+from swarm_agent.backup_methods import recipes, servers
+from swarm_agent.backup_methods.exclusions import PathExclusion
+from swarm_agent.backup_methods.methods import BackupMethod, choose_method
+from swarm_agent.backup_methods.recipes import RECIPES, DatabaseRecipe
+from swarm_agent.backup_methods.servers import ImageConfig
+from swarm_agent.objects.labels.volume_options import BackupPolicy
+from swarm_agent.objects.spec.specs import ContainerSpec, Mount, VolumeOptions
+from swarm_agent.objects.volume_steps import VolumeStep
+from swarm_agent.volumes.processes import VolumeError
+from swarm_agent.volumes.storage import VolumeStorage
+
+MAX_DEPTH = 4  # of a data directory that only its files reveal
+
+
+class RunningDatabase(NamedTuple):
+    container: str
+    recipe: str
+    place: PurePosixPath  # of the data directory in the volume
+    owner: os.stat_result
+    variables: Mapping[str, str]  # for the dump; they may have a password
+
+    def list_exclusions(self) -> list[PathExclusion]:
+        recipe, base = RECIPES[self.recipe], str(self.place)
+        kept = (PathExclusion(pattern, base, is_exception=True) for pattern in recipe.keeps)
+        return [*(PathExclusion(pattern, base) for pattern in recipe.replaces), *kept]
+
+    def build_tags(self) -> dict[str, str]:
+        return {
+            "consistency": "dump",
+            "recipe": self.recipe,
+            "place": quote(os.fsencode(self.place)),
+            "root": f"{self.owner.st_uid}:{self.owner.st_gid}:700",
+        }
+
+
+class _Writer(NamedTuple):
+    id: str
+    spec: ContainerSpec
+    image: ImageConfig
+
+
+async def find_database(
+    step: VolumeStep, policy: BackupPolicy, storage: VolumeStorage, root: Path
+) -> RunningDatabase | None:
+    """Return None if the volume has only files. Raises VolumeError if its tasks have to be stopped."""
+    if policy.consistency != "auto":
+        return None
+    writers = await _list_writers(step.volume, storage, root)
+    writers.sort(key=lambda one: (servers.recognize(one.spec, one.image) is None, one.id != step.container))
+    for writer in writers:
+        method = choose_method(policy, step.volume, writer.spec, writer.image)
+        if method.kind == "unsafe":
+            raise VolumeError(f"{method.reason}, so {method.text}")
+        if method.kind == "recipe":
+            return await asyncio.to_thread(_describe_database, writer, method, step.volume, root)
+    return None
+
+
+async def _list_writers(name: str, storage: VolumeStorage, root: Path) -> list[_Writer]:
+    writers = []
+    for user in await storage.volumes.list_users(await storage.get(name)):
+        if user.is_task and user.running and user.writable:
+            with missing_is_fine():
+                found = await storage.engine.call("GET", f"/containers/{user.id}/json")
+                image = (await storage.engine.call("GET", f"/images/{found['Image']}/json")).get("Config")
+                writers.append(_Writer(user.id, build_spec(found, image or {}, name, root), image or {}))
+    return writers
+
+
+def build_spec(container: Mapping[str, Any], image: ImageConfig, name: str, root: Path) -> ContainerSpec:
+    """Turn the inspection of a container back into the settings of its service."""
+    config, mounts = container["Config"], []
+    options = {m["Target"]: m.get("VolumeOptions") or {} for m in container["HostConfig"].get("Mounts") or ()}
+    for mount in container.get("Mounts") or ():
+        kind, source = mount["Type"], mount.get("Name") or mount.get("Source")
+        subpath = options.get(mount["Destination"], {}).get("Subpath")
+        if kind == "bind" and (path := Path(source).resolve()).is_relative_to(root):
+            kind, source, subpath = "volume", name, str(path.relative_to(root))
+        is_anonymous = source != name and re.fullmatch("[0-9a-f]{64}", source or "")
+        mounts.append(
+            Mount(
+                type=kind,
+                source=None if is_anonymous else source,
+                target=mount["Destination"],
+                read_only=not mount["RW"],
+                volume_options=VolumeOptions(subpath=subpath),
+            )
+        )
+    entrypoint, arguments = (tuple(config.get(key) or ()) for key in ("Entrypoint", "Cmd"))
+    is_replaced = entrypoint != tuple(image.get("Entrypoint") or ())
+    return ContainerSpec(
+        image=config.get("Image"),
+        command=entrypoint if is_replaced else None,
+        args=arguments if is_replaced or arguments != tuple(image.get("Cmd") or ()) else None,
+        env=tuple(config.get("Env") or ()),
+        dir=config.get("WorkingDir"),
+        mounts=tuple(mounts),
+    )
+
+
+def _describe_database(writer: _Writer, method: BackupMethod, name: str, root: Path) -> RunningDatabase:
+    assert method.server is not None
+    recipe, settings = RECIPES[method.recipe], servers.combine_settings(writer.spec, writer.image)
+    place, directory = method.place, servers.find_directory(method.server, settings)
+    if place is None:
+        target, mount = next(item for item in settings.mounts.items() if item[1].source == name)
+        below = _search(open_place(root, servers.get_subpath(mount)), recipe.marker)
+        place, directory = servers.get_subpath(mount) / below, target / below
+    try:
+        owner = (open_place(root, place) / recipe.marker).lstat()
+    except FileNotFoundError:
+        raise VolumeError(
+            f"{method.reason}, but {directory} has no {recipe.marker}: wait until the server has started, or "
+            "name its data directory in the service's command"
+        ) from None
+    variables = recipes.build_variables(method.server, settings.env, str(directory))
+    return RunningDatabase(writer.id, method.recipe, place, owner, variables)
+
+
+def _search(root: Path, marker: str) -> PurePosixPath:
+    for folder, folders, names in os.walk(root) if marker else ():
+        path = PurePosixPath(folder).relative_to(root)
+        if marker in names:
+            return path
+        if len(path.parts) >= MAX_DEPTH:
+            folders.clear()
+    return PurePosixPath()
+
+
+def open_place(root: Path, place: PurePosixPath) -> Path:
+    """Return a directory of the volume. A container wrote the path, so it must have no link."""
+    path = root
+    for part in place.parts:
+        path /= part
+        if part in ("/", "..") or not os.path.lexists(path) or not stat.S_ISDIR(path.lstat().st_mode):
+            raise VolumeError(f"the data directory {str(place)!r} is missing, or is a symbolic link")
+    return path
+
+
+def read_tags(tags: Mapping[str, str]) -> tuple[DatabaseRecipe, PurePosixPath]:
+    """Return the recipe that made a backup, and the place of its data directory."""
+    if tags["recipe"] not in RECIPES:
+        raise VolumeError(f"this node does not know the backup's recipe {tags['recipe']!r}: upgrade it")
+    return RECIPES[tags["recipe"]], PurePosixPath(unquote(tags.get("place", ""), errors="surrogateescape"))
+
+
+def check_place(step: VolumeStep, image: ImageConfig, place: PurePosixPath) -> None:
+    """Refuse a restore after which the server would start empty. PostgreSQL's data is moved instead."""
+    if step.writer is None:
+        return
+    policy = BackupPolicy(repository="", secret="", consistency="auto")
+    method = choose_method(policy, step.volume, step.writer, image)
+    if method.recipe != "postgresql" and method.place not in (None, place):
+        raise VolumeError(
+            f"the backup has its database in {str(place)!r} of the volume, but the service now expects it in "
+            f"{str(method.place)!r}: deploy it with its former data directory, then restore again"
+        )
+
+
+def merge(loaded: Path, recipe: DatabaseRecipe) -> None:
+    """Move a loaded dump up into the data directory, which has the files that the dump does not replace."""
+    if recipe.marker and not os.path.lexists(loaded / recipe.marker):
+        raise VolumeError(f"the backup's dump has no {recipe.marker}")
+    status = loaded.stat()
+    for entry in list(loaded.iterdir()):
+        entry.replace(loaded.parent / entry.name)
+    loaded.rmdir()
+    os.chown(loaded.parent, status.st_uid, status.st_gid)

@@ -1,0 +1,78 @@
+"""Copies a SQLite database that is in use, with SQLite's own backup function.
+
+A child process does it as the file's owner, so that the application can still open any ``-wal`` or ``-shm``
+file that the copy creates. A container wrote the file, so the child is confined to a directory.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sqlite3
+import stat
+from pathlib import Path
+from typing import NoReturn
+from urllib.parse import quote
+
+from swarm_agent.system import syscalls
+from swarm_agent.volumes.live.scan import LiveCopyRefused, ScannedFile
+
+SIDE_FILES = ("-wal", "-shm", "-journal")
+LOCK_TIMEOUT_S = 30.0
+_NOT_COPIED = 3
+# No program can be writing to such a file, so it is backed up as it is, with its journal.
+_UNUSABLE = ("SQLITE_NOTADB", "SQLITE_CORRUPT", "SQLITE_READONLY_ROLLBACK")
+
+
+def copy_database(jail: Path, source: str, target: str, file: ScannedFile) -> bool:
+    """Return whether ``target`` has a copy. Both paths are absolute within ``jail``."""
+    status = file.status
+    with open(f"{jail}{target}", "xb") as copy:
+        reader, writer = os.pipe()
+        if (pid := os.fork()) == 0:
+            _run_child(jail, source, target, file, writer)
+        os.close(writer)
+        with open(reader, encoding="utf-8", errors="replace") as pipe:
+            error = pipe.read(300)
+        code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
+        if code not in (0, _NOT_COPIED):
+            raise LiveCopyRefused(
+                f"the SQLite database {'/' + file.path!r} cannot be copied ({error or f'exit code {code}'})"
+            )
+        os.fchown(copy.fileno(), status.st_uid, status.st_gid)
+        os.fchmod(copy.fileno(), stat.S_IMODE(status.st_mode))
+    return code == 0
+
+
+def _run_child(jail: Path, source: str, target: str, file: ScannedFile, errors: int) -> NoReturn:
+    code = 1
+    try:
+        os.chroot(jail)
+        os.chdir("/")
+        syscalls.become_file_user(file.status.st_uid, file.status.st_gid)
+        code = 0 if _copy(source, target, is_wal=file.header[18:19] == b"\2") else _NOT_COPIED
+    except (OSError, sqlite3.Error) as error:
+        os.write(errors, str(error).encode(errors="replace"))
+    finally:
+        os._exit(code)
+
+
+def _copy(source: str, target: str, *, is_wal: bool) -> bool:
+    # A reader never changes the database, but only a writer removes the side files that it has created.
+    mode = "rw" if is_wal and not os.path.lexists(f"{source}-wal") else "ro"
+    uri = f"file:{quote(os.fsencode(source))}?mode={mode}"
+    try:
+        with (
+            contextlib.closing(sqlite3.connect(uri, LOCK_TIMEOUT_S, uri=True)) as database,
+            contextlib.closing(sqlite3.connect(target)) as copy,
+        ):
+            copy.executescript("PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF")
+            # One transaction: a backup in steps begins again after each write, and may never end.
+            database.execute("BEGIN")
+            database.execute("PRAGMA schema_version").fetchall()
+            database.backup(copy)
+    except sqlite3.Error as error:
+        if error.sqlite_errorname in _UNUSABLE or not os.path.lexists(source):
+            return False
+        raise
+    return True

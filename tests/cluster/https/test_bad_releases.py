@@ -1,0 +1,117 @@
+"""Bad releases behind a real proxy, with the recommended defaults and with Docker's."""
+
+import collections
+import json
+import threading
+import time
+
+import pytest
+
+from tests.cluster.https.proxy_lab import WEB, run_proxies
+from tests.cluster.network.lab import until
+from tests.cluster.swarm_lab import swarm_lab
+from tests.cluster.swarms import join_managers
+
+pytestmark = [pytest.mark.engine, pytest.mark.host, pytest.mark.part("https")]
+ROLLBACK = "--rollback-on-failure"
+
+
+class Shop:
+    """A stack whose task runs on another host than the proxy, and a client that keeps requesting /cart."""
+
+    def __init__(self, lab, folder, name):
+        self._lab, self._name, self._host = lab, name, f"{name}.internal"
+        self._file = folder / f"{name}.json"
+        self._done = threading.Event()
+        self._client = threading.Thread(target=self._browse)
+        self.statuses = collections.Counter()
+
+    def deploy(self, defaults, *options, labels=(), **service):
+        labels = {"http.hosts": self._host, "http.port": "8000", **dict(labels)}
+        settings = {
+            "labels": {f"swarm-agent.{key}": value for key, value in labels.items()},
+            "placement": {"constraints": [f"node.id == {self._lab.node_id(2)}"]},
+        }
+        web = {"image": WEB, "command": "/web 8000 0", "deploy": settings, **service}
+        project = {"x-swarm-defaults": defaults, "services": {"web": web}, "volumes": {"data": {}}}
+        self._file.write_text(json.dumps(project))
+        words = "stack", "deploy", "-c", str(self._file), "--resolve-image=never", *options, self._name
+        return self._lab[1].run_ctl(*words)
+
+    def start(self, defaults, **service):
+        done = self.deploy(defaults, **service)
+        assert done.returncode == 0, done
+        self.wait_until_served()
+        self._client.start()
+        until(lambda: self.statuses["200"] > 5, "requests to the first release", 60)
+
+    def fetch(self):
+        target = "--resolve", f"{self._host}:443:{self._lab[1].address}", f"https://{self._host}/cart"
+        options = "-ksm", "10", "--noproxy", "*", "-o", "/dev/null", "-w", "%{http_code}"
+        return self._lab.client.run("curl", *options, *target, check=False).strip()
+
+    def wait_until_served(self):
+        until(lambda: self.fetch() == "200" or time.sleep(0.3), "status 200", 60)
+
+    def read_history(self):
+        return self._lab[1].ctl("stack", "history", self._name)
+
+    def _browse(self):
+        while not self._done.wait(0.2):
+            self.statuses[self.fetch()] += 1
+
+    def close(self):
+        self._done.set()
+        if self._client.is_alive():
+            self._client.join()
+        self._lab[1].run_ctl("stack", "rm", self._name)
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("releases")
+    with swarm_lab(folder, (1, 2)) as lab:
+        join_managers(lab)
+        with run_proxies(lab, folder, [1]):
+            yield lab
+
+
+@pytest.fixture
+def shop(lab, tmp_path, request):
+    shop = Shop(lab, tmp_path, request.node.name.split("_")[1])
+    yield shop
+    shop.close()
+
+
+def test_bad_release_costs_no_request(shop):
+    shop.start("recommended")
+    done = shop.deploy("recommended", command="/web 0 0")
+    assert (done.returncode, "non-zero exit (3)" in done.stderr) == (2, True), done
+    done = shop.deploy("recommended", labels={"update.progress-deadline": "30s"}, environment={"FAILS": "/"})
+    assert (done.returncode, "GET / gets status 500" in done.stderr) == (2, True), done
+    done = shop.deploy("recommended", environment={"RELEASE": "2"})
+    assert done.returncode == 0, done
+    assert set(shop.statuses) == {"200"}
+
+
+def test_stateful_release_that_fails_is_rolled_back(shop):
+    stateful = {"volumes": ["data:/data"], "labels": {"update.progress-deadline": "30s"}}
+    shop.start("recommended", **stateful)
+    done = shop.deploy("recommended", ROLLBACK, environment={"FAILS": "/"}, **stateful)
+    assert (done.returncode, "GET / gets status 500" in done.stderr) == (3, True), done
+    shop.wait_until_served()
+    assert "500" not in shop.statuses
+
+
+def test_requests_that_fail_decide_the_deployment(shop):
+    """The first page works, so only the clients' requests show the fault."""
+    cause, broken = "requests to https://requests.internal failed", {"environment": {"FAILS": "/cart"}}
+    shop.start("docker")
+    for defaults, options, code in (("docker", [ROLLBACK], 3), ("docker", [], 0), ("recommended", [], 2)):
+        done = shop.deploy(defaults, *options, **broken)
+        assert (done.returncode, cause in done.stderr) == (code, True), done
+        assert cause in "".join(shop.read_history().splitlines()[-2:])
+        if code != 3:
+            assert shop.deploy(defaults).returncode == 0
+        served = shop.statuses["200"]
+        until(lambda: shop.statuses["200"] > served + 5, "requests to the good release", 60)  # noqa: B023

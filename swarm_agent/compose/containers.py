@@ -9,8 +9,11 @@ from swarm_agent.compose.budget import count_bytes
 from swarm_agent.compose.env_file import SharedEnvFile, parse_env_file, parse_raw_env_file
 from swarm_agent.compose.fields import ComposeFields
 from swarm_agent.compose.mounts import mounts
-from swarm_agent.compose.names import StackNames
+from swarm_agent.compose.names import Declared, StackNames
 from swarm_agent.compose.nodes import ComposeError
+from swarm_agent.objects.labels.options import DEFAULTS
+from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec.contents import targets
 from swarm_agent.objects.spec.specs import (
     ConfigReference,
     ContainerSpec,
@@ -146,8 +149,11 @@ def _files(service: ComposeFields, kind: str, names: StackNames) -> list[tuple[s
         if declared is None:
             item.error("source", f"there is no {source} in the section {kind}: of the file")
         mode = item.mode("mode")
+        target = item.text("target") or source
+        if mode is None and declared is not None and _is_script(service, names, declared, target):
+            mode = 0o555
         file = FileTarget(
-            name=item.text("target") or source,
+            name=target,
             uid=item.text("uid") or "0",
             gid=item.text("gid") or "0",
             mode=0o444 if mode is None else mode,
@@ -155,6 +161,19 @@ def _files(service: ComposeFields, kind: str, names: StackNames) -> list[tuple[s
         item.finish()
         out.append((declared.name if declared is not None else source, file))
     return sorted(out, key=lambda pair: pair[0])
+
+
+def _is_script(service: ComposeFields, names: StackNames, declared: Declared, target: str) -> bool:
+    """Compose mounts a file with its own mode, which clients do not send. A deployed file keeps its mode."""
+    sources = service.reading.sources
+    if not (sources.contents.get(declared.fields.text("file") or "") or b"").startswith(b"#!"):
+        return False
+    stored = sources.deployed.get(names.scoped(service.path.partition(".")[2]))
+    if stored is not None:
+        for one in targets(defaults.container(stored.task_template)):
+            if one.given == target:
+                return DEFAULTS in stored.labels and one.mode == 0o555
+    return service.reading.is_recommended
 
 
 # --- the rest ----------------------------------------------------------------------------------------------------------

@@ -22,7 +22,7 @@ from swarm_agent.objects.labels.declarations import OPTIONS, VERSIONS
 from swarm_agent.objects.labels.options import SOCKET, find_label
 from swarm_agent.objects.spec import defaults
 from swarm_agent.objects.spec.driver_options import get_sysctls
-from swarm_agent.objects.spec.project_files import has_archive, list_data_volumes
+from swarm_agent.objects.spec.project_files import has_archive, list_data_volumes, list_writable_archives
 from swarm_agent.objects.spec.specs import ServiceSpec
 from swarm_agent.objects.stored.records import Revision
 
@@ -161,11 +161,14 @@ LEVELS: dict[int, Level] = {
             "keeping the volumes of images",
             "privileged tasks, and tasks that share the host's process ids",
             "requests to new tasks with a route, and the failure of a release whose requests fail",
+            "writable files and folders of Compose projects",
             "cause codes of tasks, updates, nodes and attachments, and the time of a slot's recovery",
             "dots in the names of services and networks, names as under Compose, and start timeouts",
         ),
         in_spec=lambda spec: "a name with a dot" if "." in (spec.name or "") else "",
-        in_task=lambda revision: revision.privileged or revision.host_pid,
+        in_task=lambda revision: (
+            revision.privileged or revision.host_pid or bool(list_writable_archives(revision.template))
+        ),
     ),
 }
 _LABEL_LEVELS = dict.fromkeys(label.level for label in (SOCKET, *OPTIONS.values(), *VERSIONS.values()))

@@ -13,6 +13,7 @@ class FakeFiles:
         self.full = False
         self.writable = {}
         self.folders = {}  # what a test has written, by the path of a volume
+        self.seeded = {}
 
     def reboot(self) -> None:
         """What is in memory is gone."""
@@ -34,6 +35,9 @@ class FakeFiles:
         if source in self.folders and target not in self.folders:
             self.folders[target] = self.folders.pop(source)
         return source not in self.folders
+
+    async def seed(self, folder, entries, mount_points) -> None:
+        self.seeded[folder] = entries
 
     async def wipe(self, task_id: str) -> None:
         self.held.pop(task_id, None)

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable
 import msgspec
 
 from swarm_agent.agent.engine.engine_client import Engine
-from swarm_agent.agent.tasks.project_mounts import join_archives, open_data_volumes
+from swarm_agent.agent.tasks.project_mounts import TaskFiles, join_archives, open_data_volumes, seed_volumes
 from swarm_agent.agent.tasks.tmpfs_files import File, Files
 from swarm_agent.objects.errors import NotFound
 from swarm_agent.objects.gotemplate import Fields, TemplateError
@@ -19,10 +19,11 @@ from swarm_agent.rpc.messages import Piece
 
 
 class FileMount(msgspec.Struct, frozen=True):
-    """A file of the host that is mounted read-only into a container."""
+    """A file of the host that is mounted into a container."""
 
     source: str
     target: str
+    is_writable: bool = False
 
 
 CheckPaths = Callable[[Task, Revision], Awaitable[None]]
@@ -76,9 +77,17 @@ class ContentStore:
             InvalidSpec: an archive of project files is invalid.
             FilesError: the directory for the files cannot be used.
         """
+        return await self._write(task, (await self._gather(task, revision)).mounted)
+
+    async def _write(self, task: Task, files: dict[str, File]) -> tuple[FileMount, ...]:
+        paths = await self.files.write(task.id, tuple(files.values())) if files else ()
+        return tuple(
+            FileMount(path, target, files[target].is_writable)
+            for path, target in zip(paths, files, strict=True)
+        )
+
+    async def _gather(self, task: Task, revision: Revision) -> TaskFiles:
         wanted = list(targets(defaults.container(revision.template)))
-        if not wanted:
-            return ()
         ids = content_ids(revision)
         pieces = [self._piece(t, ids[i] if i < len(ids) else "") for i, t in enumerate(wanted)]
         dot = templates.context(task, self.node)
@@ -88,15 +97,15 @@ class ContentStore:
             )
             for i, (t, piece) in enumerate(zip(wanted, pieces, strict=True))
         }
-        files = await join_archives(files, defaults.container(revision.template).mounts or (), self.files)
-        paths = await self.files.write(task.id, tuple(files.values()))
-        return tuple(FileMount(path, target) for path, target in zip(paths, files, strict=True))
+        return await join_archives(files, revision.template, self.files)
 
     async def prepare_start(self, task: Task, revision: Revision, engine: Engine, container: str) -> None:
         """Restore the files of a created container, check its host paths, and open its data folders."""
         if self._check_paths is not None:
             await self._check_paths(task, revision)
-        await self.provide(task, revision)
+        files = await self._gather(task, revision)
+        await self._write(task, files.mounted)
+        await seed_volumes(engine, files.seeds, self.files)
         await open_data_volumes(engine, container, revision.template, self.files)
 
     async def wipe(self, task_id: str) -> None:

@@ -4,19 +4,32 @@ from __future__ import annotations
 
 import posixpath
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from swarm_agent.agent.engine.engine_client import Engine
 from swarm_agent.agent.tasks.tmpfs_files import File, Files
 from swarm_agent.objects.errors import InvalidSpec
-from swarm_agent.objects.spec import project_files
-from swarm_agent.objects.spec.specs import Mount, TaskTemplate
+from swarm_agent.objects.spec import defaults, project_files
+from swarm_agent.objects.spec.project_files import ArchiveEntry
+from swarm_agent.objects.spec.specs import TaskTemplate
 
 
-async def join_archives(files: dict[str, File], mounts: Sequence[Mount], host: Files) -> dict[str, File]:
+class VolumeSeed(NamedTuple):
+    volume: str
+    entries: Sequence[ArchiveEntry]
+    mount_points: Sequence[ArchiveEntry]
+
+
+class TaskFiles(NamedTuple):
+    mounted: dict[str, File]  # by target
+    seeds: list[VolumeSeed]
+
+
+async def join_archives(files: dict[str, File], template: TaskTemplate, host: Files) -> TaskFiles:
     """Replace the parts of each archive with its entries. The keys are targets. Raises InvalidSpec."""
     joined: dict[str, File] = {}
     parts: defaultdict[str, dict[int, File]] = defaultdict(dict)
@@ -26,7 +39,7 @@ async def join_archives(files: dict[str, File], mounts: Sequence[Mount], host: F
         else:
             joined[target] = file
     inner = []
-    for mount in mounts:
+    for mount in defaults.container(template).mounts or ():
         target = posixpath.normpath(mount.target or "")
         if any(target.startswith(root + "/") for root in parts):
             is_bind = (mount.type or "bind") == "bind"
@@ -41,12 +54,24 @@ async def join_archives(files: dict[str, File], mounts: Sequence[Mount], host: F
         inner += [
             (path, bool(one.entries) and one.entries[0].kind == "folder") for path, one in joined.items()
         ]
+        result, writable = TaskFiles(joined, []), project_files.list_writable_archives(template)
         for root in parts:
-            entries = project_files.add_mount_points(joined[root].entries, root, inner)
-            joined[root] = joined[root]._replace(entries=tuple(entries))
+            _place(result, root, project_files.add_mount_points(joined[root].entries, root, inner), writable)
     except InvalidSpec as error:
         raise InvalidSpec(f"project files for {root}: {error}") from error
-    return joined
+    return result
+
+
+def _place(files: TaskFiles, root: str, entries: list[ArchiveEntry], writable: Mapping[str, str]) -> None:
+    """``entries``: those of the archive, followed by its mount points."""
+    archive, volume = files.mounted[root], writable.get(root)
+    if volume is not None and bool(volume) != (entries[0].kind == "folder"):
+        raise InvalidSpec("a writable archive is either a folder with a data volume, or a file without one")
+    if volume:
+        del files.mounted[root]
+        files.seeds.append(VolumeSeed(volume, archive.entries, entries[len(archive.entries) :]))
+    else:
+        files.mounted[root] = archive._replace(entries=tuple(entries), is_writable=volume is not None)
 
 
 def _unpack(parts: Sequence[File]) -> File:
@@ -64,7 +89,22 @@ async def open_data_volumes(engine: Engine, container: str, template: TaskTempla
     found = await engine.call("GET", f"/containers/{container}/json")
     owner = project_files.parse_user(found["Config"].get("User") or "")
     for name in names:
-        volume = await engine.call("GET", f"/volumes/{name}")
-        options = volume.get("Options") or {}
-        if volume["Driver"] == "local" and (not options or options.get("o") == "bind"):  # as in the pool
-            await host.make_writable(Path(options.get("device") or volume["Mountpoint"]), owner)
+        if folder := await _locate(engine, name):
+            await host.make_writable(folder, owner)
+
+
+async def seed_volumes(engine: Engine, seeds: Sequence[VolumeSeed], host: Files) -> None:
+    """Write the project's files into the volumes of a created container."""
+    for seed in seeds:
+        folder = await _locate(engine, seed.volume)
+        if folder is None:
+            raise InvalidSpec(f"volume {seed.volume} is not local, so it cannot receive the project's files")
+        await host.seed(folder, seed.entries, seed.mount_points)
+
+
+async def _locate(engine: Engine, name: str) -> Path | None:
+    volume = await engine.call("GET", f"/volumes/{name}")
+    options = volume.get("Options") or {}
+    if volume["Driver"] == "local" and (not options or options.get("o") == "bind"):  # as in the pool
+        return Path(options.get("device") or volume["Mountpoint"])
+    return None

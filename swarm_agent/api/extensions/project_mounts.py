@@ -15,6 +15,7 @@ from swarm_agent.api.leader.stack_draft import list_of_stack
 from swarm_agent.compose.relative.decisions import DeployedMounts, MountResolver, PathOnNodes
 from swarm_agent.compose.relative.left_data import LeftData
 from swarm_agent.compose.relative.paths import LocalPath, MountedPath, NeededMounts, list_paths
+from swarm_agent.compose.relative.writable import recognize_seeded
 from swarm_agent.compose.stack import BadProject, Project
 from swarm_agent.objects import features
 from swarm_agent.objects.data_surveys import DataQuery
@@ -52,6 +53,7 @@ async def resolve_relative_mounts(
         [one.id for one in known if one.seen and not any(store.services.by("host-path", one.id))],
         [one.id for one in known if one.seen and project.name in one.writers],
     )
+    paths = [recognize_seeded(path, deployed.mounted, deployed.volumes) for path in paths]
     candidates = {one: path for path in paths for one in deployed.list_candidates(path)}
     on_nodes = await _survey(backend, project.name, candidates) if candidates and not is_restricted else {}
     resolver = MountResolver(project, paths, deployed, on_nodes)

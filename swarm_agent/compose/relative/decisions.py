@@ -4,7 +4,7 @@
 2. What the stack has as a volume or as configs is not looked up on the nodes, unless a service binds it.
 3. A path that a node has stays a bind mount.
 4. A folder that is a volume stays one while a service may write to it, whatever the client has there.
-5. The client's files travel as configs.
+5. The client's files travel as configs. ``writable`` decides whether a service may change them.
 6. A folder with no files, only logs or a database becomes a volume, unless its data may be on a node.
 
 Rules 5 and 6 refuse a new path if the stack has written to it in another checkout.
@@ -20,14 +20,14 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from swarm_agent.compose.relative import left_data
+from swarm_agent.compose.relative import left_data, writable
 from swarm_agent.compose.relative.paths import LocalPath, MountedPath, NeededMounts, build_query, list_mounts
 from swarm_agent.compose.relative.specs import MountRewriter
 from swarm_agent.compose.sources import Remark
 from swarm_agent.compose.stack import BadProject, Project
 from swarm_agent.objects.errors import InvalidSpec
 from swarm_agent.objects.spec import defaults
-from swarm_agent.objects.spec.project_files import MAX_BYTES, MAX_ENTRIES
+from swarm_agent.objects.spec.project_files import MAX_BYTES, MAX_ENTRIES, ArchiveEntry
 from swarm_agent.objects.spec.specs import ServiceSpec
 
 _FILE_NAME = re.compile(r"[^.].*\.(?!d$)[a-zA-Z][a-zA-Z0-9]*|[A-Z][a-z]+file|\.env|\.ht[a-z]+")
@@ -148,7 +148,9 @@ class MountResolver:
             return None
         queries = {
             path.absolute: build_query(
-                path, self._project, is_data=path.is_writable and path.volume in self._deployed.volumes
+                path,
+                self._project,
+                is_data=path.is_writable and not path.is_seeded and path.volume in self._deployed.volumes,
             )
             for path in self._open
         }
@@ -216,28 +218,46 @@ class MountResolver:
         if path.is_writable and self._refuse_lost(path):
             return
         try:
-            self._rewriter.ship(path, found.entries)
+            is_in_volume = self._send(path, found.entries)
         except InvalidSpec as error:
             self._errors.append(path.remark(f"cannot be deployed: {error}"))
             return
-        if path.is_writable:
-            text = (
-                "is deployed as a read-only copy: add :ro, or use a named volume if the service writes to it"
-            )
-            self._notes.append(path.remark(text))
         if found.omitted:
             names = _join([f"{name} ({reason})" for name, reason in found.omitted.items()])
             self._warn(path, f"is sent without {names}: to send such a file, mount it by its own name")
         links = {one.path: one.data.decode(errors="replace") for one in found.entries if one.kind == "link"}
         if outside := [name for name, destination in links.items() if _leads_outside(name, destination)]:
             self._notes.append(path.remark(f"has links to files that are not sent with it: {_join(outside)}"))
-        if path.volume in self._deployed.mounted:
+        if path.volume in self._deployed.mounted and not is_in_volume:
             self._warn(path, f"is sent from here, and replaces volume {path.volume}, which keeps its data")
         if not path.is_writable:
             return
         if unknown := self._look_up(path.absolute).unknown:
             self._warn(path, f"is sent from here, but may also exist on {_join(unknown)} (no response)")
         self._warn_of_replaced(path)
+
+    def _send(self, path: MountedPath, entries: Sequence[ArchiveEntry]) -> bool:
+        """Return whether the files go into a volume. Raises InvalidSpec."""
+        is_folder = bool(entries) and entries[0].kind == "folder"
+        is_writable = writable.may_seed(path) if is_folder else writable.may_copy(path)
+        text = "is deployed as a read-only copy: add :ro, or use a named volume if the service writes to it"
+        if is_writable and is_folder:
+            path = path._replace(is_seeded=True)
+            text = (
+                f"is copied into volume {path.volume}, which keeps what the service writes and ties it "
+                "to one node: add :ro if it only reads"
+            )
+        elif is_writable:
+            advice = "to keep its changes, mount its folder; add :ro if the service only reads it"
+            if entries and not entries[0].data:
+                raise InvalidSpec(f"it is empty, and what a task writes to it would be lost: {advice}")
+            text = f"is a copy that each new task gets afresh: {advice}"
+        self._rewriter.ship(path, entries, is_writable=is_writable)
+        if is_writable and is_folder:
+            self._rewriter.use_volume(path)
+        if path.is_writable:
+            self._notes.append(path.remark(text))
+        return is_writable and is_folder
 
     def _list_former(self, path: MountedPath) -> list[str]:
         """Return the host paths that had this path's data, unless a volume or a config has replaced them."""

@@ -76,6 +76,7 @@ class MountedPath(NamedTuple):
     absolute: str
     relative: str
     uses: list[PathUse]
+    is_seeded: bool = False  # its volume also receives the client's files
 
     def __str__(self) -> str:
         return self.relative if self.relative.split("/")[0] in (".", "..") else f"./{self.relative}"
@@ -87,7 +88,8 @@ class MountedPath(NamedTuple):
     @property
     def volume(self) -> str:
         is_plain = re.fullmatch(r"[a-z0-9_/-]{1,60}", self.relative)
-        return self.stack + DATA_INFIX + (self.relative.replace("/", ".") if is_plain else self._shorten(40))
+        name = self.relative.replace("/", ".") if is_plain else self._shorten(40)
+        return self.stack + DATA_INFIX + name + (".Files" if self.is_seeded else "")  # no other ends so
 
     @property
     def config(self) -> str:

@@ -8,10 +8,11 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from swarm_agent.compose.relative import writable
 from swarm_agent.compose.relative.paths import MountedPath, PathUse
 from swarm_agent.compose.stack import Project
 from swarm_agent.objects.labels import host_paths
-from swarm_agent.objects.labels.options import PREFIX
+from swarm_agent.objects.labels.options import PREFIX, PROJECT_FILES
 from swarm_agent.objects.spec import defaults, project_files
 from swarm_agent.objects.spec.project_files import ArchiveEntry
 from swarm_agent.objects.spec.specs import (
@@ -37,6 +38,7 @@ class MountRewriter:
         self._mounts: defaultdict[str | None, dict[str | None, Mount | None]] = defaultdict(dict)
         self._references: defaultdict[str | None, list[ConfigReference]] = defaultdict(list)
         self._required: defaultdict[str | None, list[str]] = defaultdict(list)
+        self._choices: dict[str | None, str] = {}  # the values of the label PROJECT_FILES
         self._with_data: set[str | None] = set()
 
     def bind(self, path: MountedPath, source: str) -> None:
@@ -52,12 +54,12 @@ class MountRewriter:
             if path.is_writable and not defaults.is_global(use.service):  # global tasks never move
                 self._with_data.add(use.service.name)
 
-    def ship(self, path: MountedPath, entries: Sequence[ArchiveEntry]) -> None:
+    def ship(self, path: MountedPath, entries: Sequence[ArchiveEntry], *, is_writable: bool) -> None:
         """Raises InvalidSpec if the entries are no valid archive."""
         # Where the owner does not matter, a colleague's deployment changes nothing.
-        entries = [one if one.is_private else replace(one, uid=0, gid=0) for one in entries]
+        given, entries = entries, [one if one.is_private else replace(one, uid=0, gid=0) for one in entries]
         parts, root = project_files.pack(entries), entries[0]
-        is_plain = root.kind == "file" and 0 < len(root.data) <= project_files.PART_BYTES
+        is_plain = root.kind == "file" and 0 < len(root.data) <= project_files.PART_BYTES and not is_writable
         # With the count in the names, a service that left the files never tracks half of an archive.
         contents = {f"{path.config}.{n}of{len(parts)}": part for n, part in enumerate(parts, 1)}
         if is_plain:
@@ -66,12 +68,21 @@ class MountRewriter:
             encoded = base64.b64encode(data).decode()
             self._configs.append(ConfigSpec(name=name, labels=self._labels, data=encoded))
             self._fields[f"config {name}"] = path.uses[0].fields
+        owner = (root.uid, root.gid) if is_plain else (0, 0)
+        owner = _choose_owner(path, given[0]) if is_writable else owner
+        is_shared = is_writable and root.kind == "folder"
         for use in path.uses:
             self._replace(use, None)
-            user = project_files.parse_user(defaults.container(use.service.task_template).user or "")
-            uid, gid = user or ((root.uid, root.gid) if is_plain else (0, 0))
+            if not use.mount.read_only and (value := writable.choose_label(use)):
+                self._choices[use.service.name] = value
+            uid, gid = owner if is_shared else _get_user(use) or owner
+            is_marked = is_shared or (is_writable and not use.mount.read_only)
             for number, name in enumerate(contents, 1):
-                target = use.target if is_plain else project_files.format_part(number, use.target)
+                target = (
+                    use.target
+                    if is_plain
+                    else project_files.format_part(number, use.target, is_writable=is_marked)
+                )
                 file = FileTarget(name=target, uid=str(uid), gid=str(gid), mode=root.mode)
                 self._references[use.service.name].append(ConfigReference(file=file, config_name=name))
 
@@ -92,9 +103,25 @@ class MountRewriter:
             container, mounts=tuple(filter(None, mounts)) or None, configs=tuple(configs) or None
         )
         labels = {f"{PREFIX}config.{one.config_name}": "track" for one in added} | service.labels
+        if service.name in self._choices:
+            labels[PROJECT_FILES] = self._choices[service.name]
         if service.name in self._with_data:
             labels.setdefault(f"{PREFIX}volume-affinity", "require")
         if required := self._required[service.name]:
             labels = host_paths.add_paths(labels, host_paths.REQUIRE, required)
         template = replace(service.task_template, container_spec=container)
         return replace(service, labels=labels, task_template=template)
+
+
+def _get_user(use: PathUse) -> tuple[int, int] | None:
+    return project_files.parse_user(defaults.container(use.service.task_template).user or "")
+
+
+def _choose_owner(path: MountedPath, root: ArchiveEntry) -> tuple[int, int]:
+    """Return the writer's numeric user, or else the owner in the checkout of the first deployment."""
+    use = next(use for use in path.uses if not use.mount.read_only)
+    stored, first = writable.get_stored(use), project_files.format_part(1, use.target, is_writable=True)
+    configs = defaults.container(stored.task_template).configs if stored else None
+    files = (one.file for one in configs or () if one.file and one.file.name == first)
+    deployed = next(((int(file.uid or 0), int(file.gid or 0)) for file in files), None)
+    return _get_user(use) or deployed or (root.uid, root.gid)

@@ -220,6 +220,9 @@ OPTIONS = {
     "devices": ServiceLabel("devices", LabelValue(host_paths.parse_devices, "`/dev/dri, /dev/sdb:/dev/x:r`"),
         _HOST_PATHS, LabelRefusal("a restricted stack gets no devices"),
         "Maps these devices, and places tasks on nodes that have them. A change replaces the tasks."),
+    "project-files": ServiceLabel("project_files", one_of("writable", "read-only"), _LEVEL_11, _FREE,
+        "Decides whether a deployment makes [relative mounts](../defaults.md#writable-files) without `:ro` "
+        "writable."),
     "privileged": ServiceLabel("privileged", one_of("true", "false"), _LEVEL_11,
         LabelRefusal("a restricted stack gets no privileged containers"),
         "Runs [privileged containers](../defaults.md#access-to-the-host). A change replaces the tasks."),

@@ -31,6 +31,7 @@ LOGS = f"{PREFIX}logs"
 NAMES = f"{PREFIX}names"
 START_TIMEOUT = f"{PREFIX}health.start-timeout"
 PRIVILEGED = f"{PREFIX}privileged"
+PROJECT_FILES = f"{PREFIX}project-files"
 PID = f"{PREFIX}pid"
 ROUTE_ERRORS = f"{PREFIX}update.route-errors"
 EXEC = f"{PREFIX}exec"
@@ -97,6 +98,7 @@ class Options(NamedTuple):
     required_paths: tuple[str, ...] = ()
     created_paths: tuple[str, ...] = ()
     devices: tuple[DeviceMapping, ...] = ()
+    project_files: str = "read-only"
     privileged: str = "false"
     pid: str = "private"
     volume: volume_options.VolumePolicy | None = None

@@ -3,6 +3,9 @@
 A folder, or a file that one config cannot hold, is an *archive*: a list of entries that is divided among
 configs. The target ``/.swarm-agent-archive/NUMBER/PATH`` marks a config as one part of the archive for PATH.
 Each part begins with the digest of the whole, so all parts get a new version together.
+
+With a ``w`` after the number, the archive is writable. Its entries go into the data folder that is mounted at
+PATH. Without such a mount, it is a single file, of which each task gets its own copy.
 """
 
 from __future__ import annotations
@@ -16,7 +19,7 @@ from typing import Annotated, Literal
 import msgspec
 
 from swarm_agent.objects.errors import UNDECODABLE, InvalidSpec
-from swarm_agent.objects.spec import defaults
+from swarm_agent.objects.spec import contents, defaults
 from swarm_agent.objects.spec.specs import STACK_LABEL, Mount, TaskTemplate
 
 MAX_BYTES = 5 << 20  # of a stack; in base64, this fits into a deployer's request
@@ -26,7 +29,7 @@ MAX_PATH_BYTES = 2048
 PART_BYTES = 1_000_000
 DATA_INFIX = "_dir."  # between the stack's name and the folder's, in the name of a volume
 _DIGEST_BYTES = 32
-_PART = re.compile(r"/\.swarm-agent-archive/([0-9]{1,2})(/.+)", re.DOTALL)
+_PART = re.compile(r"/\.swarm-agent-archive/([0-9]{1,2})(w?)(/.+)", re.DOTALL)
 _NUMERIC_USER = re.compile(r"([0-9]{1,9})(?::([0-9]{1,9})|:.*)?")
 _Id = Annotated[int, msgspec.Meta(ge=0, lt=(1 << 32) - 1)]
 
@@ -77,14 +80,14 @@ def check_entries(entries: Sequence[ArchiveEntry]) -> None:
     kinds: dict[str, str] = {"": entries[0].kind}
     for entry in entries[1:]:
         path = entry.path
-        if not _is_valid_path(path) or path in kinds or kinds.get(posixpath.dirname(path)) != "folder":
+        if not is_valid_path(path) or path in kinds or kinds.get(posixpath.dirname(path)) != "folder":
             raise InvalidSpec(f"the path {path[:200]!r} is invalid, too long or too deep")
         if entry.kind == "link" and (b"\0" in entry.data or not 0 < len(entry.data) <= MAX_PATH_BYTES):
             raise InvalidSpec(f"the link {path!r} has an invalid destination")
         kinds[path] = entry.kind
 
 
-def _is_valid_path(path: str) -> bool:
+def is_valid_path(path: str) -> bool:
     names = path.encode().split(b"/")
     if len(path.encode()) > MAX_PATH_BYTES or len(names) > MAX_DEPTH or "\0" in path:
         return False
@@ -109,20 +112,20 @@ def add_mount_points(
             path = posixpath.join(path, name)
             is_file = depth == len(names) and not is_folder
             found.setdefault(path, ArchiveEntry(path, "file" if is_file else "folder", 0o755))
-            if not _is_valid_path(path) or len(found) > 2 * MAX_ENTRIES:
+            if not is_valid_path(path) or len(found) > 2 * MAX_ENTRIES:
                 raise InvalidSpec("the mounts inside it are too many or too deep")
     return list(found.values())
 
 
-def format_part(number: int, target: str) -> str:
+def format_part(number: int, target: str, *, is_writable: bool = False) -> str:
     """Return the target of the config with one part of the archive for ``target``."""
-    return f"/.swarm-agent-archive/{number}{target}"
+    return f"/.swarm-agent-archive/{number}{'w' if is_writable else ''}{target}"
 
 
 def parse_part(target: str) -> tuple[int, str] | None:
     """Reverse ``format_part``. Return None for an ordinary config."""
     match = _PART.fullmatch(target)
-    return (int(match[1]), match[2]) if match else None
+    return (int(match[1]), match[3]) if match else None
 
 
 def parse_user(user: str) -> tuple[int, int] | None:
@@ -134,6 +137,16 @@ def parse_user(user: str) -> tuple[int, int] | None:
 def has_archive(template: TaskTemplate) -> bool:
     configs = defaults.container(template).configs or ()
     return any(parse_part(one.file.name or "") for one in configs if one.file)
+
+
+def list_writable_archives(template: TaskTemplate) -> dict[str, str]:
+    """Return the volume of each writable archive by its target; "" for a file that each task copies."""
+    container = defaults.container(template)
+    parts = (_PART.fullmatch(one.path) for one in contents.targets(container))
+    volumes = {
+        posixpath.normpath(one.target or ""): one.source for one in container.mounts or () if _is_data(one)
+    }
+    return {part[3]: volumes.get(part[3]) or "" for part in parts if part and part[2]}
 
 
 def list_data_volumes(template: TaskTemplate) -> list[str]:

@@ -6,9 +6,11 @@ import msgspec
 import pytest
 
 from devtools.released import STACK_FIXTURES
+from swarm_agent.objects import features
 from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.store import Group, StoreEntry, encode_entry
 from tests.unit.api import test_stacks
+from tests.unit.api.backend_double import replace
 from tests.unit.api.test_stack_defaults import RECOMMENDED, set_label
 
 shop = test_stacks.shop
@@ -26,7 +28,8 @@ def restore(s, path):
     writes = tuple(one for one in group.writes if not store.tables[type(one.record)].get(one.record.id))
     entry = StoreEntry(s.home.backend.now(), (Group("", writes),))
     assert store.apply(store.index + 1, 1, encode_entry(entry)).accepted[0]
-    s.home.backend.registry["postgres:15"] = ImageFacts(volumes=("/var/lib/postgresql/data", "/run/db"))
+    s.home.backend.put(*(replace(node, feature_level=features.latest()) for node in store.nodes.all()))
+    s.home.backend.registry["postgres:15"] = ImageFacts(volumes=("/var/lib/postgresql/data", "/archive"))
     return fixture["files"]["compose.yaml"]
 
 
@@ -56,6 +59,7 @@ def test_redeployment_replaces_no_task(shop, path, setting):
             s.write("compose.yaml", RECOMMENDED + text.replace("${COMPOSE_PROJECT_NAME:-none}", "none"))
             assert "service shop_db updated" in await s.deploy()
             assert (await s.deploy())[0] == "nothing has changed"
-            assert list_tasks(s) == before
+            changed = dict(list_tasks(s)[1].items() - before[1].items())
+            assert changed.keys() == {"shop_app", "shop_db"}  # their anonymous volumes get names
 
     shop(story)

@@ -2,6 +2,7 @@
 
 1. ``privileged`` and ``pid: host`` become labels, except in a restricted stack.
 2. A service that seems meant to run once is not restarted after it has succeeded.
+3. A name server at a service's fixed address is refused, because no task gets that address.
 
 Switching the defaults replaces no task, so a service keeps what it was deployed with.
 """
@@ -48,6 +49,7 @@ def apply_conventions(
         defaults.restart(spec.task_template).condition == "any" and spec.task_template.restart_policy
         for spec in specs.values()
     )
+    _check_name_servers(services)
     applied = {}
     for key, spec in specs.items():
         given = services[key]
@@ -55,6 +57,22 @@ def apply_conventions(
         if has_restarts and key not in needed and _may_be_one_shot(given, spec):
             applied[key] = _stop_after_success(given, applied[key])
     return applied
+
+
+def _check_name_servers(services: Mapping[str, ComposeFields]) -> None:
+    owners = {
+        network.text(field): key
+        for key, given in services.items()
+        for network in given.entries("networks").values()
+        for field in ("ipv4_address", "ipv6_address")
+    }
+    for given in services.values():
+        for address in given.texts("dns") or ():
+            if given.reading.is_recommended and address in owners:
+                advice = "remove dns:, or publish that service's port 53 and write a host's address"
+                given.error(
+                    "dns", f"service {owners[address]} cannot have the fixed address {address}: {advice}"
+                )
 
 
 def _get_stored(given: ComposeFields, spec: ServiceSpec) -> ServiceSpec | None:

@@ -122,6 +122,7 @@ def test_ipv6_subnet_is_ignored_without_ipv6(shop):
         ("network_mode: host, sysctls: {net.core.somaxconn: 9}", "set it on the hosts"),
         ("logging: {driver: json-file, options: {max-files: '3'}}", "has no option max-files"),
         ("logging: {driver: local, options: {max-size: big}}", "a size such as 10m"),
+        ("dns: 10.9.0.2, networks: {default: {ipv4_address: 10.9.0.2}}", "cannot have the fixed address"),
         ("tmpfs: ['/t:bind']", "invalid option 'bind' of tmpfs /t"),
     ],
 )

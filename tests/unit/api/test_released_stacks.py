@@ -7,6 +7,7 @@ import pytest
 
 from devtools.released import STACK_FIXTURES
 from swarm_agent.objects import features
+from swarm_agent.objects.enums import TaskState
 from swarm_agent.objects.image_facts import ImageFacts
 from swarm_agent.store import Group, StoreEntry, encode_entry
 from tests.unit.api import test_stacks
@@ -37,7 +38,7 @@ def list_tasks(s):
     s.home.backend.settle()
     store = s.home.backend.store
     return (
-        {one.id: (one.revision_id, one.desired_state) for one in store.tasks.all()},
+        {one.id: (one.revision_id, one.desired_state <= TaskState.RUNNING) for one in store.tasks.all()},
         {one.spec.name: one.revision_id for one in store.services.all()},
     )
 

@@ -243,10 +243,15 @@ class ResticRepository:
             return ""
         return next(str(key["id"]) for key in keys if key["current"])
 
-    async def check(self, number: int, *, lock: bool = True) -> None:
-        """Check the structure, and the ``number``th part of the data. Raises RepositoryDamaged."""
+    async def check(self, number: int, *, lock: bool = True, scratch: Path | None = None) -> None:
+        """Check the structure, and the ``number``th part of the data. Raises RepositoryDamaged.
+
+        restic begins with an empty cache, which it creates in ``scratch``.
+        """
         part = f"--read-data-subset={(number - 1) % CHECK_PARTS + 1}/{CHECK_PARTS}"
-        await self._run("check", "--quiet", *([f"--cache-dir={self.cache}"] if lock else FROM_STORAGE), part)
+        await self._run(
+            "check", "--quiet", f"--cache-dir={scratch or self.cache}", *["--no-lock"] * (not lock), part
+        )
 
     async def check_structure(self) -> None:
         """Check the index against the storage's listing and all snapshots. Stops at the first damage."""
@@ -431,7 +436,7 @@ class ResticRepository:
             try:
                 return await self._run_unlocked(*argv, **options)
             except _PackUnreadable:
-                if argv[0] in ("dump", "restore", "ls", "stats", "forget", "prune"):
+                if argv[0] in ("copy", "dump", "restore", "ls", "stats", "forget", "prune"):
                     await self._detect_missing_packs()
                 raise
             except WrongPassword:
@@ -468,6 +473,10 @@ class ResticRepository:
         ca = self._environment.get("RESTIC_CACERT")  # restic 0.14 has only the flag
         command = ["restic", *([f"--cacert={ca}"] if ca else []), *argv]
         environment = self._environment | ({"RESTIC_PASSWORD": password} if password else {})
+        if argv[0] == "copy":  # ``--repo`` names the destination, which has the same password
+            environment |= {
+                f"RESTIC_FROM_{k}": environment[f"RESTIC_{k}"] for k in ("REPOSITORY", "PASSWORD")
+            }
         self.errors.clear()
         self._damage = ""
 

@@ -1,18 +1,20 @@
 """Reads a backup completely, and checks its repository: the step ``verify``.
 
-It takes no lock, so backups continue, and uses no cache, which a new host would not have either.
+It takes no lock, so backups continue, and each read begins with an empty cache, as on a new host.
+Without any cache, restic would make a request for each directory.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import subprocess
+import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
 
 from swarm_agent.objects.volume_steps import VolumeReport, VolumeStep
-from swarm_agent.system.waiting import supervise
-from swarm_agent.volumes import damage, image_snapshots, processes
+from swarm_agent.system.waiting import defer_cancellation, supervise
+from swarm_agent.volumes import damage, files, image_snapshots, processes
 from swarm_agent.volumes.processes import VolumeError
 from swarm_agent.volumes.restic import (
     FROM_STORAGE,
@@ -24,6 +26,7 @@ from swarm_agent.volumes.restic import (
 from swarm_agent.volumes.transfers import Progress
 
 STALL_TIMEOUT_S = 600.0
+DISCARD_S = 0.25
 
 
 async def verify(repository: ResticRepository, step: VolumeStep, progress: Progress) -> VolumeReport:
@@ -49,18 +52,64 @@ async def verify(repository: ResticRepository, step: VolumeStep, progress: Progr
 
 
 async def read_backup(repository: ResticRepository, snapshot: str) -> None:
-    """Download, decrypt and hash all directories and files of a snapshot, and discard them."""
+    """Download, decrypt and hash all directories and files of a snapshot, and discard them.
+
+    ``restic copy`` reads whole packs, as a restore does, but its output can be deleted while it runs.
+    """
 
     async def read() -> None:
-        # ``dump`` succeeds if it cannot read a directory, and leaves out everything after it.
-        await _read_directories(repository, snapshot)
-        await repository.execute("dump", *FROM_STORAGE, "--quiet", snapshot, "/", stdout=subprocess.DEVNULL)
-        if damage.list_unread_packs(repository.errors):
-            raise VolumeError(
-                f"backup {snapshot[:8]} was not read to its end{repository.format_last_errors()}"
-            )
+        async with _open_scratch(repository) as scratch:
+            copy = scratch / "copy"
+            options = (f"--repo={copy}", f"--cache-dir={scratch / 'cache'}", "--no-lock", "--quiet")
+            await repository.execute("init", *options)
+            async with supervise(_keep_discarding(copy)):
+                await repository.execute("copy", *options, snapshot)
+            _check_copied(repository, snapshot, copy)
+            await _discard_packs(copy)
+            # ``copy`` skips the data that the index lacks. The copy's directories are still in the cache.
+            await repository.execute("stats", *options, "--mode=raw-data")
 
     await _confirm(read)
+
+
+@contextlib.asynccontextmanager
+async def _open_scratch(repository: ResticRepository) -> AsyncIterator[Path]:
+    """Yield an empty directory. Its name is fixed, so that what a killed agent has left is removed."""
+    home = repository.cache / f"verify-{hashlib.sha256(repository.location.encode()).hexdigest()[:16]}"
+    home.mkdir(mode=0o700, parents=True, exist_ok=True)
+    scratch = home / "scratch"
+    async with processes.lock(home):
+        await files.remove(scratch)
+        scratch.mkdir()
+        try:
+            async with files.guard_disk(scratch):
+                yield scratch
+        finally:
+            await defer_cancellation(files.remove(scratch))
+
+
+async def _discard_packs(copy: Path) -> None:
+    def discard() -> None:
+        for pack in copy.glob(f"data/*/{'?' * 64}"):  # an unfinished pack has a longer name
+            pack.unlink(missing_ok=True)
+
+    await defer_cancellation(asyncio.to_thread(discard))
+
+
+async def _keep_discarding(copy: Path) -> None:
+    while True:
+        await asyncio.sleep(DISCARD_S)
+        await _discard_packs(copy)
+
+
+def _check_copied(repository: ResticRepository, snapshot: str, copy: Path) -> None:
+    """``copy`` also succeeds if it cannot read the snapshot's own file."""
+    if not files.is_empty(copy / "snapshots"):
+        return
+    if any(map(damage.shows_damage, repository.errors)):
+        cause = f"backup {snapshot[:8]} is corrupt{repository.format_last_errors()}"
+        raise RepositoryDamaged(f"repository {repository.location} is damaged: {cause}")
+    raise VolumeError(f"backup {snapshot[:8]} was not read to its end{repository.format_last_errors()}")
 
 
 async def _read_directories(repository: ResticRepository, snapshot: str) -> None:
@@ -70,7 +119,8 @@ async def _read_directories(repository: ResticRepository, snapshot: str) -> None
 
 async def _check_repository(repository: ResticRepository, number: int, intact: ResticSnapshot) -> None:
     try:
-        await _confirm(lambda: repository.check(number, lock=False))
+        async with _open_scratch(repository) as scratch:
+            await _confirm(lambda: repository.check(number, lock=False, scratch=scratch))
     except RepositoryDamaged as error:
         raise RepositoryDamaged(f"backup {intact.id[:8]} is intact, but {error}") from None
 
@@ -107,15 +157,18 @@ async def watch_progress(repository: ResticRepository, progress: Progress) -> As
 
 async def _detect_stall(repository: ResticRepository, progress: Progress) -> None:
     loop = asyncio.get_running_loop()
-    since, pid, read, earlier, noted = loop.time(), 0, 0, 0, 0
+    since, pid, read, earlier, noted, received = loop.time(), 0, 0, 0, 0, 0
     while loop.time() - since < STALL_TIMEOUT_S:
         await asyncio.sleep(1)
         if pid != repository.pid:
-            since, pid, earlier, read, noted = loop.time(), repository.pid, earlier + read, 0, 0
+            since, pid, earlier, read, noted = loop.time(), repository.pid, received, 0, 0
         read = processes.count_io(pid, written=False) or read
         if read - noted >= STALL_BYTES:
             since, noted = loop.time(), read
-            progress(earlier + read, 0)
+            # ``copy`` reads its own output again. The number must still grow, to postpone the deadline.
+            written = (processes.count_io(pid) or 2 * read) - read
+            received = max(received + 1, earlier + read - written)
+            progress(received, 0)
     raise VolumeError(
         f"repository {repository.location} has sent no data for {STALL_TIMEOUT_S:g} s"
         + repository.format_last_errors()

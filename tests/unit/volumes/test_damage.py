@@ -184,17 +184,27 @@ def test_failing_storage_is_no_damage(node, fault, monkeypatch):
     assert {k: v for k, v in node.s3.objects.items() if "/data/" in k}.items() <= before.items()
 
 
-@pytest.mark.parametrize(
-    ("line", "count"), [("failed: denied", 1), ("returned error, retrying after 1s", 10)]
-)
-def test_dump_that_skips_a_directory_proves_nothing(node, tmp_path, monkeypatch, line, count):
-    script = f'[ $1 = dump ] && yes "Load(<data/0123456789>, 9, 0) {line}" | head -{count} >&2\nexit 0'
-    (tmp_path / "restic").write_text(f"#!/bin/sh\n{script}\n")
+def test_copy_that_succeeds_without_a_result_proves_nothing(tmp_path, monkeypatch):
+    (tmp_path / "restic").write_text("#!/bin/sh\nexit 0\n")
     (tmp_path / "restic").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     repository = verification.ResticRepository(str(tmp_path), "db", "secret", {}, tmp_path)
     with pytest.raises(VolumeError, match="was not read to its end"):
         asyncio.run(verification.read_backup(repository, "0123abcd"))
+
+
+def test_verification_finds_data_that_the_index_lacks(local):
+    local.packs["data"].unlink()
+    local.restic("rebuild-index")
+    with pytest.raises(RepositoryDamaged):
+        local.run("verify")
+
+
+def test_cache_hides_no_damage(local):
+    local.run("verify")
+    overwrite(local.find("snapshots"), 100)
+    with pytest.raises(RepositoryDamaged, match=f"backup {local.first} is corrupt"):
+        local.run("verify")
 
 
 def test_retention_that_meets_damage_reports_it(local):

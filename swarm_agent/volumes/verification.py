@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
+import stat
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
@@ -91,7 +92,8 @@ async def _open_scratch(repository: ResticRepository) -> AsyncIterator[Path]:
 async def _discard_packs(copy: Path) -> None:
     def discard() -> None:
         for pack in copy.glob(f"data/*/{'?' * 64}"):  # an unfinished pack has a longer name
-            pack.unlink(missing_ok=True)
+            if not pack.stat().st_mode & stat.S_IWUSR:  # restic still has to make it read-only, or fails
+                pack.unlink()
 
     await defer_cancellation(asyncio.to_thread(discard))
 

@@ -1,5 +1,6 @@
 """The requests, traffic and disk space that a verification needs, with restic 0.14 and 0.18."""
 
+import asyncio
 import contextlib
 import os
 import shutil
@@ -86,6 +87,15 @@ def test_downloaded_data_is_deleted_during_the_verification(node, monkeypatch):
     monkeypatch.setattr(verification, "STALL_TIMEOUT_S", 60)
     assert node.run("verify").backups
     assert discarded
+
+
+def test_pack_is_not_deleted_before_restic_has_finished_it(tmp_path):
+    (tmp_path / "data/aa").mkdir(parents=True)
+    modes = {"a" * 64: 0o400, "b" * 64: 0o600, "c" * 64 + "-tmp-1": 0o600}
+    for name, mode in modes.items():
+        (tmp_path / "data/aa" / name).touch(mode)
+    asyncio.run(verification._discard_packs(tmp_path))
+    assert sorted(os.listdir(tmp_path / "data/aa")) == list(modes)[1:]
 
 
 def test_verification_is_refused_on_a_full_disk(node, monkeypatch):
